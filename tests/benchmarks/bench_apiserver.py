@@ -125,12 +125,12 @@ class Client(asyncio.Protocol):
         await self.done
 
     def _next(self) -> None:
-        following = next(self._requests, None)
-        if following is None:
+        next_request = next(self._requests, None)
+        if next_request is None:
             self.done.set_result(None)
             return
-        self._began = time.perf_counter()
-        self.transport.write(following)
+        self._started = time.perf_counter()
+        self.transport.write(next_request)
 
     def data_received(self, data: bytes) -> None:
         if self._missing < 0:
@@ -153,7 +153,7 @@ class Client(asyncio.Protocol):
             self._missing -= len(data)
         if not self._missing:
             self._missing = -1
-            self.times_s.append(time.perf_counter() - self._began)
+            self.times_s.append(time.perf_counter() - self._started)
             self._next()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -235,14 +235,16 @@ class Bench:
         """Measure `work`, which returns the latency of each operation in seconds."""
         pids = (*self.pids(), os.getpid())
         before = [cpu_s(pid) for pid in pids]
-        began = time.perf_counter()
+        started = time.perf_counter()
         times = await work
-        took_s = time.perf_counter() - began
+        elapsed_s = time.perf_counter() - started
         count = len(times)
-        used = [(cpu_s(pid) - was) / count * 1e6 for pid, was in zip(pids, before, strict=True)]
+        used = [
+            (cpu_s(pid) - start_s) / count * 1e6 for pid, start_s in zip(pids, before, strict=True)
+        ]
         times.sort()
         return Result(
-            count / took_s, times[count // 2] * 1e3, times[count * 99 // 100] * 1e3, *used
+            count / elapsed_s, times[count // 2] * 1e3, times[count * 99 // 100] * 1e3, *used
         )
 
     async def run(self, clients: int, make: Callable[[int], Iterator[bytes]]) -> Result:
@@ -363,10 +365,10 @@ class Bench:
         """Restart the API server and measure its time to readiness."""
         for _ in range(3):
             self.server.stop("apiserver")
-            began = time.perf_counter()
+            started = time.perf_counter()
             self.server.start_apiserver()
-            took_s = time.perf_counter() - began
-            print(f"ready after {took_s:.2f} s")
+            elapsed_s = time.perf_counter() - started
+            print(f"ready after {elapsed_s:.2f} s")
 
 
 async def measure(server: ApiServerProcess, phases: set[str]) -> None:

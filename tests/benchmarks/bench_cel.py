@@ -54,21 +54,23 @@ def main() -> None:
     typed = types.object_of(
         "self", lambda name: types.Field(name, FIELDS[name]) if name in FIELDS else None
     )
-    ours = Environment({"self": typed})
+    typed_env = Environment({"self": typed})
     untyped = Environment({"self": types.DYN})
-    theirs = cel.NewEnv(variables={"self": cel.Type.DYN})
+    reference = cel.NewEnv(variables={"self": cel.Type.DYN})
     values = {"self": SPEC}
     print(f"{'typed us':>8} {'dyn us':>8} {'theirs us':>9} {'ratio':>6}")
     for text in EXPRESSIONS:
-        programs = [environment.compile(text) for environment in (ours, untyped)]
-        other = theirs.compile(text)
+        programs = [environment.compile(text) for environment in (typed_env, untyped)]
+        other = reference.compile(text)
         runs = [partial(program.evaluate, values, 1_000_000) for program in programs]
         best = [1.0, 1.0, 1.0]
         for _ in range(ROUNDS):
-            taken = map(seconds, (*runs, partial(other.eval, data=values)))
-            best = list(map(min, best, taken))
-        typed_us, dyn_us, their_us = (each * 1e6 for each in best)
-        print(f"{typed_us:8.2f} {dyn_us:8.2f} {their_us:9.2f} {typed_us / their_us:6.2f}  {text}")
+            elapsed = map(seconds, (*runs, partial(other.eval, data=values)))
+            best = list(map(min, best, elapsed))
+        typed_us, dyn_us, reference_us = (each * 1e6 for each in best)
+        print(
+            f"{typed_us:8.2f} {dyn_us:8.2f} {reference_us:9.2f} {typed_us / reference_us:6.2f}  {text}"
+        )
 
 
 if __name__ == "__main__":

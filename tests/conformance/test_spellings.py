@@ -37,53 +37,53 @@ def requests_of(obj: Any) -> Any:
 
 
 @pytest.mark.parametrize("form", [JSON, MERGE, STRATEGIC, JSON_PATCH, APPLY])
-def test_amounts_in_another_spelling_change_nothing(
+def test_equivalent_quantities_are_a_no_op_update(
     api: ApiSession, namespace: str, form: str
 ) -> None:
     collection = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     path = f"{collection}/scales"
     if form == APPLY:
         path += "?fieldManager=tester"
-        made = api.patch(path, deployment(WRITTEN), APPLY)
+        created = api.patch(path, deployment(WRITTEN), APPLY)
     else:
-        made = api.post(collection, deployment(WRITTEN))
-    assert requests_of(made) == STORED
-    place = "/spec/template/spec/containers/0/resources/requests"
-    same: Any = {
-        JSON: {**made, "spec": deployment(WRITTEN)["spec"]},
+        created = api.post(collection, deployment(WRITTEN))
+    assert requests_of(created) == STORED
+    pointer = "/spec/template/spec/containers/0/resources/requests"
+    equivalent: Any = {
+        JSON: {**created, "spec": deployment(WRITTEN)["spec"]},
         MERGE: {"spec": {"template": deployment(WRITTEN)["spec"]["template"]}},
-        JSON_PATCH: [{"op": "replace", "path": place, "value": WRITTEN}],
+        JSON_PATCH: [{"op": "replace", "path": pointer, "value": WRITTEN}],
     }.get(form, deployment(WRITTEN))
-    again = api.put(path, same) if form == JSON else api.patch(path, same, form)
-    assert again == made
-    other = api.patch(path, {"metadata": {"uid": made["metadata"]["uid"]}}, MERGE)
-    assert version_of(other) == version_of(made)
+    again = api.put(path, equivalent) if form == JSON else api.patch(path, equivalent, form)
+    assert again == created
+    other = api.patch(path, {"metadata": {"uid": created["metadata"]["uid"]}}, MERGE)
+    assert version_of(other) == version_of(created)
 
 
-def test_a_pod_is_replaced_by_the_file_that_made_it(api: ApiSession, namespace: str) -> None:
+def test_pod_can_be_replaced_with_its_original_manifest(api: ApiSession, namespace: str) -> None:
     container = {"name": "main", "image": "nginx:1"}
     spec = {"serviceAccountName": "default", "containers": [container]}
     pod = {"metadata": {"name": "once"}, "spec": spec}
     collection = f"/api/v1/namespaces/{namespace}/pods"
-    made = api.post(collection, pod)
-    assert api.put(f"{collection}/once", pod) == made
+    created = api.post(collection, pod)
+    assert api.put(f"{collection}/once", pod) == created
     spec["containers"] = [{**container, "image": "nginx:2"}]
     changed = api.put(f"{collection}/once", pod)
     assert changed["spec"]["containers"][0]["image"] == "nginx:2"
-    assert changed["spec"]["tolerations"] == made["spec"]["tolerations"]
+    assert changed["spec"]["tolerations"] == created["spec"]["tolerations"]
 
 
 @pytest.mark.parametrize("media_type", [JSON, "application/yaml"])
-def test_the_times_of_a_lease_have_six_decimals(
+def test_lease_times_require_microsecond_precision(
     api: ApiSession, namespace: str, media_type: str
 ) -> None:
     collection = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
     lease: Any = {"metadata": {"name": "captain"}, "spec": {"renewTime": "2031-02-03T04:05:06.7Z"}}
-    refused = api.refused(400, "POST", collection, lease, content_type=media_type)
-    assert refused["message"] == (
+    status = api.refused(400, "POST", collection, lease, content_type=media_type)
+    assert status["message"] == (
         'Lease in version "v1" cannot be handled as a Lease: parsing time "2031-02-03T04:05:06.7Z" '
         'as "2006-01-02T15:04:05.000000Z07:00": cannot parse ".7Z" as ".000000"'
     )
     lease["spec"]["renewTime"] = "2031-02-03T06:05:06.700000+02:00"
-    made = api.ask("POST", collection, lease, content_type=media_type)
-    assert made.body["spec"]["renewTime"] == "2031-02-03T04:05:06.700000Z"
+    created = api.ask("POST", collection, lease, content_type=media_type)
+    assert created.body["spec"]["renewTime"] == "2031-02-03T04:05:06.700000Z"

@@ -13,16 +13,22 @@ KINDS = {kind.resource: kind for kind in sample_kinds(Path(__file__).parent / "k
 
 
 def condition(kind: str, **more: Any) -> dict[str, Any]:
-    told = {"reason": "Told", "message": "by a test", "lastTransitionTime": "2026-01-02T03:04:05Z"}
-    return {"conditions": [{"type": kind, "status": "True"} | told | more]}
+    defaults = {
+        "reason": "Told",
+        "message": "by a test",
+        "lastTransitionTime": "2026-01-02T03:04:05Z",
+    }
+    return {"conditions": [{"type": kind, "status": "True"} | defaults | more]}
 
 
-def beside(ours: Sequence[dict[str, Any]], told: dict[str, Any]) -> dict[str, Any]:
+def with_managed_conditions(
+    managed: Sequence[dict[str, Any]], status: dict[str, Any]
+) -> dict[str, Any]:
     """Return `status` preceded by the conditions that the server would immediately restore."""
-    return {"conditions": [*(each["conditions"][0] for each in ours), *told["conditions"]]}
+    return {"conditions": [*(each["conditions"][0] for each in managed), *status["conditions"]]}
 
 
-DEFINED = (
+CRD_CONDITIONS = (
     condition("NamesAccepted", reason="NoConflicts", message="no conflicts found"),
     condition(
         "Established",
@@ -30,7 +36,7 @@ DEFINED = (
         message="the initial names have been accepted",
     ),
 )
-REGISTERED = (
+API_SERVICE_CONDITIONS = (
     condition(
         "Available",
         status="False",
@@ -39,7 +45,7 @@ REGISTERED = (
     ),
 )
 OBSERVED = {"observedGeneration": 1}
-KEPT_AT_CREATION = {"v1/nodes"}  # a kubelet registers its Node with a status
+CREATED_WITH_STATUS = {"v1/nodes"}  # a kubelet registers its Node with a status
 STATUSES: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "v1/nodes": ({"phase": "Running"}, {"nodeInfo": {"kubeletVersion": "v1.36.0"}}),
     "v1/persistentvolumeclaims": (
@@ -122,15 +128,15 @@ STATUSES: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
         condition("StatusTold", message="again"),
     ),
     "apiextensions.k8s.io/v1/customresourcedefinitions": (
-        beside(DEFINED, condition("StatusTold")),
-        beside(DEFINED, condition("StatusTold", message="again")),
+        with_managed_conditions(CRD_CONDITIONS, condition("StatusTold")),
+        with_managed_conditions(CRD_CONDITIONS, condition("StatusTold", message="again")),
     ),
     "apiregistration.k8s.io/v1/apiservices": (
-        beside(REGISTERED, condition("StatusTold")),
-        beside(REGISTERED, condition("StatusTold", message="again")),
+        with_managed_conditions(API_SERVICE_CONDITIONS, condition("StatusTold")),
+        with_managed_conditions(API_SERVICE_CONDITIONS, condition("StatusTold", message="again")),
     ),
 }
-GUARDED = {
+IGNORES_METADATA = {
     "networking.k8s.io/v1/servicecidrs",
     "resource.k8s.io/v1/resourceclaims",
     "storage.k8s.io/v1/volumeattachments",
@@ -141,21 +147,21 @@ GUARDED = {
 every_status = pytest.mark.parametrize("resource", STATUSES)
 
 
-def holds(found: Any, wanted: Any) -> bool:
+def contains(found: Any, wanted: Any) -> bool:
     """Return whether `found` equals `wanted`, ignoring extra object members in `found`."""
     if isinstance(wanted, dict):
-        return all(key in found and holds(found[key], each) for key, each in wanted.items())
+        return all(key in found and contains(found[key], each) for key, each in wanted.items())
     if isinstance(wanted, list):
-        return len(found) == len(wanted) and all(map(holds, found, wanted))
+        return len(found) == len(wanted) and all(map(contains, found, wanted))
     return bool(found == wanted)
 
 
-def created(api: ApiSession, resource: str, namespace: str) -> tuple[str, dict[str, Any]]:
+def create_sample(api: ApiSession, resource: str, namespace: str) -> tuple[str, dict[str, Any]]:
     kind = KINDS[resource]
     body = kind.make(6, namespace)
     body["status"] = STATUSES[resource][0]
-    made: dict[str, Any] = api.post(kind.collection(namespace), body)
-    return f"{kind.collection(namespace)}/{made['metadata']['name']}", made
+    original: dict[str, Any] = api.post(kind.collection(namespace), body)
+    return f"{kind.collection(namespace)}/{original['metadata']['name']}", original
 
 
 def remove(api: ApiSession, path: str) -> None:
@@ -164,66 +170,68 @@ def remove(api: ApiSession, path: str) -> None:
 
 
 @every_status
-def test_only_a_node_is_created_with_a_status(
+def test_create_drops_the_status_except_for_nodes(
     api: ApiSession, resource: str, namespace: str
 ) -> None:
-    path, made = created(api, resource, namespace)
-    kept = holds(made.get("status", {}), STATUSES[resource][0])
-    assert kept == (resource in KEPT_AT_CREATION)
+    path, original = create_sample(api, resource, namespace)
+    is_retained = contains(original.get("status", {}), STATUSES[resource][0])
+    assert is_retained == (resource in CREATED_WITH_STATUS)
     remove(api, path)
 
 
 @every_status
-def test_a_status_is_patched_and_replaced_at_its_own_path(
+def test_status_subresource_supports_patch_and_update(
     api: ApiSession, resource: str, namespace: str
 ) -> None:
-    path, made = created(api, resource, namespace)
+    path, original = create_sample(api, resource, namespace)
     first, second = STATUSES[resource]
-    assert api.get(f"{path}/status") == made
+    assert api.get(f"{path}/status") == original
     patch = {"metadata": {"annotations": {"told": "true"}}, "status": first}
     patched = api.patch(f"{path}/status", patch)
-    assert holds(patched["status"], first)
+    assert contains(patched["status"], first)
     annotated = "told" in patched["metadata"].get("annotations", {})
-    assert annotated == (resource not in GUARDED)
+    assert annotated == (resource not in IGNORES_METADATA)
     patched["status"] = {**patched["status"], **second}
     replaced = api.put(f"{path}/status", patched)
-    assert holds(replaced["status"], second)
-    assert replaced.get("spec") == made.get("spec")
+    assert contains(replaced["status"], second)
+    assert replaced.get("spec") == original.get("spec")
     assert api.get(path) == api.get(f"{path}/status") == replaced
     remove(api, path)
 
 
 @every_status
-def test_a_status_is_applied(api: ApiSession, resource: str, namespace: str) -> None:
-    path, made = created(api, resource, namespace)
+def test_status_subresource_supports_server_side_apply(
+    api: ApiSession, resource: str, namespace: str
+) -> None:
+    path, original = create_sample(api, resource, namespace)
     config = {
-        "apiVersion": made["apiVersion"],
-        "kind": made["kind"],
-        "metadata": {"name": made["metadata"]["name"]},
+        "apiVersion": original["apiVersion"],
+        "kind": original["kind"],
+        "metadata": {"name": original["metadata"]["name"]},
         "status": STATUSES[resource][0],
     }
     applied = api.patch(f"{path}/status?fieldManager=teller&force=true", config, APPLY)
-    assert holds(applied["status"], STATUSES[resource][0])
+    assert contains(applied["status"], STATUSES[resource][0])
     owners = {each["manager"]: each for each in applied["metadata"]["managedFields"]}
     assert (owners["teller"]["operation"], owners["teller"]["subresource"]) == ("Apply", "status")
-    told = {**applied["status"], **STATUSES[resource][1]}
-    steps = [{"op": "replace", "path": "/status", "value": told}]
-    assert holds(api.patch(f"{path}/status", steps, JSON_PATCH)["status"], STATUSES[resource][1])
-    assert applied.get("spec") == made.get("spec")
+    status = {**applied["status"], **STATUSES[resource][1]}
+    steps = [{"op": "replace", "path": "/status", "value": status}]
+    assert contains(api.patch(f"{path}/status", steps, JSON_PATCH)["status"], STATUSES[resource][1])
+    assert applied.get("spec") == original.get("spec")
     remove(api, path)
 
 
 @every_status
-def test_a_spec_and_a_status_are_deaf_to_each_other(
+def test_spec_and_status_updates_ignore_each_other(
     api: ApiSession, resource: str, namespace: str
 ) -> None:
-    path, made = created(api, resource, namespace)
-    told = api.patch(f"{path}/status", {"status": STATUSES[resource][0]}, STRATEGIC)
-    assert told["metadata"].get("generation") == made["metadata"].get("generation")
-    emptied = {**told, "status": {}}
+    path, original = create_sample(api, resource, namespace)
+    patched = api.patch(f"{path}/status", {"status": STATUSES[resource][0]}, STRATEGIC)
+    assert patched["metadata"].get("generation") == original["metadata"].get("generation")
+    emptied = {**patched, "status": {}}
     emptied["metadata"]["annotations"] = {"changed": "true"}
-    kept = api.put(path, emptied)
-    assert holds(kept["status"], STATUSES[resource][0])
-    stripped = {**kept, "spec": {}} if "spec" in kept else kept
-    assert api.put(f"{path}/status", stripped).get("spec") == made.get("spec")
+    updated = api.put(path, emptied)
+    assert contains(updated["status"], STATUSES[resource][0])
+    stripped = {**updated, "spec": {}} if "spec" in updated else updated
+    assert api.put(f"{path}/status", stripped).get("spec") == original.get("spec")
     remove(api, path)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
-OWN = ("name", "uid", "resourceVersion", "creationTimestamp", "managedFields")
+INSTANCE_FIELDS = ("name", "uid", "resourceVersion", "creationTimestamp", "managedFields")
 
 
 @pytest.fixture(scope="module")
@@ -23,26 +23,26 @@ def account(server: ApiServerProcess, **rest: Any) -> None:
     body = {"metadata": {"name": "default"}, **rest}
     status, _ = server.request("POST", path, body)
     if status == 409:
-        status, answer = server.request("PUT", f"{path}/default", body)
-        assert status == 200, answer
+        status, response = server.request("PUT", f"{path}/default", body)
+        assert status == 200, response
 
 
 def create(server: ApiServerProcess, fails: int = 0, **metadata: Any) -> Any:
     container = {"name": "app", "image": "app:1", "resources": {"limits": {"memory": "1Gi"}}}
     body = {"metadata": {"labels": {"app": "web"}, **metadata}, "spec": {"containers": [container]}}
-    status, answer = server.request("POST", "/api/v1/namespaces/default/pods", body)
-    assert status == (fails or 201), answer
-    return answer
+    status, response = server.request("POST", "/api/v1/namespaces/default/pods", body)
+    assert status == (fails or 201), response
+    return response
 
 
 def common(pod: Any) -> Any:
     """Return a pod without its per-instance metadata."""
-    metadata = {key: value for key, value in pod["metadata"].items() if key not in OWN}
+    metadata = {key: value for key, value in pod["metadata"].items() if key not in INSTANCE_FIELDS}
     fields = [entry["fieldsV1"] for entry in pod["metadata"]["managedFields"]]
     return {**pod, "metadata": metadata, "fields": fields}
 
 
-def test_a_pod_made_from_a_template_equals_the_first(server: ApiServerProcess) -> None:
+def test_cached_template_equals_normal_create(server: ApiServerProcess) -> None:
     first, second, third = (create(server, name=f"web-{n}") for n in range(3))
     dotted = create(server, name="web.dotted")  # causes a warning, so it bypasses the cache
     assert common(first) == common(second) == common(third) == common(dotted)
@@ -56,7 +56,7 @@ def test_a_pod_made_from_a_template_equals_the_first(server: ApiServerProcess) -
     assert stored == third
 
 
-def test_generated_names_differ_and_taken_ones_are_refused(server: ApiServerProcess) -> None:
+def test_generated_names_are_unique_and_bad_names_are_rejected(server: ApiServerProcess) -> None:
     pods = [create(server, generateName="made-") for _ in range(5)]
     assert len({pod["metadata"]["name"] for pod in pods}) == 5
     assert all(pod["metadata"]["name"].startswith("made-") for pod in pods)
@@ -65,7 +65,7 @@ def test_generated_names_differ_and_taken_ones_are_refused(server: ApiServerProc
     assert create(server, fails=422, name="Taken!")["reason"] == "Invalid"
 
 
-def test_what_the_account_gives_is_looked_up_for_each_pod(server: ApiServerProcess) -> None:
+def test_service_account_changes_apply_to_cached_templates(server: ApiServerProcess) -> None:
     before = [create(server, name=f"before-{n}") for n in range(3)]
     account(server, imagePullSecrets=[{"name": "registry"}])
     after = [create(server, name=f"after-{n}") for n in range(3)]

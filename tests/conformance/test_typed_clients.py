@@ -15,15 +15,17 @@ PROTOBUF = "application/vnd.kubernetes.protobuf"
 ORPHAN = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Orphan"}
 
 
-def spoken(kube: ApiServerProcess, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+def protobuf_request(
+    kube: ApiServerProcess, method: str, path: str, body: Any = None
+) -> tuple[int, Any]:
     raw = closed(body) if body is not None else None
     headers = {"Accept": f"{PROTOBUF},application/json", "Content-Type": PROTOBUF}
-    response, said = kube.exchange(method, path, raw, headers=headers)
-    return response.status, opened(said)
+    response, payload = kube.exchange(method, path, raw, headers=headers)
+    return response.status, opened(payload)
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
-def test_a_kind_is_written_and_read_in_protobuf(
+def test_kind_round_trips_through_protobuf(
     api: ApiSession, kube: ApiServerProcess, kind: SampleKind, namespace: str
 ) -> None:
     collection = kind.collection(namespace)
@@ -31,20 +33,20 @@ def test_a_kind_is_written_and_read_in_protobuf(
     path = f"{collection}/{body['metadata']['name']}"
     name = api.get(collection)["kind"].removesuffix("List")
     body |= {"apiVersion": kind.group_version, "kind": name}
-    status, made = spoken(kube, "POST", collection, body)
-    assert (status, made["metadata"]["labels"]["typed"]) == (201, "true")
-    whole = api.judged(path)
+    status, created = protobuf_request(kube, "POST", collection, body)
+    assert (status, created["metadata"]["labels"]["typed"]) == (201, "true")
+    as_json = api.judged(path)
     if kind.plural in JUDGED:  # the server has updated its status meanwhile
-        made = spoken(kube, "GET", path)[1]
-    assert made == spoken(kube, "GET", path)[1]
-    assert {**made, "status": {}} == {**whole, "status": {}}
-    made["metadata"].setdefault("annotations", {})["typed"] = "twice"
-    status, updated = spoken(kube, "PUT", path, made)
+        created = protobuf_request(kube, "GET", path)[1]
+    assert created == protobuf_request(kube, "GET", path)[1]
+    assert {**created, "status": {}} == {**as_json, "status": {}}
+    created["metadata"].setdefault("annotations", {})["typed"] = "twice"
+    status, updated = protobuf_request(kube, "PUT", path, created)
     assert (status, updated["metadata"]["annotations"]["typed"]) == (200, "twice")
-    assert {**updated, "metadata": {}} == {**made, "metadata": {}}
-    _, listed = spoken(kube, "GET", f"{collection}?labelSelector=typed")
+    assert {**updated, "metadata": {}} == {**created, "metadata": {}}
+    _, listed = protobuf_request(kube, "GET", f"{collection}?labelSelector=typed")
     assert {**updated, **listed["items"][0]} == updated
-    status, gone = spoken(kube, "DELETE", path, ORPHAN)
+    status, deleted = protobuf_request(kube, "DELETE", path, ORPHAN)
     assert status == 200
-    assert gone.get("status") == "Success" or "deletionTimestamp" in gone["metadata"]
+    assert deleted.get("status") == "Success" or "deletionTimestamp" in deleted["metadata"]
     api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)

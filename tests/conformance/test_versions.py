@@ -41,7 +41,7 @@ def maps(api: ApiSession, namespace: str) -> str:
         ("resourceVersion=0&resourceVersionMatch=NotOlderThan", False, 5, False),
     ],
 )
-def test_a_list_is_as_old_as_it_is_asked_for(
+def test_list_honors_resource_version_and_match(
     api: ApiSession, maps: str, query: str, is_old: bool, count: int, has_more: bool
 ) -> None:
     old = version_of(api.get(maps))
@@ -50,15 +50,15 @@ def test_a_list_is_as_old_as_it_is_asked_for(
     page = api.get(f"{maps}?{query.format(old=old, now=now)}")
     assert (version_of(page), len(page["items"])) == (old if is_old else now, count)
     assert ("map-0" in names_of(page)) == is_old
-    left = (6 if is_old else 5) - count
+    remaining = (6 if is_old else 5) - count
     metadata = page["metadata"]
-    assert ("continue" in metadata, metadata.get("remainingItemCount", 0)) == (has_more, left)
+    assert ("continue" in metadata, metadata.get("remainingItemCount", 0)) == (has_more, remaining)
     if has_more:
         rest = api.get(f"{maps}?continue={metadata['continue']}")
-        assert (version_of(rest), len(rest["items"])) == (version_of(page), left)
+        assert (version_of(rest), len(rest["items"])) == (version_of(page), remaining)
 
 
-def test_what_was_just_written_is_read_at_any_version(api: ApiSession, maps: str) -> None:
+def test_reads_observe_the_latest_write(api: ApiSession, maps: str) -> None:
     for turn in range(20):
         written = api.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
         assert api.get(f"{maps}/map-1?resourceVersion={version_of(written)}") == written
@@ -67,7 +67,7 @@ def test_what_was_just_written_is_read_at_any_version(api: ApiSession, maps: str
         assert written in [{"kind": "ConfigMap", "apiVersion": "v1"} | item for item in items]
 
 
-def test_a_version_of_the_future_is_waited_for_and_then_refused(
+def test_future_resource_version_times_out(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     now = version_of(api.get(maps))
@@ -80,19 +80,19 @@ def test_a_version_of_the_future_is_waited_for_and_then_refused(
     paths = [f"{maps}/map-1?{future}", f"{maps}?{future}", f"{maps}?{future}&limit=1"]
     with ThreadPoolExecutor(4) as pool:
         watched = pool.submit(refused, f"{maps}?{follow}&{future}")
-        answers = list(pool.map(refused, paths))
+        responses = list(pool.map(refused, paths))
     status, event = watched.result()
     assert (status, event["type"]) == (200, "ERROR")  # a started stream reports it as an event
-    for status, answer in [*answers, (504, event["object"])]:
-        assert (status, answer["code"], answer["reason"]) == (504, 504, "Timeout")
+    for status, response in [*responses, (504, event["object"])]:
+        assert (status, response["code"], response["reason"]) == (504, 504, "Timeout")
         wanted = f"Timeout: Too large resource version: {now + 1_000}, current: "
-        assert answer["message"].startswith(wanted)
-        assert answer["details"]["retryAfterSeconds"] == 1
-        [cause] = answer["details"]["causes"]
+        assert response["message"].startswith(wanted)
+        assert response["details"]["retryAfterSeconds"] == 1
+        [cause] = response["details"]["causes"]
         assert cause["reason"] == "ResourceVersionTooLarge"
 
 
-def test_a_list_goes_on_after_its_version_was_compacted(
+def test_list_continues_after_compaction_with_the_new_token(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     first = api.get(f"{maps}?resourceVersion={version_of(api.get(maps))}&limit=2")
@@ -113,32 +113,32 @@ def test_a_list_goes_on_after_its_version_was_compacted(
     assert (names_of(last), version_of(last)) == (["map-5"], version_of(second))
 
 
-def test_a_list_in_pages_expires_with_the_history(kube: ApiServerProcess, maps: str) -> None:
+def test_continue_token_expires_after_compaction(kube: ApiServerProcess, maps: str) -> None:
     other = kube.beside()
     other.flags = ("--compaction-interval-s=0.2",)
     other.start_apiserver()
     try:
-        mine = ApiSession(other)
-        token = mine.get(f"{maps}?limit=2")["metadata"]["continue"]
-        answer = None
+        session = ApiSession(other)
+        token = session.get(f"{maps}?limit=2")["metadata"]["continue"]
+        response = None
         for turn in range(1_000):  # compaction cannot be observed directly, so poll
-            mine.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
-            answer = mine.ask("GET", f"{maps}?limit=2&continue={token}")
-            if answer.status != 200:
+            session.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
+            response = session.ask("GET", f"{maps}?limit=2&continue={token}")
+            if response.status != 200:
                 break
-        assert answer is not None
-        assert (answer.status, answer.body["reason"]) == (410, "Expired")
-        rest = mine.get(f"{maps}?continue={answer.body['metadata']['continue']}")
+        assert response is not None
+        assert (response.status, response.body["reason"]) == (410, "Expired")
+        rest = session.get(f"{maps}?continue={response.body['metadata']['continue']}")
         assert names_of(rest) == [f"map-{number}" for number in range(2, COUNT)]
-        mine.close()
+        session.close()
     finally:
         other.stop_all()
 
 
 @pytest.mark.parametrize("path", ["/version?", "/api/v1/nodes?limit=1&"])
-def test_a_time_limit_must_be_one(api: ApiSession, path: str) -> None:
+def test_timeout_parameter_must_be_a_duration(api: ApiSession, path: str) -> None:
     for limit in ("3m", "0s", "1h30m"):
         api.get(f"{path}timeout={limit}")
     refused = api.refused(400, "GET", f"{path}timeout=soon")
-    why = 'time: invalid duration "soon"'
-    assert refused["message"] == f"invalid timeout specified in the request URL - {why}"
+    cause = 'time: invalid duration "soon"'
+    assert refused["message"] == f"invalid timeout specified in the request URL - {cause}"

@@ -60,30 +60,30 @@ def messages(response: HTTPResponse) -> Iterator[Any]:
             yield event.data
 
 
-def seen(event: Any) -> tuple[str, str]:
+def type_and_name(event: Any) -> tuple[str, str]:
     return event["type"], event["object"]["metadata"]["name"]
 
 
-def test_a_websocket_brings_an_event_in_each_message(
+def test_websocket_sends_one_event_per_message(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
-    with websocket(kube, f"{maps}?watch=1") as (status, told):
+    with websocket(kube, f"{maps}?watch=1") as (status, received):
         assert status == 101
-        assert seen(orjson.loads(next(told))) == ("ADDED", "seen")
+        assert type_and_name(orjson.loads(next(received))) == ("ADDED", "seen")
         api.delete(f"{maps}/seen")
-        assert seen(orjson.loads(next(told))) == ("DELETED", "seen")
+        assert type_and_name(orjson.loads(next(received))) == ("DELETED", "seen")
 
 
-def test_a_websocket_ends_with_its_time(kube: ApiServerProcess, maps: str) -> None:
+def test_websocket_closes_after_timeout_seconds(kube: ApiServerProcess, maps: str) -> None:
     protobuf = "application/vnd.kubernetes.protobuf;stream=watch"
-    with websocket(kube, f"{maps}?watch=1&timeoutSeconds=1", Accept=protobuf) as (_, told):
-        [message] = told
+    with websocket(kube, f"{maps}?watch=1&timeoutSeconds=1", Accept=protobuf) as (_, received):
+        [message] = received
     event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(bytes(message))
     found = kube_messages.opened(event.object.raw)
     assert (event.type, found["metadata"]["name"]) == ("ADDED", "seen")
 
 
-def test_a_websocket_is_refused_what_makes_no_sense(kube: ApiServerProcess) -> None:
+def test_websocket_with_an_invalid_resource_version_is_rejected(kube: ApiServerProcess) -> None:
     with websocket(kube, "/api/v1/pods?watch=1&resourceVersion=new") as (status, _):
         assert status == 400
 
@@ -97,7 +97,7 @@ def test_a_websocket_is_refused_what_makes_no_sense(kube: ApiServerProcess) -> N
         ("base64.binary.k8s.io", 401),
     ],
 )
-def test_a_browser_shows_its_token_as_a_subprotocol(
+def test_bearer_token_is_accepted_as_a_subprotocol(
     kube: ApiServerProcess, maps: str, protocols: str, status: int
 ) -> None:
     with websocket(kube, f"{maps}?watch=1", None, Sec_WebSocket_Protocol=protocols) as (found, _):
@@ -106,7 +106,7 @@ def test_a_browser_shows_its_token_as_a_subprotocol(
 
 @pytest.mark.needs("curl")
 @pytest.mark.parametrize("version", ["--http1.1", "--http2"])
-def test_events_arrive_at_once_in_both_versions_of_http(
+def test_events_are_flushed_immediately_over_http1_and_http2(
     api: ApiSession, kube: ApiServerProcess, maps: str, version: str
 ) -> None:
     files = kube.certificates[ADMIN]
@@ -115,7 +115,7 @@ def test_events_arrive_at_once_in_both_versions_of_http(
     command = ["curl", "-sSN", "--max-time", "20", version, *tls, url]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as curl:
         assert curl.stdout is not None
-        assert seen(orjson.loads(curl.stdout.readline())) == ("ADDED", "seen")
+        assert type_and_name(orjson.loads(curl.stdout.readline())) == ("ADDED", "seen")
         for turn in range(3):
             api.patch(f"{maps}/seen", {"data": {"turn": str(turn)}})
             assert orjson.loads(curl.stdout.readline())["object"]["data"] == {"turn": str(turn)}

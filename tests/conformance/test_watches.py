@@ -25,45 +25,45 @@ def make(api: ApiSession, maps: str, name: str, **labels: str) -> Any:
     return api.post(maps, {"metadata": {"name": name, "labels": labels}, "data": {"turn": "0"}})
 
 
-def told(events: Iterator[Event], count: int) -> list[tuple[str, int]]:
+def take_events(events: Iterator[Event], count: int) -> list[tuple[str, int]]:
     return [(change, version_of(obj)) for change, obj in islice(events, count)]
 
 
-def test_watches_begun_at_any_moment_tell_the_same_in_the_same_order(
+def test_watches_from_any_resource_version_see_the_same_order(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     start = version_of(api.get(maps))
 
     def write(writer: int) -> None:
-        mine = ApiSession(kube)
+        session = ApiSession(kube)
         for turn in range(WRITES):
             name = f"{maps}/map-{writer}-{turn // 3}"
             match turn % 3:
                 case 0:
-                    make(mine, maps, name.rpartition("/")[2])
+                    make(session, maps, name.rpartition("/")[2])
                 case 1:
-                    mine.patch(name, {"data": {"turn": str(turn)}})
+                    session.patch(name, {"data": {"turn": str(turn)}})
                 case _:
-                    mine.delete(name)
-        mine.close()
+                    session.delete(name)
+        session.close()
 
     def follow(after: int, count: int) -> list[tuple[str, int]]:
         with kube.watch(f"{maps}?watch=1&resourceVersion={after}") as events:
-            return told(events, count)
+            return take_events(events, count)
 
     total = WRITERS * WRITES
     with ThreadPoolExecutor(WRITERS + WATCHERS) as pool:
         watchers = [pool.submit(follow, start, total) for _ in range(WATCHERS)]
         list(pool.map(write, range(WRITERS)))
         first, *others = [watcher.result() for watcher in watchers]
-    versions = [seen for _, seen in first]
+    versions = [version for _, version in first]
     assert versions == sorted(set(versions))
     assert all(other == first for other in others)
-    for place in range(0, total, 7):
-        assert follow(versions[place], total - place - 1) == first[place + 1 :]
+    for index in range(0, total, 7):
+        assert follow(versions[index], total - index - 1) == first[index + 1 :]
 
 
-def test_a_selection_is_told_what_it_had_when_an_object_leaves_it(
+def test_leaving_a_selector_sends_deleted_with_the_previous_state(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     path = f"{maps}/moving"
@@ -73,18 +73,20 @@ def test_a_selection_is_told_what_it_had_when_an_object_leaves_it(
     api.delete(path)
     selected = f"{maps}?watch=1&labelSelector=team%3Da&resourceVersion={start}"
     with kube.watch(selected) as events:
-        seen = [(change, obj["data"]["turn"], version_of(obj)) for change, obj in islice(events, 4)]
-    assert [(change, turn) for change, turn, _ in seen] == [
+        received = [
+            (change, obj["data"]["turn"], version_of(obj)) for change, obj in islice(events, 4)
+        ]
+    assert [(change, turn) for change, turn, _ in received] == [
         ("MODIFIED", "1"),
         ("DELETED", "1"),  # the last matching state, with the resourceVersion of the change
         ("ADDED", "4"),
         ("DELETED", "4"),
     ]
-    versions = [each[2] for each in seen]
+    versions = [each[2] for each in received]
     assert versions == [start + 1, start + 2, start + 4, version_of(last) + 1]
 
 
-def test_a_field_selector_brings_pods_to_the_node_that_gets_them(
+def test_node_name_field_selector_sees_pods_once_bound(
     api: ApiSession, kube: ApiServerProcess, namespace: str
 ) -> None:
     pods = f"/api/v1/namespaces/{namespace}/pods"
@@ -92,13 +94,15 @@ def test_a_field_selector_brings_pods_to_the_node_that_gets_them(
     start = version_of(api.post(pods, {"metadata": {"name": "web"}, "spec": spec}))
     api.post(f"{pods}/web/binding", {"target": {"kind": "Node", "name": namespace}})
     api.delete(f"{pods}/web?gracePeriodSeconds=0")
-    mine = f"/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3D{namespace}"
-    with kube.watch(mine) as events:
-        seen = [(change, obj["spec"]["nodeName"]) for change, obj in islice(events, 2)]
-    assert seen == [("ADDED", namespace), ("DELETED", namespace)]
+    node_watch = (
+        f"/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3D{namespace}"
+    )
+    with kube.watch(node_watch) as events:
+        received = [(change, obj["spec"]["nodeName"]) for change, obj in islice(events, 2)]
+    assert received == [("ADDED", namespace), ("DELETED", namespace)]
 
 
-def test_one_object_is_watched_by_its_name(
+def test_single_object_is_watched_by_name(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     start = version_of(make(api, maps, "other"))
@@ -108,12 +112,12 @@ def test_one_object_is_watched_by_its_name(
     by_path = maps.replace("/api/v1", "/api/v1/watch") + "/mine?"
     for path in (f"{maps}?watch=1&fieldSelector=metadata.name%3Dmine&", by_path):
         with kube.watch(f"{path}resourceVersion={start}") as events:
-            seen = [(change, obj["metadata"]["name"]) for change, obj in islice(events, 2)]
-        assert seen == [("ADDED", "mine"), ("DELETED", "mine")]
+            received = [(change, obj["metadata"]["name"]) for change, obj in islice(events, 2)]
+        assert received == [("ADDED", "mine"), ("DELETED", "mine")]
 
 
 ALL = ["ADDED", "END", "BOOKMARK"]
-BEGINNINGS = {
+EXPECTED_EVENTS = {
     "watch=1": ["ADDED"],
     "watch=true&resourceVersion=0": ["ADDED"],
     "watch=yes&allowWatchBookmarks=1&resourceVersion=0": ALL,
@@ -131,29 +135,29 @@ BEGINNINGS = {
 """The events of each query within one second, for a collection of one object."""
 
 
-def test_a_watch_begins_where_its_version_says(
+def test_initial_events_depend_on_the_resource_version(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     now = version_of(make(api, maps, "there"))
 
     def follow(query: str) -> list[str]:
         filled = query.format(now=now, before=now - 1, future=now + 1_000)
-        seen = []
+        received = []
         with kube.watch(f"{maps}?{filled}&timeoutSeconds=1") as events:
             for change, obj in events:
-                ends = "k8s.io/initial-events-end" in obj["metadata"].get("annotations", {})
-                seen.append("END" if ends else change)
+                is_end = "k8s.io/initial-events-end" in obj["metadata"].get("annotations", {})
+                received.append("END" if is_end else change)
                 assert version_of(obj) >= now
-        return seen
+        return received
 
-    with ThreadPoolExecutor(len(BEGINNINGS)) as pool:
-        found = dict(zip(BEGINNINGS, pool.map(follow, BEGINNINGS), strict=True))
-    assert found == BEGINNINGS
+    with ThreadPoolExecutor(len(EXPECTED_EVENTS)) as pool:
+        found = dict(zip(EXPECTED_EVENTS, pool.map(follow, EXPECTED_EVENTS), strict=True))
+    assert found == EXPECTED_EVENTS
 
 
 @pytest.mark.parametrize(
     "query",
     ["resourceVersion=new", "timeoutSeconds=soon", "fieldSelector=data%3Dx", "labelSelector=%21"],
 )
-def test_a_watch_that_makes_no_sense_is_refused(api: ApiSession, maps: str, query: str) -> None:
+def test_watch_with_invalid_parameters_is_rejected(api: ApiSession, maps: str, query: str) -> None:
     assert api.refused(400, "GET", f"{maps}?watch=1&{query}")["reason"] == "BadRequest"

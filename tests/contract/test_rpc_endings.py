@@ -15,22 +15,22 @@ WAIT_S = 10.0
 """Timeout for events that are expected promptly."""
 
 
-class Held:
+class BlockingHandlers:
     """Handlers that block until released, and record how they ended."""
 
     def __init__(self) -> None:
-        self.begun = asyncio.Event()
+        self.started = asyncio.Event()
         self.release = asyncio.Event()
         self.ended = asyncio.Event()
-        self.endings: list[str] = []
+        self.outcomes: list[str] = []
 
     async def _hold(self) -> None:
-        self.begun.set()
+        self.started.set()
         try:
             await self.release.wait()
-            self.endings.append("finished")
+            self.outcomes.append("finished")
         except asyncio.CancelledError:
-            self.endings.append("cancelled")
+            self.outcomes.append("cancelled")
             raise
         finally:
             self.ended.set()
@@ -66,14 +66,14 @@ class Held:
             "Both": grpc.stream_stream_rpc_method_handler(self.both),
         }
 
-    async def has_begun(self) -> None:
+    async def wait_started(self) -> None:
         async with asyncio.timeout(WAIT_S):
-            await self.begun.wait()
+            await self.started.wait()
 
-    async def has_ended(self) -> list[str]:
+    async def wait_ended(self) -> list[str]:
         async with asyncio.timeout(WAIT_S):
             await self.ended.wait()
-        return self.endings
+        return self.outcomes
 
 
 KINDS = ("Unary", "Responses", "Requests", "Both")
@@ -97,33 +97,33 @@ def call(channel: Any, kind: str, **options: Any) -> Any:
     return channel.stream_stream(path)(endless([b"a"]), **options)
 
 
-async def answers(begun: Any) -> list[bytes]:
+async def collect_responses(rpc: Any) -> list[bytes]:
     """Return all responses, or raise the call's error."""
-    if hasattr(begun, "__await__"):
-        return [await begun]
-    return [response async for response in begun]
+    if hasattr(rpc, "__await__"):
+        return [await rpc]
+    return [response async for response in rpc]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
-    held = Held()
-    async with pairing.meeting(held.handlers) as channel:
+async def test_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
+    blocking = BlockingHandlers()
+    async with pairing.meeting(blocking.handlers) as channel:
         await channel.channel_ready()  # the handler must start before the deadline
-        begun = call(channel, kind, timeout=1.5)
-        await held.has_begun()
+        rpc = call(channel, kind, timeout=1.5)
+        await blocking.wait_started()
         with pytest.raises(grpc.aio.AioRpcError) as failed:
-            await answers(begun)
+            await collect_responses(rpc)
         assert failed.value.code() is Code.DEADLINE_EXCEEDED
         assert "Deadline Exceeded" in str(failed.value.details())
-        assert await begun.code() is Code.DEADLINE_EXCEEDED
-        assert not begun.cancelled()
-        assert await held.has_ended() == ["cancelled"]
+        assert await rpc.code() is Code.DEADLINE_EXCEEDED
+        assert not rpc.cancelled()
+        assert await blocking.wait_ended() == ["cancelled"]
 
 
-async def test_a_handler_knows_how_much_time_is_left(pairing: Pairing) -> None:
+async def test_handler_sees_the_remaining_time(pairing: Pairing) -> None:
     async def look(request: bytes, context: Any) -> bytes:
-        left_s = context.time_remaining()
-        return b"none" if left_s is None or left_s > 1e6 else b"%d" % round(left_s)
+        remaining_s = context.time_remaining()
+        return b"none" if remaining_s is None or remaining_s > 1e6 else b"%d" % round(remaining_s)
 
     handlers = {"Look": grpc.unary_unary_rpc_method_handler(look)}
     async with pairing.meeting(handlers) as channel:
@@ -132,9 +132,9 @@ async def test_a_handler_knows_how_much_time_is_left(pairing: Pairing) -> None:
         assert await method(b"") == b"none"
 
 
-async def test_a_deadline_that_has_passed_ends_the_call_at_once(pairing: Pairing) -> None:
-    held = Held()
-    async with pairing.meeting(held.handlers) as channel:
+async def test_expired_deadline_fails_the_call_immediately(pairing: Pairing) -> None:
+    blocking = BlockingHandlers()
+    async with pairing.meeting(blocking.handlers) as channel:
         for timeout_s in (0, -1):
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await call(channel, "Unary", timeout=timeout_s)
@@ -143,79 +143,77 @@ async def test_a_deadline_that_has_passed_ends_the_call_at_once(pairing: Pairing
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_client_that_cancels_ends_the_handler(pairing: Pairing, kind: str) -> None:
-    held = Held()
-    async with pairing.meeting(held.handlers) as channel:
-        begun = call(channel, kind, timeout=50)
-        await held.has_begun()
-        assert begun.cancel()
-        assert not begun.cancel()
+async def test_client_cancellation_cancels_the_handler(pairing: Pairing, kind: str) -> None:
+    blocking = BlockingHandlers()
+    async with pairing.meeting(blocking.handlers) as channel:
+        rpc = call(channel, kind, timeout=50)
+        await blocking.wait_started()
+        assert rpc.cancel()
+        assert not rpc.cancel()
         with pytest.raises(asyncio.CancelledError):
-            await answers(begun)
-        assert begun.cancelled()
-        assert await begun.code() is Code.CANCELLED
-        assert await held.has_ended() == ["cancelled"]
+            await collect_responses(rpc)
+        assert rpc.cancelled()
+        assert await rpc.code() is Code.CANCELLED
+        assert await blocking.wait_ended() == ["cancelled"]
 
 
 @pytest.mark.parametrize("kind", ["Unary", "Requests"])
-async def test_cancelling_who_waits_for_a_response_ends_the_handler(
+async def test_cancelling_the_awaiting_task_cancels_the_handler(
     pairing: Pairing, kind: str
 ) -> None:
-    held = Held()
-    async with pairing.meeting(held.handlers) as channel:
-        waiter = asyncio.ensure_future(answers(call(channel, kind, timeout=50)))
-        await held.has_begun()
+    blocking = BlockingHandlers()
+    async with pairing.meeting(blocking.handlers) as channel:
+        waiter = asyncio.ensure_future(collect_responses(call(channel, kind, timeout=50)))
+        await blocking.wait_started()
         waiter.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiter
-        assert await held.has_ended() == ["cancelled"]
+        assert await blocking.wait_ended() == ["cancelled"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_server_that_stops_lets_calls_finish_within_its_grace(
-    pairing: Pairing, kind: str
-) -> None:
-    held = Held()
+async def test_graceful_stop_lets_calls_finish(pairing: Pairing, kind: str) -> None:
+    blocking = BlockingHandlers()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.channel(serving.address) as channel,
     ):
-        waiter = asyncio.ensure_future(answers(call(channel, kind, timeout=50)))
-        await held.has_begun()
+        waiter = asyncio.ensure_future(collect_responses(call(channel, kind, timeout=50)))
+        await blocking.wait_started()
         stopping = asyncio.ensure_future(serving.server.stop(WAIT_S))
         await asyncio.sleep(0.05)
         assert not stopping.done()
-        held.release.set()
+        blocking.release.set()
         assert (await waiter)[-1] in (b"done", b"last")
         async with asyncio.timeout(WAIT_S):
             await stopping
-        assert held.endings == ["finished"]
+        assert blocking.outcomes == ["finished"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_server_that_stops_cancels_what_outlasts_its_grace(
+async def test_graceful_stop_cancels_calls_after_the_grace_period(
     pairing: Pairing, kind: str
 ) -> None:
-    held = Held()
+    blocking = BlockingHandlers()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.channel(serving.address) as channel,
     ):
-        waiter = asyncio.ensure_future(answers(call(channel, kind, timeout=50)))
-        await held.has_begun()
+        waiter = asyncio.ensure_future(collect_responses(call(channel, kind, timeout=50)))
+        await blocking.wait_started()
         async with asyncio.timeout(WAIT_S):
             await serving.server.stop(0.1)
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await waiter
         assert failed.value.code() in (Code.UNAVAILABLE, Code.CANCELLED)
-        assert await held.has_ended() == ["cancelled"]
+        assert await blocking.wait_ended() == ["cancelled"]
 
 
-async def test_a_stopped_server_takes_no_more_calls(pairing: Pairing) -> None:
-    held = Held()
-    held.release.set()
+async def test_stopped_server_rejects_new_calls(pairing: Pairing) -> None:
+    blocking = BlockingHandlers()
+    blocking.release.set()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.channel(serving.address) as channel,
     ):
         assert await call(channel, "Unary", timeout=WAIT_S) == b"done"
@@ -226,67 +224,67 @@ async def test_a_stopped_server_takes_no_more_calls(pairing: Pairing) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_lost_connection_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
-    held = Held()
+async def test_connection_loss_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
+    blocking = BlockingHandlers()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.link(serving) as link,
         pairing.channel(link.address) as channel,
     ):
-        waiter = asyncio.ensure_future(answers(call(channel, kind, timeout=50)))
-        await held.has_begun()
+        waiter = asyncio.ensure_future(collect_responses(call(channel, kind, timeout=50)))
+        await blocking.wait_started()
         async with asyncio.timeout(WAIT_S):
             link.break_connections()
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await waiter
         assert failed.value.code() is Code.UNAVAILABLE
-        assert await held.has_ended() == ["cancelled"]
+        assert await blocking.wait_ended() == ["cancelled"]
 
 
-async def test_a_new_connection_is_made_after_one_was_lost(pairing: Pairing) -> None:
-    held = Held()
-    held.release.set()
+async def test_channel_reconnects_after_connection_loss(pairing: Pairing) -> None:
+    blocking = BlockingHandlers()
+    blocking.release.set()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.link(serving) as link,
         pairing.channel(link.address) as channel,
     ):
-        for made in (1, 2):
-            answer = await call(channel, "Unary", timeout=WAIT_S, wait_for_ready=True)
-            assert answer == b"done"
-            assert link.connections == made
+        for count in (1, 2):
+            response = await call(channel, "Unary", timeout=WAIT_S, wait_for_ready=True)
+            assert response == b"done"
+            assert link.connections == count
             link.break_connections()
             await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
 
 
-async def test_a_call_that_waits_for_ready_outlasts_the_absence_of_its_server(
+async def test_wait_for_ready_call_waits_for_the_server_to_start(
     pairing: Pairing,
 ) -> None:
-    held = Held()
-    held.release.set()
+    blocking = BlockingHandlers()
+    blocking.release.set()
     address = pairing.free_address()
     async with pairing.channel(address) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as failed:
             await call(channel, "Unary", timeout=WAIT_S)
         assert failed.value.code() is Code.UNAVAILABLE
         waiter = asyncio.ensure_future(
-            answers(call(channel, "Unary", timeout=WAIT_S, wait_for_ready=True))
+            collect_responses(call(channel, "Unary", timeout=WAIT_S, wait_for_ready=True))
         )
         await asyncio.sleep(0.05)
         assert not waiter.done()
-        async with pairing.serving(held.handlers, port=int(address.rpartition(":")[2])):
+        async with pairing.serving(blocking.handlers, port=int(address.rpartition(":")[2])):
             assert await waiter == [b"done"]
 
 
-async def test_a_channel_that_is_closed_cancels_its_calls(pairing: Pairing) -> None:
-    held = Held()
+async def test_closing_a_channel_cancels_its_calls(pairing: Pairing) -> None:
+    blocking = BlockingHandlers()
     async with (
-        pairing.serving(held.handlers) as serving,
+        pairing.serving(blocking.handlers) as serving,
         pairing.channel(serving.address) as channel,
     ):
-        begun = call(channel, "Unary", timeout=50)
-        await held.has_begun()
+        rpc = call(channel, "Unary", timeout=50)
+        await blocking.wait_started()
         await channel.close()
         with pytest.raises(asyncio.CancelledError):
-            await begun
-        assert await held.has_ended() == ["cancelled"]
+            await rpc
+        assert await blocking.wait_ended() == ["cancelled"]

@@ -8,8 +8,8 @@ import grpc
 
 from tests.support.grpc_pairs import SERVICE, Pairing
 
-PIECE = bytes(64 << 10)
-PIECES = 1_500
+CHUNK = bytes(64 << 10)
+CHUNKS = 1_500
 """About 100 MB: more than all buffers on the path may hold."""
 
 BUFFERED_MAX = 700
@@ -18,15 +18,15 @@ BUFFERED_MAX = 700
 WAIT_S = 30.0
 
 
-class Count:
+class SentCounter:
     """Counts sent chunks and detects when sending stalls."""
 
     def __init__(self) -> None:
-        self.pieces = 0
+        self.chunks = 0
         self._grew = asyncio.Event()
 
     def add(self) -> None:
-        self.pieces += 1
+        self.chunks += 1
         self._grew.set()
 
     async def settled(self) -> int:
@@ -37,66 +37,66 @@ class Count:
                 async with asyncio.timeout(0.5):
                     await self._grew.wait()
             except TimeoutError:
-                return self.pieces
+                return self.chunks
 
 
-async def test_a_server_waits_for_a_client_that_does_not_read(pairing: Pairing) -> None:
-    sent = Count()
+async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) -> None:
+    sent = SentCounter()
 
-    async def pour(request: bytes, context: Any) -> AsyncIterator[bytes]:
-        for _ in range(PIECES):
+    async def produce(request: bytes, context: Any) -> AsyncIterator[bytes]:
+        for _ in range(CHUNKS):
             sent.add()
-            yield PIECE
+            yield CHUNK
 
-    handlers = {"Pour": grpc.unary_stream_rpc_method_handler(pour)}
+    handlers = {"Pour": grpc.unary_stream_rpc_method_handler(produce)}
     async with pairing.meeting(handlers) as channel:
-        pieces = aiter(channel.unary_stream(f"/{SERVICE}/Pour")(b"", timeout=WAIT_S))
-        assert await anext(pieces) == PIECE
+        chunks = aiter(channel.unary_stream(f"/{SERVICE}/Pour")(b"", timeout=WAIT_S))
+        assert await anext(chunks) == CHUNK
         assert await sent.settled() < BUFFERED_MAX
-        assert len([piece async for piece in pieces]) == PIECES - 1
+        assert len([chunk async for chunk in chunks]) == CHUNKS - 1
 
 
-async def test_a_client_waits_for_a_server_that_does_not_read(pairing: Pairing) -> None:
-    sent = Count()
+async def test_slow_server_applies_backpressure_to_the_client(pairing: Pairing) -> None:
+    sent = SentCounter()
     may_read = asyncio.Event()
 
-    async def swallow(requests: Any, context: Any) -> bytes:
+    async def consume(requests: Any, context: Any) -> bytes:
         await may_read.wait()
         return b"%d" % len([request async for request in requests])
 
-    async def pour() -> AsyncIterator[bytes]:
-        for _ in range(PIECES):
+    async def produce() -> AsyncIterator[bytes]:
+        for _ in range(CHUNKS):
             sent.add()
-            yield PIECE
+            yield CHUNK
 
-    handlers = {"Swallow": grpc.stream_unary_rpc_method_handler(swallow)}
+    handlers = {"Swallow": grpc.stream_unary_rpc_method_handler(consume)}
     async with pairing.meeting(handlers) as channel:
-        call = channel.stream_unary(f"/{SERVICE}/Swallow")(pour(), timeout=WAIT_S)
+        call = channel.stream_unary(f"/{SERVICE}/Swallow")(produce(), timeout=WAIT_S)
         assert await sent.settled() < BUFFERED_MAX
         may_read.set()
-        assert await call == b"%d" % PIECES
+        assert await call == b"%d" % CHUNKS
 
 
-async def test_a_stream_that_nobody_reads_leaves_the_others_of_its_connection_alone(
+async def test_blocked_stream_does_not_block_others_on_its_connection(
     pairing: Pairing,
 ) -> None:
-    sent = Count()
+    sent = SentCounter()
 
-    async def pour(request: bytes, context: Any) -> AsyncIterator[bytes]:
-        for _ in range(PIECES):
+    async def produce(request: bytes, context: Any) -> AsyncIterator[bytes]:
+        for _ in range(CHUNKS):
             sent.add()
-            yield PIECE
+            yield CHUNK
 
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
     handlers = {
-        "Pour": grpc.unary_stream_rpc_method_handler(pour),
+        "Pour": grpc.unary_stream_rpc_method_handler(produce),
         "Echo": grpc.unary_unary_rpc_method_handler(echo),
     }
     async with pairing.meeting(handlers) as channel:
         call = channel.unary_stream(f"/{SERVICE}/Pour")(b"", timeout=WAIT_S)
-        assert await call.read() == PIECE
+        assert await call.read() == CHUNK
         await sent.settled()
         for size in (1, 100_000):
             request = bytes(size)
@@ -104,7 +104,7 @@ async def test_a_stream_that_nobody_reads_leaves_the_others_of_its_connection_al
         call.cancel()
 
 
-async def test_many_calls_share_a_connection_and_each_gets_its_own_answer(
+async def test_multiplexed_calls_each_get_their_own_response(
     pairing: Pairing,
 ) -> None:
     async def echo(request: bytes, context: Any) -> bytes:

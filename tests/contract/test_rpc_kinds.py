@@ -81,7 +81,7 @@ def path(method: str) -> str:
     return f"/{SERVICE}/{method}"
 
 
-async def these(*requests: bytes) -> AsyncIterator[bytes]:
+async def stream_of(*requests: bytes) -> AsyncIterator[bytes]:
     for request in requests:
         await asyncio.sleep(0)
         yield request
@@ -95,7 +95,7 @@ async def read_all(call: Any) -> list[bytes]:
 
 
 @pytest.mark.parametrize("method", ["Echo", "LightEcho", "LightWait"])
-async def test_one_request_has_one_response(pairing: Pairing, method: str) -> None:
+async def test_unary_call(pairing: Pairing, method: str) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         call = channel.unary_unary(path(method))(b"abc", timeout=10)
         assert await call == b"abc"
@@ -108,7 +108,7 @@ async def test_one_request_has_one_response(pairing: Pairing, method: str) -> No
 
 
 @pytest.mark.parametrize("method", ["Split", "SplitByWrite"])
-async def test_one_request_has_many_responses(pairing: Pairing, method: str) -> None:
+async def test_server_streaming_call(pairing: Pairing, method: str) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         split = channel.unary_stream(path(method))
         assert [part async for part in split(b"abcde", timeout=10)] == [b"ab", b"cd", b"e"]
@@ -120,12 +120,12 @@ async def test_one_request_has_many_responses(pairing: Pairing, method: str) -> 
 
 
 @pytest.mark.parametrize("method", ["Join", "JoinByRead"])
-async def test_many_requests_have_one_response(pairing: Pairing, method: str) -> None:
+async def test_client_streaming_call(pairing: Pairing, method: str) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         join = channel.stream_unary(path(method))
-        assert await join(these(b"ab", b"", b"c"), timeout=10) == b"abc"
+        assert await join(stream_of(b"ab", b"", b"c"), timeout=10) == b"abc"
         assert await join(iter([b"ab", b"c"]), timeout=10) == b"abc"
-        assert await join(these(), timeout=10) == b""
+        assert await join(stream_of(), timeout=10) == b""
         call = join(timeout=10)
         await call.write(b"x")
         await call.write(b"y")
@@ -134,11 +134,11 @@ async def test_many_requests_have_one_response(pairing: Pairing, method: str) ->
 
 
 @pytest.mark.parametrize("method", ["Mirror", "MirrorByRead"])
-async def test_many_requests_have_many_responses(pairing: Pairing, method: str) -> None:
+async def test_bidirectional_streaming_call(pairing: Pairing, method: str) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         mirror = channel.stream_stream(path(method))
-        assert [part async for part in mirror(these(b"a", b"b"), timeout=10)] == [b"a", b"b"]
-        assert [part async for part in mirror(these(), timeout=10)] == []
+        assert [part async for part in mirror(stream_of(b"a", b"b"), timeout=10)] == [b"a", b"b"]
+        assert [part async for part in mirror(stream_of(), timeout=10)] == []
         call = mirror(timeout=10)
         for part in (b"1", b"", b"3"):
             await call.write(part)
@@ -148,7 +148,7 @@ async def test_many_requests_have_many_responses(pairing: Pairing, method: str) 
         assert await call.code() is Code.OK
 
 
-async def test_nothing_is_written_after_the_end_of_writing(pairing: Pairing) -> None:
+async def test_write_after_done_writing_fails(pairing: Pairing) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         call = channel.stream_stream(path("Mirror"))(timeout=10)
         await call.write(b"a")
@@ -160,7 +160,7 @@ async def test_nothing_is_written_after_the_end_of_writing(pairing: Pairing) -> 
             await call.write(b"c")
 
 
-async def test_a_server_answers_on_after_the_client_has_said_all(pairing: Pairing) -> None:
+async def test_server_keeps_responding_after_client_half_close(pairing: Pairing) -> None:
     async def late(requests: Any, context: Any) -> AsyncIterator[bytes]:
         count = len([request async for request in requests])
         for number in range(count):
@@ -173,7 +173,7 @@ async def test_a_server_answers_on_after_the_client_has_said_all(pairing: Pairin
         assert await read_all(call) == [b"0", b"1", b"2"]
 
 
-async def test_a_server_may_end_before_the_client_has_said_all(pairing: Pairing) -> None:
+async def test_server_may_finish_before_client_half_close(pairing: Pairing) -> None:
     async def enough(requests: Any, context: Any) -> AsyncIterator[bytes]:
         async for request in requests:
             yield request
@@ -190,7 +190,7 @@ async def test_a_server_may_end_before_the_client_has_said_all(pairing: Pairing)
 
 
 @pytest.mark.parametrize("size", [0, 1, 16_379, 65_535, 70_000, MESSAGE_BYTES_MAX])
-async def test_messages_of_any_size_pass_both_ways(pairing: Pairing, size: int) -> None:
+async def test_messages_of_any_size_round_trip(pairing: Pairing, size: int) -> None:
     message = random.Random(size).randbytes(size)
     async with pairing.meeting(HANDLERS) as channel:
         assert await channel.unary_unary(path("Echo"))(message, timeout=20) == message
@@ -198,7 +198,7 @@ async def test_messages_of_any_size_pass_both_ways(pairing: Pairing, size: int) 
         assert await read_all(mirrored) == [message, b"", message]
 
 
-async def test_a_request_over_the_servers_limit_exhausts_a_resource(pairing: Pairing) -> None:
+async def test_request_over_the_server_limit_is_resource_exhausted(pairing: Pairing) -> None:
     async with pairing.meeting(HANDLERS) as channel:
         for kind in ("Echo", "Join"):
             call: Any = (
@@ -218,7 +218,7 @@ async def test_a_request_over_the_servers_limit_exhausts_a_resource(pairing: Pai
         assert await channel.unary_unary(path("Echo"))(b"next", timeout=10) == b"next"
 
 
-async def test_a_response_over_the_clients_limit_exhausts_a_resource(pairing: Pairing) -> None:
+async def test_response_over_the_client_limit_is_resource_exhausted(pairing: Pairing) -> None:
     async def large(request: bytes, context: Any) -> bytes:
         return bytes(MESSAGE_BYTES_MAX + 1)
 
@@ -230,7 +230,7 @@ async def test_a_response_over_the_clients_limit_exhausts_a_resource(pairing: Pa
         assert "Received message larger than max" in (error.value.details() or "")
 
 
-async def test_what_is_too_large_to_send_exhausts_a_resource(pairing: Pairing) -> None:
+async def test_message_over_the_send_limit_is_resource_exhausted(pairing: Pairing) -> None:
     async with (
         pairing.serving(HANDLERS, send_max=1_000) as serving,
         pairing.channel(serving.address, send_max=2_000) as channel,

@@ -14,7 +14,7 @@ NAME = "an.Example"
 Status = health_pb2.HealthCheckResponse.ServingStatus
 
 
-async def test_health_is_asked_for_and_watched(pairing: Pairing) -> None:
+async def test_health_check_and_watch(pairing: Pairing) -> None:
     health = Health()
 
     def add(server: Any) -> None:
@@ -31,7 +31,7 @@ async def test_health_is_asked_for_and_watched(pairing: Pairing) -> None:
         assert (await anext(watch)).status == Status.NOT_SERVING
         health.end()
         async with asyncio.timeout(CALL_S):
-            assert [answer.status async for answer in watch] == []
+            assert [response.status async for response in watch] == []
 
 
 async def test_reflection_lists_services_and_describes_them(pairing: Pairing) -> None:
@@ -46,7 +46,7 @@ async def test_reflection_lists_services_and_describes_them(pairing: Pairing) ->
         call = stub.ServerReflectionInfo(timeout=CALL_S)
         await call.write(reflection_pb2.ServerReflectionRequest(list_services=""))
         listed = await call.read()
-        assert [it.name for it in listed.list_services_response.service] == sorted(names)
+        assert [service.name for service in listed.list_services_response.service] == sorted(names)
         wanted = reflection_pb2.ServerReflectionRequest(file_containing_symbol=names[0])
         await call.write(wanted)
         described = await call.read()

@@ -36,7 +36,7 @@ def path(method: str) -> str:
     return f"/{SERVICE}/{method}"
 
 
-def app(metadata: Any) -> list[tuple[str, Any]]:
+def custom_metadata(metadata: Any) -> list[tuple[str, Any]]:
     """Return the test's own metadata pairs, sorted by key with values in their original order."""
     return sorted(
         ((key, value) for key, value in metadata if key in dict(PAIRS)), key=lambda pair: pair[0]
@@ -62,63 +62,63 @@ def stream(behaviour: Any) -> dict[str, Any]:
     return {"Call": grpc.unary_stream_rpc_method_handler(behaviour)}
 
 
-async def test_metadata_goes_with_the_request(pairing: Pairing) -> None:
-    seen = []
+async def test_request_metadata_reaches_the_server(pairing: Pairing) -> None:
+    received = []
 
-    async def look(request: bytes, context: Any) -> bytes:
-        seen.append(app(context.invocation_metadata()))
+    async def record_metadata(request: bytes, context: Any) -> bytes:
+        received.append(custom_metadata(context.invocation_metadata()))
         return b""
 
-    async with pairing.meeting(unary(look)) as channel:
+    async with pairing.meeting(unary(record_metadata)) as channel:
         call = channel.unary_unary(path("Call"))
         await call(b"", metadata=PAIRS, timeout=10)
         await call(b"", metadata=grpc.aio.Metadata(*PAIRS), timeout=10)
         await call(b"", timeout=10)
-    assert seen == [app(PAIRS), app(PAIRS), []]
+    assert received == [custom_metadata(PAIRS), custom_metadata(PAIRS), []]
 
 
-async def test_metadata_comes_before_and_after_the_response(pairing: Pairing) -> None:
-    async def tell(request: bytes, context: Any) -> bytes:
+async def test_initial_and_trailing_metadata_reach_the_client(pairing: Pairing) -> None:
+    async def send_metadata(request: bytes, context: Any) -> bytes:
         await context.send_initial_metadata(PAIRS)
         context.set_trailing_metadata(PAIRS)
         return b"answer"
 
-    async with pairing.meeting(unary(tell)) as channel:
+    async with pairing.meeting(unary(send_metadata)) as channel:
         call = channel.unary_unary(path("Call"))(b"", timeout=10)
-        assert app(await call.initial_metadata()) == app(PAIRS)
-        assert app(await call.trailing_metadata()) == app(PAIRS)
+        assert custom_metadata(await call.initial_metadata()) == custom_metadata(PAIRS)
+        assert custom_metadata(await call.trailing_metadata()) == custom_metadata(PAIRS)
         assert (await call.initial_metadata())["raw-bin"] == bytes(range(256))
         assert list((await call.initial_metadata()).get_all("twice")) == ["one", "two"]
         assert await call == b"answer"
 
 
-async def test_initial_metadata_comes_before_the_first_message_is_there(pairing: Pairing) -> None:
-    may_go = asyncio.Event()
+async def test_initial_metadata_arrives_before_the_first_message(pairing: Pairing) -> None:
+    release = asyncio.Event()
 
-    async def tell(request: bytes, context: Any) -> AsyncIterator[bytes]:
+    async def send_metadata(request: bytes, context: Any) -> AsyncIterator[bytes]:
         await context.send_initial_metadata((("plain", "early"),))
-        await may_go.wait()
+        await release.wait()
         yield b"late"
 
-    async with pairing.meeting(stream(tell)) as channel:
+    async with pairing.meeting(stream(send_metadata)) as channel:
         call = channel.unary_stream(path("Call"))(b"", timeout=10)
-        assert app(await call.initial_metadata()) == [("plain", "early")]
-        may_go.set()
+        assert custom_metadata(await call.initial_metadata()) == [("plain", "early")]
+        release.set()
         assert [part async for part in call] == [b"late"]
 
 
-async def test_initial_metadata_is_sent_once(pairing: Pairing) -> None:
-    async def tell(request: bytes, context: Any) -> bytes:
+async def test_sending_initial_metadata_twice_fails(pairing: Pairing) -> None:
+    async def send_metadata(request: bytes, context: Any) -> bytes:
         await context.send_initial_metadata(())
         await context.send_initial_metadata(())
         return b""
 
-    async with pairing.meeting(unary(tell)) as channel:
+    async with pairing.meeting(unary(send_metadata)) as channel:
         assert (await failure(channel.unary_unary(path("Call"))(b""))).code() is Code.UNKNOWN
 
 
 @pytest.mark.parametrize("key", ["Upper", "with space", "k\u00fc", ""])
-async def test_metadata_with_a_bad_key_is_refused(pairing: Pairing, key: str) -> None:
+async def test_invalid_metadata_key_is_rejected(pairing: Pairing, key: str) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
@@ -130,7 +130,7 @@ async def test_metadata_with_a_bad_key_is_refused(pairing: Pairing, key: str) ->
 
 
 @pytest.mark.parametrize("details", DETAILS)
-async def test_details_arrive_as_they_were_said(pairing: Pairing, details: str) -> None:
+async def test_status_details_arrive_unchanged(pairing: Pairing, details: str) -> None:
     async def fail(request: bytes, context: Any) -> bytes:
         await context.abort(Code.FAILED_PRECONDITION, details, PAIRS)
         raise AssertionError("unreachable")
@@ -139,11 +139,11 @@ async def test_details_arrive_as_they_were_said(pairing: Pairing, details: str) 
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
         assert error.code() is Code.FAILED_PRECONDITION
         assert error.details() == details
-        assert app(error.trailing_metadata()) == app(PAIRS)
-        assert app(error.initial_metadata()) == []
+        assert custom_metadata(error.trailing_metadata()) == custom_metadata(PAIRS)
+        assert custom_metadata(error.initial_metadata()) == []
 
 
-async def test_spaces_around_details_survive_but_fail_the_call_from_grpcio_to_h2(
+async def test_whitespace_around_details_survives_except_from_grpcio_to_h2(
     pairing: Pairing,
 ) -> None:
     async def fail(request: bytes, context: Any) -> bytes:
@@ -160,7 +160,9 @@ async def test_spaces_around_details_survive_but_fail_the_call_from_grpcio_to_h2
 
 
 @pytest.mark.parametrize("code", [code for code in Code if code is not Code.OK])
-async def test_every_status_arrives(pairing: Pairing, code: grpc.StatusCode) -> None:
+async def test_every_status_code_reaches_the_client(
+    pairing: Pairing, code: grpc.StatusCode
+) -> None:
     async def fail(request: bytes, context: Any) -> bytes:
         context.set_code(code)
         context.set_details("why")
@@ -179,7 +181,7 @@ async def test_every_status_arrives(pairing: Pairing, code: grpc.StatusCode) -> 
             assert (await call.code(), await call.details()) == (code, "why")
 
 
-async def test_a_call_is_aborted_after_messages(pairing: Pairing) -> None:
+async def test_stream_can_be_aborted_after_messages(pairing: Pairing) -> None:
     async def some(request: bytes, context: Any) -> AsyncIterator[bytes]:
         yield b"one"
         yield b"two"
@@ -192,24 +194,24 @@ async def test_a_call_is_aborted_after_messages(pairing: Pairing) -> None:
         with pytest.raises(grpc.aio.AioRpcError) as error:
             await call.read()
         assert (error.value.code(), error.value.details()) == (Code.DATA_LOSS, "gone")
-        assert app(error.value.trailing_metadata()) == [("plain", "value")]
+        assert custom_metadata(error.value.trailing_metadata()) == [("plain", "value")]
         assert await call.code() is Code.DATA_LOSS
 
 
-async def test_nothing_follows_an_abort_that_the_handler_swallows(pairing: Pairing) -> None:
-    async def stubborn(request: bytes, context: Any) -> bytes:
+async def test_abort_takes_effect_even_if_the_handler_catches_it(pairing: Pairing) -> None:
+    async def catch_abort(request: bytes, context: Any) -> bytes:
         try:
             await context.abort(Code.ABORTED, "first")
         except BaseException:
             return b"still here"
         return b""
 
-    async with pairing.meeting(unary(stubborn)) as channel:
+    async with pairing.meeting(unary(catch_abort)) as channel:
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
         assert (error.code(), error.details()) == (Code.ABORTED, "first")
 
 
-async def test_a_method_that_is_not_there_is_unimplemented(pairing: Pairing) -> None:
+async def test_unknown_method_is_unimplemented(pairing: Pairing) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
@@ -227,7 +229,7 @@ async def test_a_method_that_is_not_there_is_unimplemented(pairing: Pairing) -> 
             assert error.details() == "Method not found!"
 
 
-async def test_a_handlers_exception_is_unknown(pairing: Pairing) -> None:
+async def test_handler_exception_becomes_status_unknown(pairing: Pairing) -> None:
     async def fail(request: bytes, context: Any) -> bytes:
         raise KeyError("a \N{SNOWMAN}")
 
@@ -242,7 +244,7 @@ async def test_a_handlers_exception_is_unknown(pairing: Pairing) -> None:
             assert error.details() == "Unexpected <class 'KeyError'>: 'a \N{SNOWMAN}'"
 
 
-async def test_an_exception_after_messages_is_unknown(pairing: Pairing) -> None:
+async def test_exception_after_messages_becomes_status_unknown(pairing: Pairing) -> None:
     async def fail(request: bytes, context: Any) -> AsyncIterator[bytes]:
         yield b"one"
         raise ValueError("two")
@@ -256,7 +258,7 @@ async def test_an_exception_after_messages_is_unknown(pairing: Pairing) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 100_000])
-async def test_a_message_of_any_size_is_serialized_once(pairing: Pairing, size: int) -> None:
+async def test_serializers_handle_messages_of_any_size(pairing: Pairing, size: int) -> None:
     def parse(raw: bytes) -> list[str]:
         return [raw.decode()]
 
@@ -280,10 +282,10 @@ async def test_a_message_of_any_size_is_serialized_once(pairing: Pairing, size: 
         codecs = {"request_serializer": serialize, "response_deserializer": parse}
         assert await channel.unary_unary(path("Call"), **codecs)(text, timeout=10) == text
         stream = channel.unary_stream(path("Stream"), **codecs)(text, timeout=10)
-        assert [answer async for answer in stream] == [text, text]
+        assert [response async for response in stream] == [text, text]
 
 
-async def test_a_request_that_cannot_be_parsed_fails(pairing: Pairing) -> None:
+async def test_unparsable_request_fails_the_call(pairing: Pairing) -> None:
     def parse(raw: bytes) -> str:
         return raw.decode()
 
@@ -297,7 +299,7 @@ async def test_a_request_that_cannot_be_parsed_fails(pairing: Pairing) -> None:
         assert await call(b"next", timeout=10) == b"next"
 
 
-async def test_a_response_that_cannot_be_parsed_is_internal_with_h2_and_none_with_grpcio(
+async def test_unparsable_response_is_internal_with_h2_and_none_with_grpcio(
     pairing: Pairing,
 ) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
@@ -312,12 +314,10 @@ async def test_a_response_that_cannot_be_parsed_is_internal_with_h2_and_none_wit
             assert (await failure(call(b"\xff", timeout=10))).code() is Code.INTERNAL
 
 
-@pytest.mark.parametrize("answer", [5, b"5"], ids=["a number", "bytes"])
-async def test_a_response_that_cannot_be_serialized_fails_the_call(
-    pairing: Pairing, answer: Any
-) -> None:
+@pytest.mark.parametrize("response", [5, b"5"], ids=["a number", "bytes"])
+async def test_unserializable_response_fails_the_call(pairing: Pairing, response: Any) -> None:
     async def give(request: bytes, context: Any) -> Any:
-        return answer
+        return response
 
     handlers = {"Call": grpc.unary_unary_rpc_method_handler(give, response_serializer=str.encode)}
     async with pairing.meeting(handlers) as channel:
@@ -325,7 +325,7 @@ async def test_a_response_that_cannot_be_serialized_fails_the_call(
         assert code in (Code.UNKNOWN, Code.INTERNAL)
 
 
-async def test_a_request_that_cannot_be_serialized_raises_with_h2_and_is_empty_with_grpcio(
+async def test_unserializable_request_raises_with_h2_and_is_empty_with_grpcio(
     pairing: Pairing,
 ) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
@@ -342,15 +342,15 @@ async def test_a_request_that_cannot_be_serialized_raises_with_h2_and_is_empty_w
         assert await call("next", timeout=10) == b"next"
 
 
-async def test_a_server_knows_who_calls(pairing: Pairing) -> None:
-    async def who(request: bytes, context: Any) -> bytes:
+async def test_server_sees_the_peer_address(pairing: Pairing) -> None:
+    async def peer_address(request: bytes, context: Any) -> bytes:
         return str(context.peer()).encode()
 
-    async with pairing.meeting(unary(who)) as channel:
+    async with pairing.meeting(unary(peer_address)) as channel:
         assert (await channel.unary_unary(path("Call"))(b"")).startswith(b"ipv4:127.0.0.1:")
 
 
-async def test_callbacks_tell_of_the_end_on_both_sides(pairing: Pairing) -> None:
+async def test_done_callbacks_run_on_both_sides(pairing: Pairing) -> None:
     served = asyncio.Event()
     called = asyncio.Event()
 

@@ -17,7 +17,7 @@ Code = grpc.StatusCode
 CALL_S = 10.0
 
 
-class Authority:
+class CertificateAuthority:
     """A CA that issues test certificates."""
 
     def __init__(self, directory: Path) -> None:
@@ -29,94 +29,96 @@ class Authority:
 
 
 @pytest.fixture
-def ours(tmp_path: Path) -> Authority:
-    return Authority(tmp_path / "ours")
+def ca(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path / "ours")
 
 
-async def who(request: bytes, context: Any) -> bytes:
+async def identify_client(request: bytes, context: Any) -> bytes:
     names = context.auth_context()["x509_common_name"]
     return b",".join(names) + b" by " + context.auth_context()["transport_security_type"][0]
 
 
-HANDLERS = {"Who": grpc.unary_unary_rpc_method_handler(who)}
+HANDLERS = {"Who": grpc.unary_unary_rpc_method_handler(identify_client)}
 
 
-async def ask(channel: Any) -> bytes:
-    answer: bytes = await channel.unary_unary(f"/{SERVICE}/Who")(b"", timeout=CALL_S)
-    return answer
+async def call_identify(channel: Any) -> bytes:
+    response: bytes = await channel.unary_unary(f"/{SERVICE}/Who")(b"", timeout=CALL_S)
+    return response
 
 
-async def refusal(channel: Any) -> grpc.StatusCode:
+async def failure_code(channel: Any) -> grpc.StatusCode:
     """Make a call that must fail, and return its status code."""
     with pytest.raises(grpc.aio.AioRpcError) as failed:
-        await ask(channel)
+        await call_identify(channel)
     return failed.value.code()
 
 
-async def test_a_server_knows_the_name_in_its_clients_certificate(
-    pairing: Pairing, ours: Authority
+async def test_server_sees_the_client_certificate_common_name(
+    pairing: Pairing, ca: CertificateAuthority
 ) -> None:
     async with (
-        pairing.serving(HANDLERS, tls=ours.certificate("server")) as serving,
-        pairing.channel(serving.address, tls=ours.certificate("alice", "admins")) as channel,
+        pairing.serving(HANDLERS, tls=ca.certificate("server")) as serving,
+        pairing.channel(serving.address, tls=ca.certificate("alice", "admins")) as channel,
     ):
-        assert await ask(channel) == b"alice by ssl"
+        assert await call_identify(channel) == b"alice by ssl"
 
 
-async def test_a_client_of_another_authority_is_turned_away(
-    pairing: Pairing, ours: Authority, tmp_path: Path
+async def test_client_certificate_from_another_ca_is_rejected(
+    pairing: Pairing, ca: CertificateAuthority, tmp_path: Path
 ) -> None:
-    stranger = Authority(tmp_path / "theirs").certificate("stranger")
-    server = ours.certificate("server")
-    forged = dataclasses.replace(stranger, ca=server.ca)
+    untrusted = CertificateAuthority(tmp_path / "theirs").certificate("stranger")
+    server = ca.certificate("server")
+    forged = dataclasses.replace(untrusted, ca=server.ca)
     async with (
         pairing.serving(HANDLERS, tls=server) as serving,
         pairing.channel(serving.address, tls=forged) as channel,
     ):
-        assert await refusal(channel) is Code.UNAVAILABLE
+        assert await failure_code(channel) is Code.UNAVAILABLE
 
 
-async def test_a_server_of_another_authority_is_not_trusted(
-    pairing: Pairing, ours: Authority, tmp_path: Path
+async def test_server_certificate_from_another_ca_is_rejected(
+    pairing: Pairing, ca: CertificateAuthority, tmp_path: Path
 ) -> None:
-    impostor = Authority(tmp_path / "theirs").certificate("server")
+    untrusted = CertificateAuthority(tmp_path / "theirs").certificate("server")
     async with (
-        pairing.serving(HANDLERS, tls=impostor) as serving,
-        pairing.channel(serving.address, tls=ours.certificate("alice")) as channel,
+        pairing.serving(HANDLERS, tls=untrusted) as serving,
+        pairing.channel(serving.address, tls=ca.certificate("alice")) as channel,
     ):
-        assert await refusal(channel) is Code.UNAVAILABLE
+        assert await failure_code(channel) is Code.UNAVAILABLE
 
 
-async def test_a_server_at_another_address_than_its_certificates_is_not_trusted(
-    pairing: Pairing, ours: Authority
+async def test_server_certificate_for_another_address_is_rejected(
+    pairing: Pairing, ca: CertificateAuthority
 ) -> None:
-    elsewhere = ours.certificate("server", address="127.0.0.9")
+    wrong_address = ca.certificate("server", address="127.0.0.9")
     async with (
-        pairing.serving(HANDLERS, tls=elsewhere) as serving,
-        pairing.channel(serving.address, tls=ours.certificate("alice")) as channel,
+        pairing.serving(HANDLERS, tls=wrong_address) as serving,
+        pairing.channel(serving.address, tls=ca.certificate("alice")) as channel,
     ):
-        assert await refusal(channel) is Code.UNAVAILABLE
+        assert await failure_code(channel) is Code.UNAVAILABLE
 
 
-async def test_a_client_may_expect_another_name(pairing: Pairing, ours: Authority) -> None:
-    named = ours.certificate("server", address="store.example")
+async def test_client_can_override_the_expected_server_name(
+    pairing: Pairing, ca: CertificateAuthority
+) -> None:
+    named = ca.certificate("server", address="store.example")
     async with (
         pairing.serving(HANDLERS, tls=named) as serving,
         pairing.channel(
-            serving.address, tls=ours.certificate("alice"), server_name="store.example"
+            serving.address, tls=ca.certificate("alice"), server_name="store.example"
         ) as channel,
     ):
-        assert await ask(channel) == b"alice by ssl"
+        assert await call_identify(channel) == b"alice by ssl"
 
 
-@pytest.mark.parametrize("is_server_secret", [True, False])
-async def test_plain_and_secret_do_not_meet(
-    pairing: Pairing, ours: Authority, is_server_secret: bool
+@pytest.mark.parametrize("is_server_tls", [True, False])
+async def test_plaintext_and_tls_peers_cannot_connect(
+    pairing: Pairing, ca: CertificateAuthority, is_server_tls: bool
 ) -> None:
-    server = ours.certificate("server") if is_server_secret else None
-    client = None if is_server_secret else ours.certificate("alice")
+    server = ca.certificate("server") if is_server_tls else None
+    client = None if is_server_tls else ca.certificate("alice")
     async with (
         pairing.serving(HANDLERS, tls=server) as serving,
         pairing.channel(serving.address, tls=client) as channel,
     ):
-        assert await refusal(channel) in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
+        assert await failure_code(channel) in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)

@@ -29,9 +29,9 @@ FAULTS = st.builds(
 
 
 def reconcile_pod(view: View, pod: Pod) -> Iterator[Action]:
-    pods_by_uid = {each.metadata.name: each for each in view.all(ResourceClaim)}
+    claims_by_name = {each.metadata.name: each for each in view.all(ResourceClaim)}
     templates = {each.metadata.name: each for each in view.all(ResourceClaimTemplate)}
-    return pod_claims.reconcile(pod_claims.Observed(pod, pods_by_uid, templates))
+    return pod_claims.reconcile(pod_claims.Observed(pod, claims_by_name, templates))
 
 
 def schedule_and_run(world: World) -> int:

@@ -229,9 +229,9 @@ def add_devices(cluster: Cluster) -> None:
         spec = {"driver": "d", "pool": pool, "nodeName": name, "devices": [{"name": "one"}]}
         tree = {"metadata": {"name": name}, "spec": spec}
         cluster.devices.set_slice(msgspec.convert(tree, ResourceSlice))
-    expected = {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}
+    request = {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}
     for name in "pqrstu":
-        spec = {"devices": {"requests": [{"name": "r", "exactly": expected}]}}
+        spec = {"devices": {"requests": [{"name": "r", "exactly": request}]}}
         meta = {"name": name, "namespace": "default", "uid": name}
         obj = msgspec.convert({"metadata": meta, "spec": spec}, ResourceClaim)
         cluster.devices.set_claim(obj)
