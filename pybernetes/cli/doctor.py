@@ -2,7 +2,9 @@
 
 import argparse
 
-from .arguments import Commands
+from pybernetes.cluster.spec import load
+
+from .arguments import Commands, data_dir, existing
 
 PORT_MAX = 65535
 
@@ -26,4 +28,6 @@ def _address(text: str) -> tuple[str, int]:
 def _doctor(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.doctor.report import run
 
-    return run(arguments)
+    is_named = arguments.name is not None or arguments.data_dir is not None
+    spec = existing(arguments) if is_named or load(data_dir(arguments)) else None
+    return run(spec, arguments.outside, as_json=arguments.json)

@@ -20,13 +20,12 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from pybernetes.component import crashes, unused_memory
 from pybernetes.component.pids import pidfd_open, thread_states
-from pybernetes.operations.systemd.service import notify_started
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
@@ -38,9 +37,6 @@ from .pki.renewal import Renewal
 from .plan import NETWORK, processes, uses_network
 from .spec import ClusterError, ClusterSpec, load
 
-if TYPE_CHECKING:
-    from pybernetes.operations.backup.schedule import Schedule
-
 STOP_GRACE_S = 8.0
 """Between SIGTERM and SIGKILL; longer than a service's own drain."""
 CLOSED_FROM_S = 0.5
@@ -49,10 +45,20 @@ PIPE_BYTES = 65_536
 STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
 
+class Backups(Protocol):
+    """Scheduled backups, which the supervisor polls."""
+
+    def poll(self, spec: ClusterSpec, let_go: Callable[[], None], *, is_ready: bool) -> None: ...
+
+    def stop(self) -> None: ...
+
+
 class Supervisor:
     """One for each cluster."""
 
-    def __init__(self, spec: ClusterSpec, held: Sequence[socket.socket]) -> None:
+    def __init__(
+        self, spec: ClusterSpec, held: Sequence[socket.socket], load_backups: Callable[[], Backups]
+    ) -> None:
         """`held` is open while the cluster is up; the first one is the control socket."""
         self._spec = spec
         self._held = held
@@ -60,7 +66,8 @@ class Supervisor:
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
         self._renewal = Renewal()
-        self._backups: Schedule | None = None
+        self._load_backups = load_backups
+        self._backups: Backups | None = None
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
         self._watchers: list[socket.socket] = []
@@ -71,7 +78,7 @@ class Supervisor:
         self._has_network = False
         """Whether a rootless cluster's network is watched, or known to be forbidden."""
 
-    def run(self, issuing: Issuing, owner: int | None = None) -> None:
+    def run(self, issuing: Issuing, owner: int | None, notify_started: Callable[[], None]) -> None:
         """Start everything, keep it running until SIGTERM or `owner`'s end, end everything.
 
         `owner` is a pid. Raises ClusterError when the cluster is up already, there is no such
@@ -138,9 +145,7 @@ class Supervisor:
 
     def _poll_backups(self) -> None:
         if self._backups is None and self._spec.backup_to:
-            from pybernetes.operations.backup.schedule import Schedule
-
-            self._backups = Schedule()
+            self._backups = self._load_backups()
         if self._backups is not None:
             apiserver = self._processes.children.get("apiserver")
             is_ready = apiserver is not None and apiserver.state == "ready"

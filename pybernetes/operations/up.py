@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pybernetes.cluster import (
     cleanup,
@@ -48,6 +48,9 @@ from . import external_etcd, resizing
 from .backup import progress
 from .machines import local
 from .systemd import service as systemd
+
+if TYPE_CHECKING:
+    from .backup.schedule import Schedule
 
 STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 3.0
@@ -344,11 +347,17 @@ def supervise(
     wait_for_scope()  # systemd has worked during the import
     set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     try:
-        Supervisor(spec, held).run(issuing, owner)
+        Supervisor(spec, held, _load_backups).run(issuing, owner, systemd.notify_started)
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def _load_backups() -> "Schedule":
+    from .backup.schedule import Schedule
+
+    return Schedule()
 
 
 def _wait_ready(

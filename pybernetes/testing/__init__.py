@@ -1,1 +1,1 @@
-"""Fakes, simulators and harnesses; imported by tests only."""
+"""Test programs for users: sample CSI and DRA drivers, and the store's robustness test."""

@@ -83,7 +83,7 @@ class Churn:
 class Outcome:
     """What came of it."""
 
-    oom_kill_file: int = 0
+    kills: int = 0
     reached: int = 0
     """How often the pods that stayed reached their Service."""
     lost: list[str] = field(default_factory=list)
@@ -110,7 +110,7 @@ async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
                 life = lives.create_task(_come_and_go(pods, after_s))
                 life.add_done_callback(lambda _: free.release())
         over.set()
-        outcome.oom_kill_file = await killing
+        outcome.kills = await killing
         said = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
         outcome.lost = [line for line in said.splitlines() if line.startswith("lost")]
         outcome.reached = int(said[said.rindex("reached") :].split()[1])
@@ -224,7 +224,7 @@ def main() -> int:
             outcome = asyncio.run(run(cluster, churn))
             took_s = time.monotonic() - began_s
     sys.stdout.write(
-        f"{churn.pods} pods came and went in {took_s:.0f} s, {outcome.oom_kill_file} agents were killed;"
+        f"{churn.pods} pods came and went in {took_s:.0f} s, {outcome.kills} agents were killed;"
         f" the Service was reached {outcome.reached} times, and not {len(outcome.lost)} times;"
         f" {outcome.restarts} restarts{os.linesep}"
     )

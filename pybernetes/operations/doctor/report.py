@@ -1,31 +1,27 @@
 """Runs the checks of `pybernetes doctor`, and prints their results."""
 
-import argparse
 import asyncio
 import json
 import sys
 from collections.abc import Iterator
 
-from pybernetes.cli.arguments import data_dir, existing
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.diagnosis.core.findings import printable
 from pybernetes.services.nodeagent.runtime.choice import detect_runtime, recorded_runtime
 
 from .checks import ERROR, OK, Check
 
 
-def run(arguments: argparse.Namespace) -> int:
+def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: bool) -> int:
     """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError."""
-    is_named = arguments.name is not None or arguments.data_dir is not None
-    spec = existing(arguments) if is_named or load(data_dir(arguments)) else None
     checks = []
-    for each in _checks(spec, arguments.outside):
+    for each in _checks(spec, outside):
         checks.append(each)
-        if not arguments.json:
+        if not as_json:
             print(printable(f"{each.status:<9}{each.name:<12}{each.message}"), flush=True)
             if each.fix:
                 print(printable(f"{'':<21}Fix: {each.fix}"))
-    if arguments.json:
+    if as_json:
         print(json.dumps({"checks": [each._asdict() for each in checks]}))
     return int(any(each.status == ERROR for each in checks))
 

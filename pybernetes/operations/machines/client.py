@@ -106,7 +106,7 @@ def _next_key(certificate: Path) -> Path:
 
 
 def _new_public_key(certificate: Path) -> bytes:
-    from pybernetes.cluster.pki import issuer as pki  # loads the cryptography package
+    from pybernetes.cluster.pki import issuer  # loads the cryptography package
 
     return issuer.public_key(_next_key(certificate))
 

@@ -1,7 +1,7 @@
 """Where a node may create cgroups: anywhere as root, or rootless in a delegated systemd scope.
 
-`pybernetes up` creates that scope (`pybernetes.operations.systemd.scope`), and so imports this module
-before anything slow. Source: systemd's CGROUP_DELEGATION.md.
+`pybernetes up` creates that scope (`pybernetes.operations.systemd.scope`), and so imports this
+module before anything slow. Source: systemd's CGROUP_DELEGATION.md.
 """
 
 import os

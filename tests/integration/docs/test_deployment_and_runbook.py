@@ -1,7 +1,6 @@
 """The commands of docs/deployment.md and docs/runbook.md, on lab machines."""
 
 import json
-from pathlib import Path
 
 import pytest
 

@@ -1,7 +1,6 @@
 """The examples of docs/testing.md and the README pass: each is a file of one pytest run."""
 
 import re
-from pathlib import Path
 
 import pytest
 

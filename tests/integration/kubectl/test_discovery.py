@@ -1,6 +1,5 @@
 """What kubectl knows of the cluster as a whole: kinds, versions, documents, nodes, rights."""
 
-from pathlib import Path
 
 import yaml
 

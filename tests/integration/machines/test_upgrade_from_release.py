@@ -6,7 +6,6 @@ The releases are installed from this repository's history, with dependencies fro
 import json
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 import yaml
