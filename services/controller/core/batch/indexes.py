@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
 Ranges: TypeAlias = tuple[tuple[int, int], ...]
-"""First and last index of each range, in order; no two touch."""
+"""The first and last index of each range, sorted; ranges neither overlap nor touch."""
 
 
 def parse(text: str | None, completions: int) -> Ranges:
-    """Return the indexes below `completions` that `text` names; what cannot be read is left out."""
+    """Parse the indexes below `completions`; malformed parts are skipped."""
     found = []
     for part in text.split(",") if text else ():
         first, _, last = part.partition("-")
@@ -23,7 +23,7 @@ def parse(text: str | None, completions: int) -> Ranges:
 
 
 def format(ranges: Ranges) -> str:
-    """Spell ranges as a Job's status does: two neighbours are no range."""
+    """Format ranges as in a Job's status: two adjacent indexes are `1,2`, not `1-2`."""
     return ",".join(
         str(first) if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
         for first, last in ranges
@@ -31,7 +31,7 @@ def format(ranges: Ranges) -> str:
 
 
 def union(ranges: Iterable[tuple[int, int]]) -> Ranges:
-    """Return everything that is in any of the ranges."""
+    """Merge overlapping and adjacent ranges."""
     joined: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
         if joined and first <= joined[-1][1] + 1:
@@ -47,18 +47,17 @@ def of(indexes: Iterable[int]) -> Ranges:
 
 
 def has(ranges: Ranges, index: int) -> bool:
-    """Say whether an index is in one of the ranges."""
     place = bisect_right(ranges, (index + 1,)) - 1
     return place >= 0 and index <= ranges[place][1]
 
 
 def total(ranges: Ranges) -> int:
-    """Return how many indexes there are."""
+    """Return the number of indexes in the ranges."""
     return sum(last - first + 1 for first, last in ranges)
 
 
 def common(left: Ranges, right: Ranges) -> int:
-    """Return how many indexes are in both."""
+    """Return the size of the intersection."""
     return total(left) + total(right) - total(union((*left, *right)))
 
 

@@ -1,10 +1,12 @@
 """The Job reconciler: runs pods until enough have succeeded, and counts them exactly.
 
-Each pass takes the finalizer off pods that the status accounts for, writes one new status, and then
-makes or removes pods.
+Each reconcile removes the finalizer from pods that the status accounts for, writes the status once,
+and then creates or deletes pods.
+
 Source: Kubernetes pkg/controller/job/job_controller.go.
-Differs: what a Job is going to end with is written before its pods are deleted, lest a crash
-between the two makes failures of them.
+
+Differs: the interim condition is written before the pods are deleted, so that a crash in between
+does not count them as failed.
 """
 
 from collections.abc import Iterable, Iterator
@@ -36,16 +38,16 @@ from .tracking import Counts, Step
 
 MANAGER = "kubernetes.io/job-controller"
 BURST = 500
-"""Pods made or removed in one pass. Source: MaxPodCreateDeletePerSync."""
+"""The most pods created or deleted in one reconcile. Source: MaxPodCreateDeletePerSync."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     job: Job
     pods: tuple[Pod, ...]
-    """Ours that have not ended or are not counted, and orphans whose labels may match."""
+    """Owned pods that are unfinished or uncounted, and orphans whose labels may match."""
     failures: Failures
     now: datetime
 
@@ -56,7 +58,7 @@ def is_ours(job: Job) -> bool:
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Count, report, then make or remove pods."""
+    """Count the pods, update the status, then create or delete pods."""
     job = seen.job
     if job_conditions.finished(job) is not None or not is_ours(job):
         return
@@ -66,7 +68,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         return
     mine = yield from claim(job, job.spec.selector, seen.pods, TRACKING)
     if any(controller_of(pod.metadata) is None for pod in mine):
-        return  # to be counted as soon as they are seen to be ours
+        return  # adopted pods are counted once the cache shows their ownerReference
     counts = tracking.count(job, mine)
     interim = job_conditions.interim(job)
     new = None if interim else job_conditions.decide(job, mine, counts, seen.now)
@@ -89,7 +91,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _scale(seen: Observed, mine: list[Pod], counts: Counts) -> Iterator[Action]:
-    """Have as many active pods as may run at once, and no more than are still needed."""
+    """Keep as many pods active as parallelism allows and the remaining completions need."""
     job, spec = seen.job, seen.job.spec
     active = [pod for pod in mine if pods.is_active(pod)]
     wanted = _wanted(job, len(active), counts)
@@ -134,14 +136,14 @@ def _wanted(job: Job, active: int, counts: Counts) -> int:
 
 
 def _pending(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Iterator[int]:
-    """Yield the first indexes that nobody works on and that are not over."""
+    """Yield the lowest unfinished indexes that have no active pod."""
     taken = indexes.of(index for pod in busy if (index := index_of(pod)) is not None)
     over = indexes.union((*counts.completed_indexes, *(counts.failed_indexes or ()), *taken))
     yield from islice(indexes.absent(over, job.spec.completions or 0), missing)
 
 
 def _index_until(replaced: Pod | None) -> datetime | None:
-    """Return until when the index of a failed pod must wait for the next one."""
+    """Return when the backoff of a failed pod's index expires."""
     return (
         None
         if replaced is None

@@ -1,8 +1,9 @@
 """The terminal conditions of a Job.
 
-First a condition that says what it is going to be, FailureTarget or SuccessCriteriaMet; the final
-one, Failed or Complete, once every pod has ended and is counted.
-Source: Kubernetes pkg/controller/job/job_controller.go (syncJob), whose order of checks this is.
+An interim condition comes first: FailureTarget or SuccessCriteriaMet. The final one, Failed or
+Complete, follows once every pod has terminated and is counted.
+
+Source: Kubernetes pkg/controller/job/job_controller.go (syncJob), with the same order of checks.
 """
 
 from collections.abc import Iterable
@@ -21,12 +22,12 @@ _DEFAULT_BACKOFF_LIMIT = 6
 
 
 def finished(job: Job) -> JobCondition | None:
-    """Return the condition with which a Job has ended."""
+    """Return the Job's Complete or Failed condition, if it has one."""
     return next((found for found in job.status.conditions if _holds(found, FINAL.values())), None)
 
 
 def interim(job: Job) -> JobCondition | None:
-    """Return the condition that says what a Job is going to end with."""
+    """Return the Job's SuccessCriteriaMet or FailureTarget condition, if it has one."""
     for type_ in ("SuccessCriteriaMet", "FailureTarget"):
         for found in job.status.conditions:
             if _holds(found, (type_,)):
@@ -35,7 +36,7 @@ def interim(job: Job) -> JobCondition | None:
 
 
 def is_failure(found: JobCondition | None) -> bool:
-    """Whether the Job is going to end with Failed."""
+    """Whether the interim condition is FailureTarget."""
     return found is not None and found.type == "FailureTarget"
 
 
@@ -46,7 +47,7 @@ def _holds(condition: JobCondition, types: Iterable[str]) -> bool:
 def condition(
     type_: str, reason: str, message: str, now: datetime, *, status: str = "True"
 ) -> JobCondition:
-    """Return a condition that has just changed."""
+    """Return a condition that transitions now."""
     return JobCondition(
         type=type_,
         status=status,
@@ -94,7 +95,7 @@ def _failure(job: Job, mine: list[Pod], counts: Counts, now: datetime) -> tuple[
 
 
 def _restarted(job: Job, mine: list[Pod]) -> int:
-    """Return how often containers have been started again, where pods go on after failures."""
+    """Return the total container restarts of unfinished pods, with restartPolicy OnFailure."""
     if job.spec.template.spec.restart_policy != "OnFailure":
         return 0
     return sum(
@@ -106,7 +107,7 @@ def _restarted(job: Job, mine: list[Pod]) -> int:
 
 
 def deadline(job: Job) -> datetime | None:
-    """Return when a Job must have ended; None: it may take its time, or is suspended."""
+    """Return when activeDeadlineSeconds expires; None if unset, not started or suspended."""
     seconds, start = job.spec.active_deadline_seconds, job.status.start_time
     if seconds is None or start is None or job.spec.suspend:
         return None
@@ -114,7 +115,7 @@ def deadline(job: Job) -> datetime | None:
 
 
 def _is_complete(job: Job, mine: list[Pod], counts: Counts) -> bool:
-    """Whether enough pods succeeded; without a number one is enough, when the others have ended."""
+    """Whether no pod is active and enough succeeded; one is enough if completions is unset."""
     if any(pods.is_active(pod) for pod in mine):
         return False
     if job.spec.completions is None:

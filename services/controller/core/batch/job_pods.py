@@ -26,55 +26,54 @@ _GENERATED_PREFIX_MAX = 58
 
 
 def is_of_job(ref: OwnerReference | None) -> bool:
-    """Whether a Job of batch/v1 is the owner; others have Jobs, too."""
+    """Whether the owner is a batch/v1 Job; other API groups have a kind Job too."""
     return ref is not None and (ref.api_version, ref.kind) == ("batch/v1", "Job")
 
 
 def is_tracked(pod: Pod) -> bool:
-    """Whether the pod is still to be counted."""
+    """Whether the pod still has the tracking finalizer."""
     return TRACKING in pod.metadata.finalizers
 
 
 def matters(pod: Pod) -> bool:
-    """Whether a Job has to look at the pod: not once it has ended and is counted."""
+    """Whether the pod is unfinished or not yet counted."""
     return is_tracked(pod) or not pods.is_terminal(pod)
 
 
 def is_terminating(pod: Pod) -> bool:
-    """Whether the pod is deleted and has not ended yet."""
+    """Whether the pod is being deleted but has not reached a terminal phase."""
     return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
 
 
 def was_removed(pod: Pod) -> bool:
-    """Whether the Job itself did away with the pod, as too many: that is no failure."""
+    """Whether the Job controller deleted the pod as surplus, which is not a failure."""
     return pod.metadata.deletion_timestamp is not None and not is_tracked(pod)
 
 
 def replaces_failed_only(spec: JobSpec) -> bool:
-    """Whether a pod must have ended before another takes its place."""
+    """Whether a pod must reach a terminal phase before it is replaced."""
     return spec.pod_replacement_policy == "Failed" or spec.pod_failure_policy is not None
 
 
 def has_failed(spec: JobSpec, pod: Pod) -> bool:
-    """Whether the pod counts as failed; a deleted one does at once, unless its end is awaited."""
+    """Whether the pod counts as failed; a terminating pod does unless `replaces_failed_only`."""
     if pods.is_terminal(pod):
         return pod.status.phase == "Failed"
     return pod.metadata.deletion_timestamp is not None and not replaces_failed_only(spec)
 
 
 def is_indexed(spec: JobSpec) -> bool:
-    """Whether each pod works on one index."""
     return spec.completion_mode == "Indexed"
 
 
 def index_of(pod: Pod) -> int | None:
-    """Return the index that the pod works on."""
+    """Return the pod's completion index."""
     text = pod.metadata.annotations.get(INDEX, "")
     return int(text) if text.isdecimal() else None
 
 
 def failures_before(pod: Pod, annotation: str = FAILURES) -> int:
-    """Return how often the pod's index had failed before the pod was made."""
+    """Return how often the pod's index had failed before the pod was created."""
     text = pod.metadata.annotations.get(annotation, "")
     return int(text) if text.isdecimal() and int(text) < 2**31 else 0
 
@@ -85,7 +84,7 @@ def all_failures_before(pod: Pod) -> int:
 
 
 def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> Json:
-    """Return a pod as the template says; `replaced` is the last one that failed at this index."""
+    """Build a pod from the template; `replaced` is the last failed pod of this index."""
     template, name = job.spec.template, job.metadata.name
     found, notes = dict(template.metadata.labels), dict(template.metadata.annotations)
     spec = tree_of(template.spec)
@@ -113,7 +112,7 @@ def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> 
 
 
 def _told_index(container: Json) -> Json:
-    """Return the container with a variable for its index, unless it has one of that name."""
+    """Add JOB_COMPLETION_INDEX to the container's env, unless it is already set."""
     variables = container.get("env") or []
     if any(each["name"] == _VARIABLE for each in variables):
         return container
@@ -131,7 +130,7 @@ def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
 
 
 def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
-    """Return the pods to remove: those without a place of their own, then the cheapest to lose."""
+    """Return the pods to delete: invalid or duplicate indexes first, then by deletion rank."""
     ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, {}))
     misplaced = list(_misplaced(spec, ranked)) if is_indexed(spec) else []
     uids = {pod.metadata.uid for pod in misplaced}
@@ -140,7 +139,7 @@ def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
 
 
 def _misplaced(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
-    """Yield pods without a valid index, and all but the dearest of those that share one."""
+    """Yield pods without a valid index, and all but the highest-ranked pod of each index."""
     taken: set[int] = set()
     for pod in reversed(ranked):
         index = index_of(pod)

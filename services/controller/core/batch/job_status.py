@@ -19,7 +19,7 @@ from .job_pods import is_indexed, is_terminating
 from .tracking import Counts, Step, uncounted
 
 UNCOUNTED_MAX = 500
-"""Uids in a status at once: some 20 kB. Source: MaxUncountedPods."""
+"""The most uids in uncountedTerminatedPods: about 20 kB. Source: MaxUncountedPods."""
 
 
 def report(
@@ -30,10 +30,10 @@ def report(
     new: JobCondition | None,
     now: datetime,
 ) -> Iterator[Action]:
-    """Write the status if anything changed, and tell humans of what did.
+    """Write the status if it changed, and record Events for the transitions.
 
-    Pods whose step is RELEASE have lost their finalizer by now. `new` is the condition that the Job
-    has just reached.
+    Pods whose step is RELEASE have already lost their finalizer. `new` is the condition that the
+    Job has just reached.
     """
     now = now.replace(microsecond=0)
     active = [pod for pod in mine if pods.is_active(pod)]
@@ -61,7 +61,7 @@ def report(
 
 
 def _counted(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
-    """Return the status with pods counted that have no finalizer, and those that ended recorded."""
+    """Move released pods into the counters, and add finished pods to the uncounted lists."""
     recorded = uncounted(job)
     held = {uid for uid, step in steps.items() if step is not Step.RELEASE}
     succeeded = [uid for uid in recorded.succeeded if uid in held]
@@ -105,7 +105,7 @@ def _ended(
 
 
 def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, list[RecordEvent]]:
-    """Say whether the Job rests; its time begins anew when it goes on."""
+    """Update the Suspended condition; startTime is reset when the Job resumes."""
     before = next((found for found in status.conditions if found.type == "Suspended"), None)
     is_halted = before is not None and before.status == "True"
     if bool(job.spec.suspend) == is_halted:
@@ -119,7 +119,7 @@ def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, l
 
 
 def _with(status: JobStatus, new: JobCondition) -> JobStatus:
-    """Return the status with a condition set, in its old place if it had one."""
+    """Return the status with a condition set, keeping its position if it exists."""
     found = [new if each.type == new.type else each for each in status.conditions]
     if new not in found:
         found.append(new)
@@ -127,6 +127,6 @@ def _with(status: JobStatus, new: JobCondition) -> JobStatus:
 
 
 def _tree(status: JobStatus) -> Json:
-    """Return a merge patch; what is absent in the lists of pods is taken out there, too."""
+    """Return a merge patch that also clears the empty lists of uncountedTerminatedPods."""
     recorded = status.uncounted_terminated_pods or UncountedTerminatedPods()
     return replacement_patch(status) | {"uncountedTerminatedPods": replacement_patch(recorded)}

@@ -18,15 +18,15 @@ from .job_pods import TRACKING, is_of_job, is_tracked
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one pod depends on."""
+    """The inputs of one pod's reconcile."""
 
     pod: Pod
     job: Job | None
-    """The Job that controls the pod, if there is still one."""
+    """The Job that controls the pod, if it still exists."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Take the finalizer off, unless a Job still has to count the pod."""
+    """Remove the finalizer, unless a Job still has to count the pod."""
     ref = controller_of(seen.pod.metadata)
     if not is_tracked(seen.pod) or (ref is not None and not is_of_job(ref)):
         return

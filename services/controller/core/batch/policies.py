@@ -19,20 +19,20 @@ from .indexes import Ranges
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """What one failed pod means for its Job."""
+    """The podFailurePolicy result for one failed pod."""
 
     action: str = "Count"
     message: str = ""
-    """Why the whole Job fails, with the action FailJob."""
+    """The Job's failure message, if the action is FailJob."""
 
     @property
     def counts(self) -> bool:
-        """Whether it uses up a part of the back-off limit."""
+        """Whether the failure counts towards the backoff limit."""
         return self.action != "Ignore"
 
 
 def failure(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
-    """Return what the first rule that matches says; without one a failure counts."""
+    """Return the result of the first matching rule; the default action is Count."""
     for number, rule in enumerate(policy.rules if policy else ()):
         if why := _matches(rule, pod):
             message = f"{why} matching {rule.action} rule at index {number}"
@@ -41,7 +41,7 @@ def failure(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
 
 
 def _matches(rule: PodFailurePolicyRule, pod: Pod) -> str:
-    """Return what a rule finds in a pod, in words; nothing if it does not match."""
+    """Describe how the rule matches the pod; empty if it does not match."""
     name = f"{pod.metadata.namespace}/{pod.metadata.name}"
     if rule.on_exit_codes is not None:
         statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
@@ -69,7 +69,7 @@ def _names(wanted: PodFailurePolicyOnExitCodesRequirement, container: str, code:
 
 
 def success(spec: JobSpec, succeeded: Ranges) -> str:
-    """Return which rule of the success policy is met, in words; nothing if none is."""
+    """Describe which successPolicy rule is met; empty if none is."""
     if spec.success_policy is None or not succeeded:
         return ""
     for number, rule in enumerate(spec.success_policy.rules):

@@ -13,29 +13,29 @@ from pybernetes.machinery.dataclass import dataclass
 _MINUTE = timedelta(minutes=1)
 
 MISSED_MAX = 100
-"""More missed starts mean that a clock is wrong, or that nobody ran the loop for long."""
+"""More missed starts indicate clock skew or a long controller outage."""
 
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """The newest start that has come and was not made; starts before it are passed over."""
+    """The most recent unmet scheduled time; earlier missed starts are skipped."""
 
     at: datetime
     missed: int
-    """About how many starts were missed, this one included."""
+    """The approximate number of missed starts, this one included."""
 
 
 def schedule_of(cronjob: CronJob) -> tuple[cron.Schedule, tzinfo]:
-    """Return the schedule and its zone. Raises ValueError if either makes no sense."""
+    """Return the schedule and its time zone. Raises ValueError if either is invalid."""
     text, zone = cronjob.spec.schedule, cronjob.spec.time_zone
-    if text.startswith(("TZ=", "CRON_TZ=")):  # kept from before it was forbidden
+    if text.startswith(("TZ=", "CRON_TZ=")):  # legacy syntax that validation now rejects
         setting, _, text = text.partition(" ")
         zone = setting.partition("=")[2]
     return cron.parse(text.strip()), zone_of(zone)
 
 
 def zone_of(name: str | None) -> tzinfo:
-    """Return a zone. Raises ValueError if there is none of that name."""
+    """Return the named time zone, UTC by default. Raises ValueError if it is unknown."""
     if not name:
         return UTC
     from zoneinfo import ZoneInfo
@@ -47,9 +47,9 @@ def zone_of(name: str | None) -> tzinfo:
 
 
 def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due | None:
-    """Return the start that is due. Raises ValueError if the schedule never comes.
+    """Return the start that is due. Raises ValueError if the schedule never fires.
 
-    What the schedule names before `set_at`, when it was set, was never meant.
+    Scheduled times before `set_at`, when the schedule was last changed, are ignored.
     """
     schedule, zone = schedule_of(cronjob)
     since = _since(cronjob, now)
@@ -81,7 +81,7 @@ def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
 
 
 def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetime) -> datetime:
-    """Return the last start up to now; `first` is one. Few steps, however many there are."""
+    """Binary-search the last scheduled time up to now; `first` is a known one."""
     newest, before, after = first, first, now
     while after - before >= _MINUTE:
         middle = before + (after - before) / 2
@@ -98,5 +98,5 @@ def _step(schedule: cron.Schedule) -> timedelta:
 
 
 def _since(cronjob: CronJob, now: datetime) -> datetime:
-    """Return from when on starts are due: since the last one, or since there is the CronJob."""
+    """Return the last schedule time, or else the CronJob's creation time."""
     return cronjob.status.last_schedule_time or cronjob.metadata.creation_timestamp or now

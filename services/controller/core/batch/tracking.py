@@ -1,8 +1,9 @@
 """Job tracking: counts each pod exactly once, despite crashes and deletions.
 
-A pod that ends keeps its finalizer until its outcome is in the Job's status: first its uid, or its
-index, is recorded there; then the finalizer goes; then the uid becomes a part of the count. So a
-pod is there to be seen, or recorded, or counted.
+A finished pod keeps its finalizer until its outcome is in the Job's status. First its uid or index
+is recorded there, then the finalizer is removed, then the uid is moved into the counter. So at any
+time a pod still exists, is recorded, or is counted.
+
 Source: Kubernetes pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizers).
 """
 
@@ -29,7 +30,7 @@ from .job_pods import (
 
 
 class Step(Enum):
-    """What comes next for a pod that has the finalizer."""
+    """The next step for a pod that has the tracking finalizer."""
 
     KEEP = "it is not over"
     SUCCEEDED = "it is recorded as succeeded"
@@ -39,21 +40,23 @@ class Step(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """What a Job's pods have come to, with those that are not in its status yet."""
+    """A Job's pod results, including those that are not in its status yet."""
 
     succeeded: int
     failed: int
     recorded_indexes: Ranges = ()
-    """Indexes that the status says are completed."""
+    """The indexes in status.completedIndexes."""
     completed_indexes: Ranges = ()
     failed_indexes: Ranges | None = None
-    """None: the Job has no back-off limit for each index."""
+    """None if the Job has no backoffLimitPerIndex."""
     replaced: Mapping[int, Pod] = field(default_factory=dict)
-    """The last failed pod of each index that awaits another pod, which counts on from it."""
+    """The last failed pod of each index awaiting a replacement, which inherits its failure
+    count.
+    """
 
 
 def count(job: Job, mine: Iterable[Pod]) -> Counts:
-    """Count the pods that have ended, recorded or not."""
+    """Count the finished pods, whether or not the status records them."""
     status, spec = job.status, job.spec
     mine = [pod for pod in mine if _has_place(job, pod)]
     recorded = uncounted(job)
@@ -83,10 +86,10 @@ def uncounted(job: Job) -> UncountedTerminatedPods:
 
 
 def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
-    """Return what comes next for one pod that has the finalizer.
+    """Return the next step for a pod that has the tracking finalizer.
 
-    `target` is the condition that the Job is ending with, if it is: with FailureTarget all pods
-    that have not succeeded are failures, with SuccessCriteriaMet those that still run are nothing.
+    `target` is the Job's interim condition, if any. With FailureTarget, all pods that have not
+    succeeded count as failed; with SuccessCriteriaMet, running pods are not counted.
     """
     recorded, uid = uncounted(job), pod.metadata.uid
     if uid in recorded.succeeded or uid in recorded.failed:
@@ -111,19 +114,19 @@ def _index(pod: Pod) -> int:
 
 
 def _has_place(job: Job, pod: Pod) -> bool:
-    """Whether the pod counts: in an Indexed Job only with a valid index."""
+    """Whether the pod counts: in an Indexed Job it needs a valid index."""
     return not is_indexed(job.spec) or 0 <= _index(pod) < (job.spec.completions or 0)
 
 
 def _ends_index(job: Job, pod: Pod) -> bool:
-    """Whether the index of a failed pod is not tried again."""
+    """Whether a pod's failure marks its index as failed, with no further retry."""
     found = policies.failure(job.spec.pod_failure_policy, pod)
     limit = job.spec.backoff_limit_per_index or 0
     return found.action == "FailIndex" or (found.counts and failures_before(pod) >= limit)
 
 
 def _replaced(job: Job, mine: Iterable[Pod], over: Ranges) -> dict[int, Pod]:
-    """Return the last failed pod of each index that has no active one and is not over."""
+    """Return the last failed pod of each unfinished index that has no active pod."""
     mine = list(mine)
     active = {_index(pod) for pod in mine if pods.is_active(pod)}
     found: dict[int, Pod] = {}

@@ -15,14 +15,14 @@ from . import job_conditions
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one Job depends on."""
+    """The inputs of one Job's reconcile."""
 
     job: Job
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete a Job whose time is over, unless it has changed since it was seen."""
+    """Delete a Job whose TTL has expired, with its resourceVersion as a precondition."""
     job, final = seen.job, job_conditions.finished(seen.job)
     seconds = job.spec.ttl_seconds_after_finished
     if seconds is None or final is None or final.last_transition_time is None:

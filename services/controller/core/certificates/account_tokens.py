@@ -1,7 +1,8 @@
 """Reconciles the Secrets that hold ServiceAccount tokens.
 
 Source: Kubernetes pkg/controller/serviceaccount/tokens_controller.go. Differs: the API server
-issues the token, for as long as it can, and it ends with the Secret; so we need no key that signs.
+issues the token, with the maximum lifetime and bound to the Secret, so the controller needs no
+signing key.
 """
 
 import base64
@@ -23,20 +24,20 @@ LIFETIME_S = 1 << 32
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one Secret depends on."""
+    """The inputs of one Secret's reconcile."""
 
     secret: Secret
     account: ServiceAccount | None
-    """None: there is no such account."""
+    """None if the ServiceAccount does not exist."""
     token: str
-    """A new one, if the Secret needs one."""
+    """A newly issued token, if the Secret needs one."""
     authority: str
-    """Certificates in PEM; empty: nothing is published."""
+    """The CA bundle in PEM; if empty, ca.crt is not published."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """A Secret is not there any more, but an account still names it."""
+    """A deleted Secret that a ServiceAccount still references."""
 
     name: str
     account: ServiceAccount
@@ -46,7 +47,7 @@ Seen: TypeAlias = Observed | Gone
 
 
 def reconcile(seen: Seen) -> Iterator[Action]:
-    """Fill the Secret with what a client needs, or delete it with its account."""
+    """Populate the Secret, or delete it if its ServiceAccount does not exist."""
     if isinstance(seen, Gone):
         kept = [tree_of(ref) for ref in seen.account.secrets if ref.name != seen.name]
         if len(kept) < len(seen.account.secrets):
@@ -72,7 +73,7 @@ def needs_token(secret: Secret) -> bool:
 
 
 def request(secret: Secret) -> Json:
-    """Return the TokenRequest for a token that ends with the Secret."""
+    """Return the TokenRequest for a token that is bound to the Secret."""
     meta = secret.metadata
     bound = {"apiVersion": "v1", "kind": "Secret", "name": meta.name, "uid": meta.uid}
     return {

@@ -15,7 +15,7 @@ from ..actions import Action, Patch, RecheckAt, tree_of
 from . import requests
 
 RECHECK_AFTER = timedelta(minutes=1)
-"""Somebody may have been given the right meanwhile."""
+"""The requester may have been granted the permission by then."""
 
 _MESSAGES = {
     "selfnodeclient": "Auto approving self kubelet client certificate after SubjectAccessReview.",
@@ -27,16 +27,16 @@ _SERVING_MESSAGE = "Auto approving the renewal of a kubelet serving certificate 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one request depends on."""
+    """The inputs of one CSR's reconcile."""
 
     request: CertificateSigningRequest
     right: str
-    """The one that the asker has and that is enough, "" if there is none."""
+    """The subresource for which the requester is authorized; empty if none."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Approve, or look again later."""
+    """Approve the CSR, or requeue it."""
     if not seen.right:
         yield RecheckAt(seen.now + RECHECK_AFTER)
         return
@@ -53,7 +53,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def is_open(request: CertificateSigningRequest) -> bool:
-    """Return whether nobody has decided yet, and we might."""
+    """Whether the CSR is pending and has a signer that this controller approves for."""
     signer, annotations = request.spec.signer_name, request.metadata.annotations
     is_renewal = signer == requests.NODE_SERVING and signers.PREVIOUS_CERTIFICATE in annotations
     return (
@@ -64,9 +64,10 @@ def is_open(request: CertificateSigningRequest) -> bool:
 
 
 def rights(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ...]:
-    """Return the rights of which each would be enough: subresources that one may create.
+    """Return the CSR subresources on which `create` permission allows auto-approval.
 
-    `ca` is the signer's certificate in PEM; during a rotation, the other CA follows it.
+    Any one is sufficient. `ca` is the signer's certificate in PEM; during a rotation, the other CA
+    follows it.
     """
     signer, names = request.spec.signer_name, requests.names_of(requests.read(request))
     if requests.fault(signer, names, request.spec.usages):
@@ -82,7 +83,7 @@ def rights(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ..
 
 
 def _was_granted(request: CertificateSigningRequest, ca: bytes) -> bool:
-    """Say whether the CA has signed this subject and these names before; it may have expired."""
+    """Whether the CA has issued a certificate, possibly expired, for this subject and SANs."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 

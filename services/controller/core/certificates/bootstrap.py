@@ -30,7 +30,7 @@ _LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """All that the pass over one token depends on."""
+    """The inputs of one token's reconcile."""
 
     secret: Secret
     now: datetime
@@ -38,7 +38,7 @@ class Token:
 
 @dataclass(frozen=True, slots=True)
 class Signatures:
-    """All that the pass over the signatures depends on."""
+    """The inputs of one reconcile of the cluster-info signatures."""
 
     info: ConfigMap
     tokens: tuple[Secret, ...]
@@ -46,7 +46,7 @@ class Signatures:
 
 
 def clean(seen: Token) -> Iterator[Action]:
-    """Delete a token when its time is up."""
+    """Delete a token when it expires."""
     when = _expiration(seen.secret)
     if when is not None and when <= seen.now:
         yield Delete(seen.secret)
@@ -55,7 +55,9 @@ def clean(seen: Token) -> Iterator[Action]:
 
 
 def sign(seen: Signatures) -> Iterator[Action]:
-    """Sign the cluster's kubeconfig with each token that may, so that its owner can trust it."""
+    """Sign the cluster-info kubeconfig with each signing token, so that its holder can
+    verify it.
+    """
     held = seen.info.data
     if KUBECONFIG not in held:
         return
@@ -70,7 +72,7 @@ def sign(seen: Signatures) -> Iterator[Action]:
 
 
 def _keys(seen: Signatures) -> Iterator[tuple[str, str]]:
-    """Yield id and secret of each token that is good and meant for signing."""
+    """Yield the id and secret of each valid token with usage-bootstrap-signing."""
     for secret in sorted(seen.tokens, key=lambda secret: secret.metadata.name):
         name, expiration = _NAME.fullmatch(secret.metadata.name), _expiration(secret)
         id_, key = _text(secret.data, "token-id"), _text(secret.data, "token-secret")
@@ -83,7 +85,7 @@ def _keys(seen: Signatures) -> Iterator[tuple[str, str]]:
 
 
 def _expiration(secret: Secret) -> datetime | None:
-    """Return when a token ends; one of which nobody can say it has ended."""
+    """Return when a token expires; an unparseable expiration counts as expired."""
     text = _text(secret.data, "expiration")
     try:
         return timestamps.parse(text) if text else None

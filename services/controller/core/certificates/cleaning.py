@@ -1,7 +1,7 @@
 """Deletes CSRs that are no longer needed.
 
-Source: Kubernetes pkg/controller/certificates/cleaner/cleaner.go. Differs: each goes when its time
-comes, not at the next of hourly looks.
+Source: Kubernetes pkg/controller/certificates/cleaner/cleaner.go. Differs: each CSR is deleted when
+it expires, not by an hourly poll.
 """
 
 from collections.abc import Iterator
@@ -14,23 +14,23 @@ from ..actions import Action, Delete, RecheckAt
 from . import requests
 
 DECIDED = timedelta(hours=1)
-"""So long a request stays that has its certificate, or gets none."""
+"""How long an issued, denied or failed CSR is retained."""
 PENDING = timedelta(hours=24)
-"""So long one waits for a decision, or for its signer."""
+"""How long a CSR may wait for approval, or for its signer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one request depends on."""
+    """The inputs of one CSR's reconcile."""
 
     request: CertificateSigningRequest
     expires: datetime | None
-    """When its certificate ends, if it has one."""
+    """When the issued certificate expires, if there is one."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete the request if it is old, or look again when it will be."""
+    """Delete the CSR if it has expired; otherwise requeue it for that time."""
     when = _ends(seen)
     if when is None:
         return

@@ -24,7 +24,7 @@ NODE_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
 NODE_SERVING = "kubernetes.io/kubelet-serving"
 LEGACY = "kubernetes.io/legacy-unknown"
 SIGNERS = (API_CLIENT, NODE_CLIENT, NODE_SERVING, LEGACY, signers.PROXY_SIGNER)
-"""Those for which the cluster's authority signs."""
+"""The signer names for which the cluster CA signs."""
 
 _NODES = ("system:nodes",)
 _NODE = "system:node:"
@@ -33,7 +33,7 @@ _OPTIONAL = frozenset({"digital signature", "key encipherment"})
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Whom a certificate is to name."""
+    """The subject and SANs of a requested certificate."""
 
     common_name: str
     organizations: tuple[str, ...] = ()
@@ -44,14 +44,14 @@ class Names:
 
 
 def read(request: CertificateSigningRequest) -> "X509Request":
-    """Return the request itself. Raises ValueError; the API server has let in none like that."""
+    """Parse spec.request. Raises ValueError, though the API server rejects malformed CSRs."""
     from cryptography import x509
 
     return x509.load_pem_x509_csr(base64.b64decode(request.spec.request))
 
 
 def names_of(asked: "X509Request") -> Names:
-    """Return whom the certificate is to name."""
+    """Return the subject and SANs of a CSR."""
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
@@ -73,7 +73,7 @@ def names_of(asked: "X509Request") -> Names:
 
 
 def alternatives(asked: "X509Request") -> "SubjectAlternativeName | None":
-    """Return the names asked for beside the subject."""
+    """Return the CSR's subjectAltName extension, if it has one."""
     from cryptography import x509
 
     try:
@@ -83,7 +83,7 @@ def alternatives(asked: "X509Request") -> "SubjectAlternativeName | None":
 
 
 def fault(signer: str, names: Names, usages: Sequence[str]) -> str:
-    """Return why a signer does not grant what is asked for; "" if it does."""
+    """Return why the signer rejects these names or usages; empty if they are valid."""
     if signer == API_CLIENT:
         return _client_fault(usages)
     if signer == NODE_CLIENT:
@@ -98,7 +98,7 @@ def fault(signer: str, names: Names, usages: Sequence[str]) -> str:
 def condition(
     request: CertificateSigningRequest, type_: str
 ) -> CertificateSigningRequestCondition | None:
-    """Return a decision about a request; one that is not there any more is none."""
+    """Return the CSR's condition of this type, unless its status is False."""
     return next(
         (
             found
@@ -129,7 +129,7 @@ def _proxy_fault(names: Names, usages: Sequence[str]) -> str:
 
 
 def _node_fault(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
-    """A node is named as such; its server by hosts or addresses, it itself by nothing else."""
+    """Validate a kubelet CSR: a serving certificate needs DNS or IP SANs, a client one has none."""
     if names.organizations != _NODES:
         return "subject organization is not system:nodes"
     if is_server and not names.hosts and not names.addresses:

@@ -22,16 +22,16 @@ ABOUT = (
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     namespace: Namespace
     root_ca: ConfigMap | None
     authority: str
-    """Certificates in PEM; empty: nothing is published."""
+    """The CA bundle in PEM; if empty, nothing is published."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Publish the authority, and restore it if somebody changed it."""
+    """Create the ConfigMap with the CA bundle, and revert changes to it."""
     if seen.namespace.metadata.deletion_timestamp is not None or not seen.authority:
         return
     data = {KEY: seen.authority}

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 VALIDITY = timedelta(days=365)
-"""At most, by default. Source: --cluster-signing-duration."""
+"""The default maximum lifetime. Source: --cluster-signing-duration."""
 VALIDITY_MIN = timedelta(minutes=10)
 BACKDATE = timedelta(minutes=5)
-"""Clocks of others may lag by this much."""
+"""Allows for clock skew."""
 SHORT = timedelta(hours=8)
-"""What is valid for less is valid for all of it, counted from now."""
+"""Shorter lifetimes are not reduced by BACKDATE: they count in full from now."""
 
 _USAGES = {
     "signing": "digital_signature",
@@ -57,7 +57,7 @@ _PURPOSES = {
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """Who signs, in PEM."""
+    """The signing CA's certificate and key, in PEM."""
 
     certificate: bytes
     key: bytes
@@ -65,7 +65,7 @@ class Authority:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one request depends on."""
+    """The inputs of one CSR's reconcile."""
 
     request: CertificateSigningRequest
     authority: Authority
@@ -75,7 +75,7 @@ class Observed:
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Sign what is approved, or say why not. Raises ValueError if the authority has expired."""
+    """Sign an approved CSR, or mark it Failed. Raises ValueError if the CA has expired."""
     if not is_due(seen.request):
         return
     asked = requests.read(seen.request)
@@ -98,7 +98,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def is_due(request: CertificateSigningRequest) -> bool:
-    """Return whether somebody has approved a request to us and it is not done with."""
+    """Whether the CSR is for a built-in signer, approved, and not yet issued, denied or failed."""
     return (
         request.spec.signer_name in requests.SIGNERS
         and not request.status.certificate
@@ -109,7 +109,7 @@ def is_due(request: CertificateSigningRequest) -> bool:
 
 
 def signed(seen: Observed, asked: "x509.CertificateSigningRequest") -> bytes:
-    """Return the certificate, in PEM: the names as asked for, nothing else taken over."""
+    """Return the certificate in PEM; only the subject, SANs and key are copied from the CSR."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
@@ -143,7 +143,7 @@ def _validity(seen: Observed, until: datetime) -> tuple[datetime, datetime]:
     if wanted_s is not None:
         span = min(max(timedelta(seconds=wanted_s), VALIDITY_MIN), span)
     ends = seen.now + (span if span < SHORT else span - BACKDATE)
-    # Nodes renew at 70 % of the whole validity, which must not be over when it is signed.
+    # Nodes renew at 70 % of the validity period; backdating must not put that point in the past.
     return seen.now - min(BACKDATE, seen.validity / 10), min(ends, until)
 
 
@@ -153,7 +153,7 @@ def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bo
     named = {_USAGES[usage] for usage in usages if usage in _USAGES}
     if named:
         flags = {flag: flag in named for flag in _USAGES.values()}
-        if not flags["key_agreement"]:  # these two say something about it only
+        if not flags["key_agreement"]:  # encipher_only and decipher_only require key_agreement
             flags |= {"encipher_only": False, "decipher_only": False}
         yield x509.KeyUsage(**flags), True
     purposes = dict.fromkeys(_PURPOSES[usage] for usage in usages if usage in _PURPOSES)

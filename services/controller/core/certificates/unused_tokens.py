@@ -1,7 +1,7 @@
 """Cleans up auto-generated legacy ServiceAccount tokens that are unused.
 
-Kubernetes before 1.24 made a Secret with a token for every service account, which names it. One
-that was not used for a year is marked as invalid, and deleted after another year.
+Kubernetes before 1.24 created a token Secret for every ServiceAccount and listed it in `secrets`. A
+token that is unused for a year is marked invalid, and deleted after another year.
 
 Source: Kubernetes pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go.
 """
@@ -23,20 +23,20 @@ INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one Secret depends on."""
+    """The inputs of one Secret's reconcile."""
 
     secret: Secret
     is_named: bool
-    """Whether its account names it; nobody else's tokens are cleaned up."""
+    """Whether its ServiceAccount references the Secret; only such tokens are cleaned up."""
     is_mounted: bool
-    """Whether a pod may read it."""
+    """Whether a pod references the Secret."""
     tracked_since: date | None
-    """Since when uses are written down; None: they are not."""
+    """When token usage tracking started; None if it is off."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Mark the token, or delete it; look again the next day."""
+    """Invalidate or delete an unused token; requeue after a day."""
     meta = seen.secret.metadata
     if seen.tracked_since is None or not seen.is_named or meta.deletion_timestamp is not None:
         return
@@ -60,7 +60,7 @@ def _last_use(seen: Observed) -> date:
     days = [seen.tracked_since + timedelta(days=1)]
     if meta.creation_timestamp is not None:
         days.append(meta.creation_timestamp.date())
-    if LAST_USED in meta.labels:  # one that cannot be read may be any day
+    if LAST_USED in meta.labels:  # an unparseable date counts as recent use
         days.append(_day(meta.labels[LAST_USED]) or date.max)
     return max(days)
 

@@ -14,30 +14,30 @@ from .. import pods
 from ..actions import Action, Delete, Patch, tree_of
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
-"""Set by whoever allocates, so that a claim stays while it holds devices."""
+"""Added on allocation, so that a ResourceClaim is not deleted while it holds devices."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     claim: ResourceClaim
     gone: frozenset[str]
-    """Of the pods that it is reserved for, the uids of those that do not need it any more."""
+    """The uids in reservedFor of pods that no longer need the ResourceClaim."""
     is_obsolete: bool
-    """Whether it was made for a pod that does not need it any more."""
+    """Whether the ResourceClaim was generated for a pod that no longer needs it."""
     is_freed: bool
-    """Whether it held devices until a moment ago."""
+    """Whether the ResourceClaim was just deallocated."""
 
 
 def needs_claims(pod: Pod) -> bool:
-    """Whether containers of the pod run, or may still."""
+    """Whether the pod's containers are running or may still run."""
     is_placed = bool(pod.spec.node_name)
     return not pods.is_terminal(pod) and (is_placed or pod.metadata.deletion_timestamp is None)
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Drop reservations; give back devices that nobody uses; then let the claim go if it may."""
+    """Drop stale reservations, deallocate unused devices, then remove the finalizer."""
     claim, status = seen.claim, seen.claim.status
     is_deleted = claim.metadata.deletion_timestamp is not None
     is_held = FINALIZER in claim.metadata.finalizers

@@ -1,8 +1,10 @@
 """Device taint eviction: evicts a pod when one of its DRA devices gets a NoExecute taint.
 
-At once, or when what its claim tolerates ends; the earliest taint counts.
+The pod is evicted immediately, or when the ResourceClaim's toleration expires; the earliest
+deadline wins.
+
 Source: Kubernetes pkg/controller/devicetainteviction. Differs: a toleration without an effect
-covers every taint, as the API's documentation says; Kubernetes overlooks it here.
+matches every taint, as the API documentation specifies; Kubernetes ignores it here.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,20 +33,20 @@ Taints: TypeAlias = Mapping[Device, tuple[DeviceTaint, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     pod: Pod
     claims: tuple[ResourceClaim, ...]
-    """Those that are reserved for the pod."""
+    """The ResourceClaims that are reserved for the pod."""
     taints: Taints
-    """With the effect NoExecute, of the devices of these claims."""
+    """The NoExecute taints on the devices of these ResourceClaims."""
     is_awaited: bool
-    """Whether the pod was to go later when we looked last."""
+    """Whether the previous reconcile scheduled an eviction."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete the pod if its time has come, or look again then."""
+    """Delete the pod if its eviction deadline has passed; otherwise requeue for that time."""
     pod, end = seen.pod, deadline(seen)
     if end is None:
         if seen.is_awaited and not _is_over(pod):
@@ -58,7 +60,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def deadline(seen: Observed) -> datetime | None:
-    """Return until when the pod may keep its devices; None if for ever."""
+    """Return the pod's eviction deadline; None if it has none."""
     if not seen.pod.spec.node_name or _is_over(seen.pod):
         return None
     ends = [
@@ -73,7 +75,7 @@ def deadline(seen: Observed) -> datetime | None:
 
 
 def expelling(found: ResourceSlice | None) -> dict[Device, tuple[DeviceTaint, ...]]:
-    """Return the taints of a slice that end pods, by device."""
+    """Return the NoExecute taints of a ResourceSlice, by device."""
     taints = {}
     if found is not None:
         for device in found.spec.devices:
@@ -85,9 +87,10 @@ def expelling(found: ResourceSlice | None) -> dict[Device, tuple[DeviceTaint, ..
 def _end(
     taint: DeviceTaint, tolerations: tuple[DeviceToleration, ...], now: datetime
 ) -> datetime | None:
-    """Return until when a taint is tolerated; the shortest toleration counts."""
+    """Return until when a taint is tolerated; the shortest toleration wins."""
     limits = [
-        each.toleration_seconds if each.effect else None  # without an effect it has no end
+        # without an effect, a toleration never expires
+        each.toleration_seconds if each.effect else None
         for each in tolerations
         if device_claims.tolerates(each, taint)
     ]
@@ -102,7 +105,7 @@ def _is_over(pod: Pod) -> bool:
 
 
 def _explain(pod: Pod, now: datetime) -> Iterator[Patch]:
-    """Write into the pod why it is deleted, unless it says so already."""
+    """Set the pod's DisruptionTarget condition, unless it is already set."""
     why = PodCondition(
         type="DisruptionTarget",
         status="True",

@@ -1,7 +1,7 @@
 """Creates a pod's ResourceClaims from their templates, and reserves those that it uses.
 
-Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncPod). Differs: a pod that has
-ended gets no new claims.
+Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncPod). Differs: a terminated pod
+gets no new ResourceClaims.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,24 +16,24 @@ from .. import pods
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents, tree_of
 
 MADE_FOR = "resource.kubernetes.io/pod-claim-name"
-"""On claims made from a template: the pod's name for them."""
+"""On generated ResourceClaims: the name of the entry in the pod's spec.resourceClaims."""
 BASE_MAX = 57
-"""Of a generated name; a hyphen and five characters follow."""
+"""The longest generateName prefix; a hyphen and five characters follow."""
 FAILED = "FailedResourceClaimCreation"
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     pod: Pod
     claims: Mapping[str, ResourceClaim]
-    """By name: those that the pod names, and those made for it."""
+    """By name: the ResourceClaims that the pod references or owns."""
     templates: Mapping[str, ResourceClaimTemplate]
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Make the claims that are missing, note their names, and reserve what the pod runs on."""
+    """Create missing ResourceClaims, record their names in the pod status, and reserve them."""
     pod = seen.pod
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return
@@ -56,14 +56,14 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _is_settled(seen: Observed, entry: PodResourceClaim) -> bool:
-    """Whether the pod knows its claim, and it is there."""
+    """Whether the pod's status resolves this entry, and the ResourceClaim exists."""
     name = device_claims.claim_name(seen.pod, entry)
     claim = seen.claims.get(name or "")
     return name == "" or (claim is not None and device_claims.is_usable_by(claim, seen.pod, entry))
 
 
 def _made_for(seen: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
-    """Return the claim that was made before the pod could be told."""
+    """Return a ResourceClaim that was generated but is not in the pod's status yet."""
     for claim in seen.claims.values():
         is_ours = device_claims.owner_uid(claim) == seen.pod.metadata.uid
         if is_ours and claim.metadata.annotations.get(MADE_FOR) == entry.name:
@@ -94,7 +94,7 @@ def _create(seen: Observed, entry: PodResourceClaim, name: str) -> Create | Reco
 
 
 def _base(pod: str, entry: str) -> str:
-    """Return what a claim's name begins with; of long names both parts are cut in proportion."""
+    """Return the generateName prefix; if too long, both parts are truncated in proportion."""
     base = f"{pod}-{entry}-"
     if len(base) <= BASE_MAX:
         return base
@@ -103,7 +103,7 @@ def _base(pod: str, entry: str) -> str:
 
 
 def _reserve(seen: Observed) -> Iterator[Patch]:
-    """Reserve what was allocated for a pod that the scheduler did not place."""
+    """Reserve allocated ResourceClaims for a pod that bypassed the scheduler."""
     pod = seen.pod
     for entry in pod.spec.resource_claims:
         claim = seen.claims.get(device_claims.claim_name(pod, entry) or "")

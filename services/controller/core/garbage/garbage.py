@@ -1,8 +1,8 @@
 """The garbage collector: cascading deletion of dependents, by their owners' propagation policy.
 
-    background   an owner is gone: its dependents are deleted
-    foreground   an owner with finalizer `foregroundDeletion` waits for the dependents that block it
-    orphan       an owner with finalizer `orphan` lets its dependents go, then itself
+- Background: once an owner is deleted, its dependents are deleted.
+- Foreground: an owner with the finalizer `foregroundDeletion` waits for its blocking dependents.
+- Orphan: an owner with the finalizer `orphan` is deleted after its dependents are orphaned.
 
 Source: Kubernetes pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem).
 """
@@ -21,7 +21,7 @@ ORPHAN = "orphan"
 
 
 class Owner(Enum):
-    """What became of an owner that an object names."""
+    """The state of the owner that an ownerReference points to."""
 
     SOLID = "exists, or nobody can tell"
     ABSENT = "is gone"
@@ -30,19 +30,19 @@ class Owner(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     item: Object
     owners: tuple[Owner, ...]
-    """What became of each owner, in the order of the references."""
+    """The state of each owner, in the order of the ownerReferences."""
     dependents: tuple[Object, ...]
-    """All that name the item as an owner."""
+    """All objects with an ownerReference to the item."""
     recheck_at: datetime | None = None
-    """Set if an owner is known from a call only: our caches may never tell that it went."""
+    """Set if an owner was found only by a live read: the caches may never show its deletion."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete the item, or help it go."""
+    """Delete an item without live owners, or process its deletion finalizers."""
     meta = seen.item.metadata
     if meta.deletion_timestamp is not None:
         if ORPHAN in meta.finalizers:
@@ -61,14 +61,14 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             yield RecheckAt(seen.recheck_at)
     elif Owner.WAITING in seen.owners and seen.dependents:
         if any(is_waiting(dependent) for dependent in seen.dependents):
-            yield from _unblock(seen.item)  # a circle: nobody would ever go first
+            yield from _unblock(seen.item)  # break an ownership cycle, which would deadlock
         yield Delete(seen.item, propagation="Foreground")
     else:
         yield Delete(seen.item, propagation=_propagation(meta.finalizers), is_versioned=True)
 
 
 def is_waiting(item: Object) -> bool:
-    """Whether the item is being deleted and waits for its dependents to go first."""
+    """Whether the item is in foreground deletion, waiting for its dependents."""
     meta = item.metadata
     return meta.deletion_timestamp is not None and FOREGROUND in meta.finalizers
 
@@ -82,7 +82,7 @@ def _orphan_dependents(seen: Observed) -> Iterator[Action]:
 
 
 def _forget_owners(seen: Observed) -> Iterator[Action]:
-    """Drop references to owners that are gone or going; the item lives on for the others."""
+    """Remove ownerReferences to absent or deleting owners; the item has other owners."""
     refs = seen.item.metadata.owner_references
     kept = [ref for ref, state in zip(refs, seen.owners, strict=True) if state is Owner.SOLID]
     if len(kept) < len(refs):

@@ -9,26 +9,25 @@ Uid = str
 
 
 class Graph:
-    """All objects by uid, and the dependents of each uid, even of one that never was."""
+    """All objects by uid, and the dependents of each uid, even if that owner does not exist."""
 
     def __init__(self) -> None:
         self._items: dict[Uid, Object] = {}
         self._dependents: dict[Uid, dict[Uid, Object]] = {}
 
     def get(self, uid: Uid) -> Object | None:
-        """Return the object with that uid."""
         return self._items.get(uid)
 
     def dependents(self, uid: Uid) -> tuple[Object, ...]:
-        """Return the objects that name that uid as an owner."""
+        """Return the objects with an ownerReference to this uid."""
         return tuple(self._dependents.get(uid, {}).values())
 
     def uids(self) -> tuple[Uid, ...]:
-        """Return the uids of all objects that a pass may concern."""
+        """Return the uids of all objects that garbage collection may act on."""
         return tuple(uid for uid, item in self._items.items() if _concerns(item))
 
     def change(self, old: Object | None, new: Object | None) -> list[Uid]:
-        """Take one change; return the uids of the objects to look at."""
+        """Apply one watch event; return the uids to enqueue."""
         if old is not None:
             self._remove(old)
         if new is not None:

@@ -1,6 +1,8 @@
 """Namespace deletion: deletes the pods, then all other objects, then finalizes the namespace.
 
-The namespace keeps its finalizer `kubernetes` until nothing is left; the conditions say what is.
+The namespace keeps its `kubernetes` finalizer until it is empty; its conditions report the
+remaining content.
+
 Source: Kubernetes pkg/controller/namespace/deletion, status_condition_utils.go.
 """
 
@@ -19,38 +21,38 @@ from ..actions import Action, DeleteContents, Finalize, Patch, RecheckAt, tree_o
 FINALIZER = "kubernetes"
 
 FINALIZERS_TAKE = timedelta(seconds=15)
-"""How long others may need for their finalizers. Source: finalizerEstimateSeconds."""
+"""The estimated time for other controllers' finalizers. Source: finalizerEstimateSeconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemainingObjects:
-    """What is left of one resource."""
+    """The remaining objects of one resource."""
 
     count: int
     finalizers: tuple[str, ...] = ()
-    """Those of all objects, repeated."""
+    """The finalizers of all objects, with duplicates."""
     is_going: bool = False
     """Whether all of them are being deleted already."""
     grace_s: int = 0
-    """The longest time that one of them may take to end; pods only."""
+    """The longest termination grace period among the objects; pods only."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     namespace: Namespace
     contents: Mapping[Resource, RemainingObjects]
-    """Of every resource with at least one object in the namespace, read just now."""
+    """Freshly listed, for every resource with at least one object in the namespace."""
     now: datetime
     failures: tuple[str, ...] = ()
-    """Why resources could not be listed, or not be deleted in the last pass."""
+    """Errors from listing resources, or from deleting them in the previous reconcile."""
     silent: tuple[str, ...] = ()
-    """Versions of groups, `example.com/v1`, whose extension server does not say what it has."""
+    """Group versions, such as `example.com/v1`, whose aggregated discovery failed."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete what is left and has its turn; say what stays although deleted; finalize at last."""
+    """Delete the remaining content, pods first; report what is stuck; finalize when empty."""
     namespace = seen.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
@@ -68,7 +70,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         yield from _tell(namespace, namespace.status.conditions)
     if staying:
         yield DeleteContents(staying, namespace.metadata.name)
-        yield RecheckAt(seen.now)  # what is gone now need not be told of
+        yield RecheckAt(seen.now)  # immediate deletions may produce no event
 
 
 def _is_pods(resource: Resource) -> bool:
@@ -87,7 +89,7 @@ def _tell(namespace: Namespace, conditions: Sequence[NamespaceCondition]) -> Ite
 
 
 def _estimate(seen: Observed, turn: Mapping[Resource, RemainingObjects]) -> timedelta:
-    """Return how long what is left may still take; nothing if it should be gone by now."""
+    """Estimate how long the remaining deletions take; zero if they are overdue."""
     assert seen.namespace.metadata.deletion_timestamp is not None
     waited = seen.now - seen.namespace.metadata.deletion_timestamp
     grace = timedelta(seconds=max((left.grace_s for left in turn.values()), default=0))
@@ -99,7 +101,7 @@ def _estimate(seen: Observed, turn: Mapping[Resource, RemainingObjects]) -> time
 def _conditions(
     seen: Observed, turn: Mapping[Resource, RemainingObjects], takes: timedelta
 ) -> list[NamespaceCondition]:
-    """Return all conditions: ours as they are now, those of others as they were."""
+    """Return the conditions with this controller's updated and all others unchanged."""
     name = seen.namespace.metadata.name
     failures = [*seen.failures]
     if not takes:
@@ -166,7 +168,7 @@ def _said(
     trouble: tuple[str, str] = ("", ""),
     found: Sequence[str] = (),
 ) -> NamespaceCondition:
-    """Return a condition: the trouble with all that was `found`, else that all is well."""
+    """Return a True condition that lists the problems in `found`; False if there are none."""
     if not found:
         return NamespaceCondition(type=type_, status="False", reason=reason, message=message)
     reason, head = trouble

@@ -13,22 +13,26 @@ from ..actions import Action, Create, RecheckAt
 
 DEFAULT = "default"
 PATIENCE = timedelta(seconds=2)
-"""So long an account waits for what pods mount. A webhook may keep that out for ever."""
+"""How long to wait for kube-root-ca.crt before creating the ServiceAccount anyway: a webhook may
+block the ConfigMap forever.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     namespace: Namespace
     account: ServiceAccount | None
     is_furnished: bool
-    """Whether what pods mount is there: they are let in with the account."""
+    """Whether the ConfigMap that pods mount exists; pods are admitted once the
+    ServiceAccount does.
+    """
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Create the account if it is missing."""
+    """Create the default ServiceAccount if it is missing."""
     meta = seen.namespace.metadata
     if meta.deletion_timestamp is not None or seen.account is not None:
         return

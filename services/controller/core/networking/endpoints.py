@@ -23,31 +23,31 @@ from . import membership
 from .membership import Ports
 
 ADDRESSES_MAX = 1_000
-"""In one object; the rest is left out, and an annotation says so. Source: maxCapacity."""
+"""Per Endpoints object; any more are truncated and OVER_CAPACITY is set. Source: maxCapacity."""
 
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 MANAGER = "endpoint-controller"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
-"""An annotation of Endpoints that are somebody's lock."""
+"""Marks Endpoints that are used as a leader election lock."""
 HEADLESS = "service.kubernetes.io/headless"
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     service: Service | None
-    """None: there is none of this name any more."""
+    """None if the Service does not exist."""
     endpoints: Endpoints | None
     pods: tuple[Pod, ...]
-    """Of this namespace, those whose labels may match."""
+    """The pods in the namespace whose labels may match."""
     is_left_over: bool = False
-    """There was a Service of this name: what people wrote for it goes with it."""
+    """Whether the Service was just deleted; user-created Endpoints are then deleted too."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Make the Endpoints object say who stands behind the Service."""
+    """Sync the Endpoints object with the Service's pods."""
     service, present = seen.service, seen.endpoints
     if service is None:
         if present is None or LEADER in present.metadata.annotations:
@@ -85,7 +85,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _subsets(service: Service, candidates: tuple[Pod, ...]) -> tuple[EndpointSubset, ...]:
-    """Return the addresses, those with the same ports together, sorted."""
+    """Return the addresses, grouped by ports and sorted."""
     everybody = service.spec.publish_not_ready_addresses
     family = membership.families(service)[0]
     ready: dict[Ports, list[EndpointAddress]] = {}
