@@ -25,8 +25,8 @@ TOLERATION_SECONDS = st.lists(st.sampled_from([0, 1000, None]), max_size=4)
 
 def evict(view: View, pod: Pod) -> Iterator[Action]:
     used = [each for each in view.all(ResourceClaim) if device_claims.is_reserved(each, pod)]
-    taints = eviction.expelling(view.get(ResourceSlice, "gpus"))
-    observed = eviction.Observed(pod, tuple(used), taints, is_awaited=False, now=view.now)
+    taints = eviction.no_execute_taints(view.get(ResourceSlice, "gpus"))
+    observed = eviction.Observed(pod, tuple(used), taints, is_eviction_pending=False, now=view.now)
     return eviction.reconcile(observed)
 
 

@@ -56,7 +56,7 @@ class Autoscaling:
                 scale=msgspec.convert(tree, scale_type(Deployment.resource)),
                 error="",
                 pods=pods,
-                rivals=["default/web"],
+                selecting_hpas=["default/web"],
                 readings=readings,
                 history=self._history,
                 settings=RULES,

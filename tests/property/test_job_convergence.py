@@ -13,7 +13,7 @@ from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action, Delete, RecheckAt
 from pybernetes.services.controller.core.batch import job, job_conditions, orphan
 from pybernetes.services.controller.core.batch.backoff import Failures
-from pybernetes.services.controller.core.batch.job_pods import index_of, is_tracked, matters
+from pybernetes.services.controller.core.batch.job_pods import index_of, is_relevant, is_tracked
 from pybernetes.services.controller.core.ownership import controller_of
 from tests.support.controller_world import Faults, Loop, View, World
 
@@ -83,7 +83,7 @@ class Batch:
         for pod in view.all(Pod):
             if controller_of(pod.metadata) is not None:
                 failures = failures.with_pod(owner.spec, pod)
-            if matters(pod):
+            if is_relevant(pod):
                 relevant.append(pod)
         for action in job.reconcile(job.Observed(owner, tuple(relevant), failures, view.now)):
             if isinstance(action, RecheckAt):

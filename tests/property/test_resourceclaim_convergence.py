@@ -89,7 +89,7 @@ def world_of(*, remembers: bool) -> World:
         ended = {pod.metadata.uid for pod in view.all(Pod) if not claims.needs_claims(pod)}
         is_freed = uid in allocated and claim.status.allocation is None
         return claims.reconcile(
-            claims.Observed(claim, frozenset(gone), owner in ended, is_freed=is_freed)
+            claims.Observed(claim, frozenset(gone), owner in ended, was_deallocated=is_freed)
         )
 
     def collect(view: View, claim: ResourceClaim) -> Iterator[Action]:

@@ -32,15 +32,15 @@ from tests.support.controller_world import Faults, Loop, View, World
 
 
 @cache
-def signing_ca() -> signing.Authority:
+def signing_ca() -> signing.SigningCa:
     with TemporaryDirectory() as directory:
         make_ca(Path(directory), FakeClock())
         cert, key = (Path(directory) / name for name in ("ca.crt", "ca.key"))
-        return signing.Authority(cert.read_bytes(), key.read_bytes())
+        return signing.SigningCa(cert.read_bytes(), key.read_bytes())
 
 
 def approve(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
-    if approval.is_open(csr) and approval.rights(csr):
+    if approval.is_pending(csr) and approval.sufficient_permissions(csr):
         yield from approval.reconcile(approval.Observed(csr, "nodeclient", view.now))
 
 

@@ -27,7 +27,7 @@ TimedCounts = tuple[tuple[datetime, int], ...]
 class History:
     """An HPA's recent recommendations and scale events. In memory only: a restart resets it."""
 
-    wishes: TimedCounts = ()
+    recommendations: TimedCounts = ()
     """Replica counts computed from the metrics."""
     added: TimedCounts = ()
     removed: TimedCounts = ()
@@ -36,14 +36,16 @@ class History:
         """Return the history with a recommendation added and those older than the window
         dropped.
         """
-        return History((*_since(self.wishes, now, window_s), (now, replicas)), *self._changes)
+        return History(
+            (*_since(self.recommendations, now, window_s), (now, replicas)), *self._changes
+        )
 
     def with_scale_event(self, change: int, now: datetime, period_s: float) -> "History":
         """Return the history with a scale event added and those older than the period dropped."""
         added, removed = (_since(entries, now, period_s) for entries in self._changes)
         if change > 0:
-            return History(self.wishes, (*added, (now, change)), removed)
-        return History(self.wishes, added, (*removed, (now, -change)))
+            return History(self.recommendations, (*added, (now, change)), removed)
+        return History(self.recommendations, added, (*removed, (now, -change)))
 
     @property
     def _changes(self) -> tuple[TimedCounts, TimedCounts]:
@@ -108,10 +110,16 @@ def stabilize(
     """Apply the stabilization windows to a recommendation; reported in AbleToScale."""
     up_s, down_s = bounds.windows_s
     lowest = min(
-        (desired, *(recommendation for _, recommendation in _since(history.wishes, now, up_s)))
+        (
+            desired,
+            *(recommendation for _, recommendation in _since(history.recommendations, now, up_s)),
+        )
     )
     highest = max(
-        (desired, *(recommendation for _, recommendation in _since(history.wishes, now, down_s)))
+        (
+            desired,
+            *(recommendation for _, recommendation in _since(history.recommendations, now, down_s)),
+        )
     )
     replicas = highest if bounds.up is None else min(max(current, lowest), highest)
     if replicas == desired:

@@ -36,7 +36,7 @@ class Settings:
     down_window_s: float
     """The default scale-down stabilization window."""
     tolerance: float
-    patience: ReadinessDelays
+    readiness_delays: ReadinessDelays
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Observed:
     """Why the scale subresource could not be read."""
     pods: Sequence[Pod]
     """The pods that match the scale's selector."""
-    rivals: Sequence[str]
+    selecting_hpas: Sequence[str]
     """All HPAs that select any of these pods, this one included."""
     readings: Sequence[Reading]
     """One per metric, if `uses_metrics` is true."""
@@ -147,7 +147,11 @@ def _scale(
     """Compute the desired replicas and scale the target; return the new history."""
     hpa, current = observed.hpa, scale.spec.replicas
     bounds = bounds_of(hpa, observed.settings.down_window_s)
-    history = observed.history if observed.history.wishes else History(((observed.now, current),))
+    history = (
+        observed.history
+        if observed.history.recommendations
+        else History(((observed.now, current),))
+    )
     metrics: tuple[MetricStatus, ...] = ()
     if current == 0:
         text = "scaling is disabled since the replica count of the target is zero"
@@ -223,7 +227,7 @@ def _compute_replicas(
         status_replicas=scale.status.replicas,
         pods=observed.pods,
         tolerance=_tolerance(observed.hpa, observed.settings.tolerance),
-        patience=observed.settings.patience,
+        readiness_delays=observed.settings.readiness_delays,
         now=observed.now,
     )
     metric_specs = observed.hpa.spec.metrics
@@ -271,9 +275,9 @@ def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:
     except errors.BadRequest as error:
         text = "couldn't convert selector into a corresponding internal selector object"
         return Failure("InvalidSelector", f"{text}: {error.message}", "")
-    if len(observed.rivals) > 1:
+    if len(observed.selecting_hpas) > 1:
         text = f"pods by selector {selector} are controlled by multiple HPAs"
-        return Failure("AmbiguousSelector", f"{text}: [{' '.join(observed.rivals)}]", "")
+        return Failure("AmbiguousSelector", f"{text}: [{' '.join(observed.selecting_hpas)}]", "")
     return None
 
 

@@ -56,7 +56,7 @@ class Target:
     status_replicas: int
     pods: Sequence[Pod]
     tolerance: Tolerance
-    patience: ReadinessDelays
+    readiness_delays: ReadinessDelays
     now: datetime
 
 
@@ -156,7 +156,7 @@ def _propose_resource(
         if reading.samples is None:
             raise MetricError(f"unable to get metrics for resource {resource}: {reading.error}")
         groups = replicas.group_pods(
-            target.pods, reading.samples, resource, target.patience, target.now
+            target.pods, reading.samples, resource, target.readiness_delays, target.now
         )
         milli = {pod: sample.milli for pod, sample in groups.samples.items()}
         if metric_target.average_value is not None:
@@ -183,7 +183,9 @@ def _propose_resource(
 def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
     if reading.samples is None:
         raise MetricError(f"unable to get metric {source.metric.name}: {reading.error}")
-    groups = replicas.group_pods(target.pods, reading.samples, "", target.patience, target.now)
+    groups = replicas.group_pods(
+        target.pods, reading.samples, "", target.readiness_delays, target.now
+    )
     average = replicas.Average(quantity.milli(source.target.average_value or "0"))
     found = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
     used = average.average({pod: sample.milli for pod, sample in groups.samples.items()})

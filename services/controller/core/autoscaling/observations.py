@@ -53,7 +53,7 @@ def update_history(
             if killed_at is not None:
                 requested = quantity.value(requests.get(status.name, {}).get("memory", "0"))
                 builder.add_oom_kill((pod.metadata.uid, status.name), requested, killed_at)
-    return builder.memory()
+    return builder.build()
 
 
 def oom_killed_at(terminated: ContainerStateTerminated | None) -> datetime | None:
@@ -95,7 +95,7 @@ class _HistoryBuilder:
         self._usage[key[1]] = usage
         self._peaks[key] = peak
 
-    def memory(self) -> UsageHistory:
+    def build(self) -> UsageHistory:
         return UsageHistory(self._usage, self._peaks, self._measured, self._killed)
 
 

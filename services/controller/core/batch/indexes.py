@@ -47,8 +47,8 @@ def of(indexes: Iterable[int]) -> Ranges:
 
 
 def has(ranges: Ranges, index: int) -> bool:
-    place = bisect_right(ranges, (index + 1,)) - 1
-    return place >= 0 and index <= ranges[place][1]
+    position = bisect_right(ranges, (index + 1,)) - 1
+    return position >= 0 and index <= ranges[position][1]
 
 
 def total(ranges: Ranges) -> int:

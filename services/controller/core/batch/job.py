@@ -33,7 +33,7 @@ from .job_pods import (
     replaces_failed_only,
     surplus,
 )
-from .job_status import report
+from .job_status import write_status
 from .tracking import Counts, Step
 
 MANAGER = "kubernetes.io/job-controller"
@@ -52,81 +52,85 @@ class Observed:
     now: datetime
 
 
-def is_ours(job: Job) -> bool:
+def is_managed(job: Job) -> bool:
     """Whether no other controller manages the Job."""
     return job.spec.managed_by in (None, MANAGER)
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Count the pods, update the status, then create or delete pods."""
-    job = seen.job
-    if job_conditions.finished(job) is not None or not is_ours(job):
+    job = observed.job
+    if job_conditions.finished(job) is not None or not is_managed(job):
         return
     if job.spec.completion_mode not in (None, "NonIndexed", "Indexed"):
         text = "Skipped Job sync because completion mode is unknown"
         yield RecordEvent(job, "Warning", "UnknownCompletionMode", text)
         return
-    mine = yield from claim(job, job.spec.selector, seen.pods, TRACKING)
-    if any(controller_of(pod.metadata) is None for pod in mine):
+    owned = yield from claim(job, job.spec.selector, observed.pods, TRACKING)
+    if any(controller_of(pod.metadata) is None for pod in owned):
         return  # adopted pods are counted once the cache shows their ownerReference
-    counts = tracking.count(job, mine)
+    counts = tracking.count(job, owned)
     interim = job_conditions.interim(job)
-    new = None if interim else job_conditions.decide(job, mine, counts, seen.now)
+    new = None if interim else job_conditions.decide(job, owned, counts, observed.now)
     target = "FailureTarget" if job_conditions.is_failure(new) else interim.type if interim else ""
     steps = {
         pod.metadata.uid: tracking.next_step(job, pod, counts, target=target)
-        for pod in mine
+        for pod in owned
         if is_tracked(pod)
     }
-    yield from _untrack(pod for pod in mine if steps.get(pod.metadata.uid) is Step.RELEASE)
-    yield from report(job, mine, steps, counts, new, seen.now)
+    yield from _remove_finalizers(
+        pod for pod in owned if steps.get(pod.metadata.uid) is Step.RELEASE
+    )
+    yield from write_status(job, owned, steps, counts, new, observed.now)
     if interim:
-        kept = {uid for uid, step in steps.items() if step is not Step.RELEASE}
-        active = (pod for pod in mine if pods.is_active(pod) and pod.metadata.uid not in kept)
+        tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
+        active = (pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in tracked)
         yield from _delete(job, active)
     elif new is None and job.metadata.deletion_timestamp is None:
-        yield from _scale(seen, mine, counts)
-        if (ends := job_conditions.deadline(job)) is not None:
-            yield RecheckAt(ends)
+        yield from _scale(observed, owned, counts)
+        if (deadline := job_conditions.deadline(job)) is not None:
+            yield RecheckAt(deadline)
 
 
-def _scale(seen: Observed, mine: list[Pod], counts: Counts) -> Iterator[Action]:
+def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Action]:
     """Keep as many pods active as parallelism allows and the remaining completions need."""
-    job, spec = seen.job, seen.job.spec
-    active = [pod for pod in mine if pods.is_active(pod)]
-    wanted = _wanted(job, len(active), counts)
-    removed = surplus(spec, active, len(active) - wanted)[:BURST]
+    job, spec = observed.job, observed.job.spec
+    active = [pod for pod in owned if pods.is_active(pod)]
+    desired = _desired_active(job, len(active), counts)
+    removed = surplus(spec, active, len(active) - desired)[:BURST]
     if removed:
-        yield from _untrack(removed)
+        yield from _remove_finalizers(removed)
         yield from _delete(job, removed)
         return
-    awaited = [pod for pod in mine if is_terminating(pod)] if replaces_failed_only(spec) else []
-    missing = min(wanted - len(active) - len(awaited), BURST)
+    terminating = (
+        [pod for pod in owned if is_terminating(pod)] if replaces_failed_only(spec) else []
+    )
+    missing = min(desired - len(active) - len(terminating), BURST)
     if missing <= 0:
         return
     if spec.backoff_limit_per_index is None:
-        until = seen.failures.until()
-        if until is not None and until > seen.now:
+        until = observed.failures.until()
+        if until is not None and until > observed.now:
             yield RecheckAt(until)
             return
     if not is_indexed(spec):
-        yield Batch((Create(Pod, new_pod(job), _created(job)),) * missing)
+        yield Batch((Create(Pod, new_pod(job), _create_events(job)),) * missing)
         return
-    chosen = list(_pending(job, [*active, *awaited], counts, missing))
-    waits = {index: _index_until(counts.replaced.get(index)) for index in chosen}
-    later = [until for until in waits.values() if until is not None and until > seen.now]
-    made = tuple(
-        Create(Pod, new_pod(job, index, counts.replaced.get(index)), _created(job))
-        for index, until in waits.items()
-        if until is None or until <= seen.now
+    chosen = list(_pending_indexes(job, [*active, *terminating], counts, missing))
+    backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in chosen}
+    later = [until for until in backoffs.values() if until is not None and until > observed.now]
+    creates = tuple(
+        Create(Pod, new_pod(job, index, counts.replaced.get(index)), _create_events(job))
+        for index, until in backoffs.items()
+        if until is None or until <= observed.now
     )
-    if made:
-        yield Batch(made)
+    if creates:
+        yield Batch(creates)
     if later:
         yield RecheckAt(min(later))
 
 
-def _wanted(job: Job, active: int, counts: Counts) -> int:
+def _desired_active(job: Job, active: int, counts: Counts) -> int:
     parallelism = 1 if job.spec.parallelism is None else job.spec.parallelism
     if job.spec.suspend:
         return 0
@@ -135,14 +139,14 @@ def _wanted(job: Job, active: int, counts: Counts) -> int:
     return max(0, min(parallelism, job.spec.completions - counts.succeeded))
 
 
-def _pending(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Iterator[int]:
+def _pending_indexes(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Iterator[int]:
     """Yield the lowest unfinished indexes that have no active pod."""
     taken = indexes.of(index for pod in busy if (index := index_of(pod)) is not None)
-    over = indexes.union((*counts.completed_indexes, *(counts.failed_indexes or ()), *taken))
-    yield from islice(indexes.absent(over, job.spec.completions or 0), missing)
+    unavailable = indexes.union((*counts.completed_indexes, *(counts.failed_indexes or ()), *taken))
+    yield from islice(indexes.absent(unavailable, job.spec.completions or 0), missing)
 
 
-def _index_until(replaced: Pod | None) -> datetime | None:
+def _index_backoff_until(replaced: Pod | None) -> datetime | None:
     """Return when the backoff of a failed pod's index expires."""
     return (
         None
@@ -151,7 +155,7 @@ def _index_until(replaced: Pod | None) -> datetime | None:
     )
 
 
-def _untrack(found: Iterable[Pod]) -> Iterator[Action]:
+def _remove_finalizers(found: Iterable[Pod]) -> Iterator[Action]:
     patches = tuple(
         Patch(pod, {"metadata": without_finalizer(pod, TRACKING)})
         for pod in found
@@ -162,14 +166,14 @@ def _untrack(found: Iterable[Pod]) -> Iterator[Action]:
 
 
 def _delete(job: Job, found: Iterable[Pod]) -> Iterator[Action]:
-    said = WriteEvents(
+    events = WriteEvents(
         job, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )
-    if deletes := tuple(Delete(pod, events=said) for pod in found):
+    if deletes := tuple(Delete(pod, events=events) for pod in found):
         yield Batch(deletes)
 
 
-def _created(job: Job) -> WriteEvents:
+def _create_events(job: Job) -> WriteEvents:
     return WriteEvents(
         job, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
     )

@@ -23,14 +23,14 @@ _DEFAULT_BACKOFF_LIMIT = 6
 
 def finished(job: Job) -> JobCondition | None:
     """Return the Job's Complete or Failed condition, if it has one."""
-    return next((found for found in job.status.conditions if _holds(found, FINAL.values())), None)
+    return next((found for found in job.status.conditions if _is_true(found, FINAL.values())), None)
 
 
 def interim(job: Job) -> JobCondition | None:
     """Return the Job's SuccessCriteriaMet or FailureTarget condition, if it has one."""
     for type_ in ("SuccessCriteriaMet", "FailureTarget"):
         for found in job.status.conditions:
-            if _holds(found, (type_,)):
+            if _is_true(found, (type_,)):
                 return found
     return None
 
@@ -40,7 +40,7 @@ def is_failure(found: JobCondition | None) -> bool:
     return found is not None and found.type == "FailureTarget"
 
 
-def _holds(condition: JobCondition, types: Iterable[str]) -> bool:
+def _is_true(condition: JobCondition, types: Iterable[str]) -> bool:
     return condition.status == "True" and condition.type in types
 
 
@@ -58,49 +58,49 @@ def condition(
     )
 
 
-def decide(job: Job, mine: list[Pod], counts: Counts, now: datetime) -> JobCondition | None:
+def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCondition | None:
     """Return the condition that a Job reaches now, if any."""
-    if why := _failure(job, mine, counts, now):
-        return condition("FailureTarget", *why, now)
+    if failure := _failure(job, owned, counts, now):
+        return condition("FailureTarget", *failure, now)
     if is_indexed(job.spec) and (rule := policies.success(job.spec, counts.completed_indexes)):
         return condition("SuccessCriteriaMet", "SuccessPolicy", rule, now)
-    if _is_complete(job, mine, counts):
+    if _is_complete(job, owned, counts):
         text = "Reached expected number of succeeded pods"
         return condition("SuccessCriteriaMet", "CompletionsReached", text, now)
     return None
 
 
-def _failure(job: Job, mine: list[Pod], counts: Counts, now: datetime) -> tuple[str, str] | None:
+def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple[str, str] | None:
     """Return the reason and the message of a Job's failure."""
     spec = job.spec
     if spec.pod_failure_policy is not None:
-        for pod in mine:
+        for pod in owned:
             found = policies.failure(spec.pod_failure_policy, pod)
             if found.message and has_failed(spec, pod):
                 return "PodFailurePolicy", found.message
     limit = _DEFAULT_BACKOFF_LIMIT if spec.backoff_limit is None else spec.backoff_limit
-    if counts.failed > limit or _restarted(job, mine) >= max(limit, 1):
+    if counts.failed > limit or _restart_count(job, owned) >= max(limit, 1):
         return "BackoffLimitExceeded", "Job has reached the specified backoff limit"
-    ends = deadline(job)
-    if ends is not None and ends <= now:
+    expires_at = deadline(job)
+    if expires_at is not None and expires_at <= now:
         return "DeadlineExceeded", "Job was active longer than specified deadline"
     if counts.failed_indexes:
-        lost = indexes.total(counts.failed_indexes)
-        if spec.max_failed_indexes is not None and lost > spec.max_failed_indexes:
+        failed_count = indexes.total(counts.failed_indexes)
+        if spec.max_failed_indexes is not None and failed_count > spec.max_failed_indexes:
             text = "Job has exceeded the specified maximal number of failed indexes"
             return "MaxFailedIndexesExceeded", text
-        if lost + counts.succeeded >= (spec.completions or 0):
+        if failed_count + counts.succeeded >= (spec.completions or 0):
             return "FailedIndexes", "Job has failed indexes"
     return None
 
 
-def _restarted(job: Job, mine: list[Pod]) -> int:
+def _restart_count(job: Job, owned: list[Pod]) -> int:
     """Return the total container restarts of unfinished pods, with restartPolicy OnFailure."""
     if job.spec.template.spec.restart_policy != "OnFailure":
         return 0
     return sum(
         status.restart_count
-        for pod in mine
+        for pod in owned
         if not pods.is_terminal(pod)
         for status in (*pod.status.init_container_statuses, *pod.status.container_statuses)
     )
@@ -114,9 +114,9 @@ def deadline(job: Job) -> datetime | None:
     return start + timedelta(seconds=seconds)
 
 
-def _is_complete(job: Job, mine: list[Pod], counts: Counts) -> bool:
+def _is_complete(job: Job, owned: list[Pod], counts: Counts) -> bool:
     """Whether no pod is active and enough succeeded; one is enough if completions is unset."""
-    if any(pods.is_active(pod) for pod in mine):
+    if any(pods.is_active(pod) for pod in owned):
         return False
     if job.spec.completions is None:
         return counts.succeeded > 0

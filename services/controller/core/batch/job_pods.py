@@ -25,7 +25,7 @@ _VARIABLE = "JOB_COMPLETION_INDEX"
 _GENERATED_PREFIX_MAX = 58
 
 
-def is_of_job(ref: OwnerReference | None) -> bool:
+def is_job_reference(ref: OwnerReference | None) -> bool:
     """Whether the owner is a batch/v1 Job; other API groups have a kind Job too."""
     return ref is not None and (ref.api_version, ref.kind) == ("batch/v1", "Job")
 
@@ -35,7 +35,7 @@ def is_tracked(pod: Pod) -> bool:
     return TRACKING in pod.metadata.finalizers
 
 
-def matters(pod: Pod) -> bool:
+def is_relevant(pod: Pod) -> bool:
     """Whether the pod is unfinished or not yet counted."""
     return is_tracked(pod) or not pods.is_terminal(pod)
 
@@ -86,32 +86,32 @@ def all_failures_before(pod: Pod) -> int:
 def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> Json:
     """Build a pod from the template; `replaced` is the last failed pod of this index."""
     template, name = job.spec.template, job.metadata.name
-    found, notes = dict(template.metadata.labels), dict(template.metadata.annotations)
+    labels, annotations = dict(template.metadata.labels), dict(template.metadata.annotations)
     spec = tree_of(template.spec)
     prefix = f"{name}-"
     if index is not None:
-        found[INDEX] = notes[INDEX] = str(index)
+        labels[INDEX] = annotations[INDEX] = str(index)
         suffix = f"-{index}-"
         prefix = f"{name[: _GENERATED_PREFIX_MAX - len(suffix)]}{suffix}"
         spec["hostname"] = f"{name}-{index}"
         for containers in ("initContainers", "containers"):
             if containers in spec:
-                spec[containers] = [_told_index(each) for each in spec[containers]]
+                spec[containers] = [_with_index_env(each) for each in spec[containers]]
         if job.spec.backoff_limit_per_index is not None:
-            notes |= _failure_counts(job.spec, replaced)
-    kept = [held for held in template.metadata.finalizers if held != TRACKING]
+            annotations |= _failure_counts(job.spec, replaced)
+    finalizers = [finalizer for finalizer in template.metadata.finalizers if finalizer != TRACKING]
     meta: Json = {
         "generateName": prefix,
         "namespace": job.metadata.namespace,
-        "labels": found,
-        "annotations": notes,
-        "finalizers": [*kept, TRACKING],
+        "labels": labels,
+        "annotations": annotations,
+        "finalizers": [*finalizers, TRACKING],
         "ownerReferences": [controller_reference(job)],
     }
     return {"metadata": {key: value for key, value in meta.items() if value}, "spec": spec}
 
 
-def _told_index(container: Json) -> Json:
+def _with_index_env(container: Json) -> Json:
     """Add JOB_COMPLETION_INDEX to the container's env, unless it is already set."""
     variables = container.get("env") or []
     if any(each["name"] == _VARIABLE for each in variables):
@@ -132,13 +132,13 @@ def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
 def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
     """Return the pods to delete: invalid or duplicate indexes first, then by deletion rank."""
     ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, {}))
-    misplaced = list(_misplaced(spec, ranked)) if is_indexed(spec) else []
-    uids = {pod.metadata.uid for pod in misplaced}
+    invalid = list(_invalid_or_duplicate(spec, ranked)) if is_indexed(spec) else []
+    uids = {pod.metadata.uid for pod in invalid}
     others = [pod for pod in ranked if pod.metadata.uid not in uids]
-    return misplaced + others[: max(0, at_least - len(misplaced))]
+    return invalid + others[: max(0, at_least - len(invalid))]
 
 
-def _misplaced(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
+def _invalid_or_duplicate(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
     """Yield pods without a valid index, and all but the highest-ranked pod of each index."""
     taken: set[int] = set()
     for pod in reversed(ranked):

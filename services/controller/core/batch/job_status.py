@@ -22,9 +22,9 @@ UNCOUNTED_MAX = 500
 """The most uids in uncountedTerminatedPods: about 20 kB. Source: MaxUncountedPods."""
 
 
-def report(
+def write_status(
     job: Job,
-    mine: list[Pod],
+    owned: list[Pod],
     steps: Mapping[str, Step],
     counts: Counts,
     new: JobCondition | None,
@@ -36,45 +36,45 @@ def report(
     Job has just reached.
     """
     now = now.replace(microsecond=0)
-    active = [pod for pod in mine if pods.is_active(pod)]
+    active = [pod for pod in owned if pods.is_active(pod)]
     status = msgspec.structs.replace(
-        _counted(job, steps, counts),
+        _with_counts(job, steps, counts),
         active=len(active),
         ready=sum(map(pods.is_ready, active)),
-        terminating=sum(map(is_terminating, mine)),
+        terminating=sum(map(is_terminating, owned)),
     )
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)
-    reached = job_conditions.interim(job)
+    interim = job_conditions.interim(job)
     events: list[RecordEvent] = []
     if new is not None:
-        status = _with(status, new)
-    elif reached is not None:
+        status = _with_condition(status, new)
+    elif interim is not None:
         is_counted = all(step is Step.RELEASE for step in steps.values())
         if is_counted and not status.active and not status.terminating:
-            status, events = _ended(job, status, reached, now)
+            status, events = _finish(job, status, interim, now)
     elif job.metadata.deletion_timestamp is None:
-        status, events = _suspended(job, status, now)
+        status, events = _sync_suspension(job, status, now)
     if status != job.status:
-        yield Patch(job, {"status": _tree(status)}, subresource="status")
+        yield Patch(job, {"status": _status_patch(status)}, subresource="status")
     yield from events
 
 
-def _counted(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
+def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
     """Move released pods into the counters, and add finished pods to the uncounted lists."""
     recorded = uncounted(job)
-    held = {uid for uid, step in steps.items() if step is not Step.RELEASE}
-    succeeded = [uid for uid in recorded.succeeded if uid in held]
-    failed = [uid for uid in recorded.failed if uid in held]
+    tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
+    succeeded = [uid for uid in recorded.succeeded if uid in tracked]
+    failed = [uid for uid in recorded.failed if uid in tracked]
     now_succeeded = job.status.succeeded + len(recorded.succeeded) - len(succeeded)
     now_failed = job.status.failed + len(recorded.failed) - len(failed)
-    room = UNCOUNTED_MAX - len(succeeded) - len(failed)
+    capacity = UNCOUNTED_MAX - len(succeeded) - len(failed)
     for uid, step in steps.items():
         listed = {Step.SUCCEEDED: succeeded, Step.FAILED: failed}.get(step)
-        if listed is None or room <= 0 or (listed is succeeded and is_indexed(job.spec)):
+        if listed is None or capacity <= 0 or (listed is succeeded and is_indexed(job.spec)):
             continue
         listed.append(uid)
-        room -= 1
+        capacity -= 1
     failed_indexes = None
     if counts.failed_indexes is not None:
         failed_indexes = indexes.format(counts.failed_indexes)
@@ -90,13 +90,15 @@ def _counted(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
     )
 
 
-def _ended(
-    job: Job, status: JobStatus, reached: JobCondition, now: datetime
+def _finish(
+    job: Job, status: JobStatus, interim: JobCondition, now: datetime
 ) -> tuple[JobStatus, list[RecordEvent]]:
-    type_ = job_conditions.FINAL[reached.type]
-    status = _with(status, job_conditions.condition(type_, reached.reason, reached.message, now))
+    type_ = job_conditions.FINAL[interim.type]
+    status = _with_condition(
+        status, job_conditions.condition(type_, interim.reason, interim.message, now)
+    )
     if type_ == "Failed":
-        return status, [RecordEvent(job, "Warning", reached.reason, reached.message)]
+        return status, [RecordEvent(job, "Warning", interim.reason, interim.message)]
     events = [RecordEvent(job, "Normal", "Completed", "Job completed")]
     if job.spec.completions is not None and status.succeeded > job.spec.completions:
         text = "Too many succeeded pods running after completion count reached"
@@ -104,21 +106,25 @@ def _ended(
     return msgspec.structs.replace(status, completion_time=now), events
 
 
-def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, list[RecordEvent]]:
+def _sync_suspension(
+    job: Job, status: JobStatus, now: datetime
+) -> tuple[JobStatus, list[RecordEvent]]:
     """Update the Suspended condition; startTime is reset when the Job resumes."""
     before = next((found for found in status.conditions if found.type == "Suspended"), None)
-    is_halted = before is not None and before.status == "True"
-    if bool(job.spec.suspend) == is_halted:
+    is_suspended = before is not None and before.status == "True"
+    if bool(job.spec.suspend) == is_suspended:
         return status, []
-    word, said = ("Suspended", "True") if job.spec.suspend else ("Resumed", "False")
-    text = f"Job {word.lower()}"
-    found = job_conditions.condition("Suspended", f"Job{word}", text, now, status=said)
+    reason, condition_status = ("Suspended", "True") if job.spec.suspend else ("Resumed", "False")
+    text = f"Job {reason.lower()}"
+    found = job_conditions.condition(
+        "Suspended", f"Job{reason}", text, now, status=condition_status
+    )
     start = None if job.spec.suspend else now
-    status = msgspec.structs.replace(_with(status, found), start_time=start)
-    return status, [RecordEvent(job, "Normal", word, text)]
+    status = msgspec.structs.replace(_with_condition(status, found), start_time=start)
+    return status, [RecordEvent(job, "Normal", reason, text)]
 
 
-def _with(status: JobStatus, new: JobCondition) -> JobStatus:
+def _with_condition(status: JobStatus, new: JobCondition) -> JobStatus:
     """Return the status with a condition set, keeping its position if it exists."""
     found = [new if each.type == new.type else each for each in status.conditions]
     if new not in found:
@@ -126,7 +132,7 @@ def _with(status: JobStatus, new: JobCondition) -> JobStatus:
     return msgspec.structs.replace(status, conditions=tuple(found))
 
 
-def _tree(status: JobStatus) -> Json:
+def _status_patch(status: JobStatus) -> Json:
     """Return a merge patch that also clears the empty lists of uncountedTerminatedPods."""
     recorded = status.uncounted_terminated_pods or UncountedTerminatedPods()
     return replacement_patch(status) | {"uncountedTerminatedPods": replacement_patch(recorded)}

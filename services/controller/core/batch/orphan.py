@@ -12,8 +12,8 @@ from pybernetes.machinery.dataclass import dataclass
 from ..actions import Action, Patch
 from ..ownership import controller_of, without_finalizer
 from . import job_conditions
-from .job import is_ours
-from .job_pods import TRACKING, is_of_job, is_tracked
+from .job import is_managed
+from .job_pods import TRACKING, is_job_reference, is_tracked
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,10 +25,12 @@ class Observed:
     """The Job that controls the pod, if it still exists."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Remove the finalizer, unless a Job still has to count the pod."""
-    ref = controller_of(seen.pod.metadata)
-    if not is_tracked(seen.pod) or (ref is not None and not is_of_job(ref)):
+    ref = controller_of(observed.pod.metadata)
+    if not is_tracked(observed.pod) or (ref is not None and not is_job_reference(ref)):
         return
-    if seen.job is None or (is_ours(seen.job) and job_conditions.finished(seen.job) is not None):
-        yield Patch(seen.pod, {"metadata": without_finalizer(seen.pod, TRACKING)})
+    if observed.job is None or (
+        is_managed(observed.job) and job_conditions.finished(observed.job) is not None
+    ):
+        yield Patch(observed.pod, {"metadata": without_finalizer(observed.pod, TRACKING)})

@@ -34,8 +34,8 @@ class Failure:
 def failure(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
     """Return the result of the first matching rule; the default action is Count."""
     for number, rule in enumerate(policy.rules if policy else ()):
-        if why := _matches(rule, pod):
-            message = f"{why} matching {rule.action} rule at index {number}"
+        if description := _matches(rule, pod):
+            message = f"{description} matching {rule.action} rule at index {number}"
             return Failure(rule.action, message if rule.action == "FailJob" else "")
     return Failure()
 
@@ -47,25 +47,27 @@ def _matches(rule: PodFailurePolicyRule, pod: Pod) -> str:
         statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
         for found in statuses:
             code = _exit_code(found)
-            if code and _names(rule.on_exit_codes, found.name, code):
+            if code and _matches_exit_code(rule.on_exit_codes, found.name, code):
                 return f"Container {found.name} for pod {name} failed with exit code {code}"
         return ""
-    wanted = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
+    patterns = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
     for condition in pod.status.conditions:
-        if (condition.type, condition.status) in wanted:
+        if (condition.type, condition.status) in patterns:
             return f"Pod {name} has condition {condition.type}"
     return ""
 
 
 def _exit_code(status: ContainerStatus) -> int:
-    ended = status.state.terminated
-    return 0 if ended is None else ended.exit_code
+    terminated = status.state.terminated
+    return 0 if terminated is None else terminated.exit_code
 
 
-def _names(wanted: PodFailurePolicyOnExitCodesRequirement, container: str, code: int) -> bool:
-    if wanted.container_name not in (None, container):
+def _matches_exit_code(
+    requirement: PodFailurePolicyOnExitCodesRequirement, container: str, code: int
+) -> bool:
+    if requirement.container_name not in (None, container):
         return False
-    return (code in wanted.values) == (wanted.operator == "In")
+    return (code in requirement.values) == (requirement.operator == "In")
 
 
 def success(spec: JobSpec, succeeded: Ranges) -> str:

@@ -55,13 +55,13 @@ class Counts:
     """
 
 
-def count(job: Job, mine: Iterable[Pod]) -> Counts:
+def count(job: Job, owned: Iterable[Pod]) -> Counts:
     """Count the finished pods, whether or not the status records them."""
     status, spec = job.status, job.spec
-    mine = [pod for pod in mine if _has_place(job, pod)]
+    owned = [pod for pod in owned if _is_countable(job, pod)]
     recorded = uncounted(job)
-    known = {*recorded.succeeded, *recorded.failed}
-    new = [pod for pod in mine if is_tracked(pod) and pod.metadata.uid not in known]
+    recorded_uids = {*recorded.succeeded, *recorded.failed}
+    new = [pod for pod in owned if is_tracked(pod) and pod.metadata.uid not in recorded_uids]
     failures = [pod for pod in new if has_failed(spec, pod)]
     successes = [pod for pod in new if pod.status.phase == "Succeeded"]
     failed = status.failed + len(recorded.failed)
@@ -73,10 +73,10 @@ def count(job: Job, mine: Iterable[Pod]) -> Counts:
     succeeded = indexes.total(completed)
     if spec.backoff_limit_per_index is None:
         return Counts(succeeded, failed, before, completed)
-    ended = indexes.parse(status.failed_indexes, spec.completions or 0)
-    lost = indexes.of(_index(pod) for pod in failures if _ends_index(job, pod))
-    failed_indexes = indexes.union((*ended, *lost))
-    replaced = _replaced(job, mine, indexes.union((*completed, *failed_indexes)))
+    recorded_failed = indexes.parse(status.failed_indexes, spec.completions or 0)
+    newly_failed = indexes.of(_index(pod) for pod in failures if _fails_index(job, pod))
+    failed_indexes = indexes.union((*recorded_failed, *newly_failed))
+    replaced = _last_failed_pods(job, owned, indexes.union((*completed, *failed_indexes)))
     return Counts(succeeded, failed, before, completed, failed_indexes, replaced)
 
 
@@ -95,8 +95,8 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
     if uid in recorded.succeeded or uid in recorded.failed:
         return Step.RELEASE
     if pod.status.phase == "Succeeded":
-        is_known = is_indexed(job.spec) and indexes.has(counts.recorded_indexes, _index(pod))
-        return Step.RELEASE if is_known or not _has_place(job, pod) else Step.SUCCEEDED
+        is_recorded = is_indexed(job.spec) and indexes.has(counts.recorded_indexes, _index(pod))
+        return Step.RELEASE if is_recorded or not _is_countable(job, pod) else Step.SUCCEEDED
     is_deleted = pod.metadata.deletion_timestamp is not None
     if target == "SuccessCriteriaMet" and (is_deleted or not pods.is_terminal(pod)):
         return Step.RELEASE
@@ -104,7 +104,7 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
         if not target and counts.replaced.get(_index(pod)) is pod:
             return Step.KEEP
         is_failure = policies.failure(job.spec.pod_failure_policy, pod).counts
-        return Step.FAILED if is_failure and _has_place(job, pod) else Step.RELEASE
+        return Step.FAILED if is_failure and _is_countable(job, pod) else Step.RELEASE
     return Step.RELEASE if job.metadata.deletion_timestamp is not None else Step.KEEP
 
 
@@ -113,25 +113,25 @@ def _index(pod: Pod) -> int:
     return -1 if found is None else found
 
 
-def _has_place(job: Job, pod: Pod) -> bool:
+def _is_countable(job: Job, pod: Pod) -> bool:
     """Whether the pod counts: in an Indexed Job it needs a valid index."""
     return not is_indexed(job.spec) or 0 <= _index(pod) < (job.spec.completions or 0)
 
 
-def _ends_index(job: Job, pod: Pod) -> bool:
+def _fails_index(job: Job, pod: Pod) -> bool:
     """Whether a pod's failure marks its index as failed, with no further retry."""
     found = policies.failure(job.spec.pod_failure_policy, pod)
     limit = job.spec.backoff_limit_per_index or 0
     return found.action == "FailIndex" or (found.counts and failures_before(pod) >= limit)
 
 
-def _replaced(job: Job, mine: Iterable[Pod], over: Ranges) -> dict[int, Pod]:
+def _last_failed_pods(job: Job, owned: Iterable[Pod], finished: Ranges) -> dict[int, Pod]:
     """Return the last failed pod of each unfinished index that has no active pod."""
-    mine = list(mine)
-    active = {_index(pod) for pod in mine if pods.is_active(pod)}
+    owned = list(owned)
+    active = {_index(pod) for pod in owned if pods.is_active(pod)}
     found: dict[int, Pod] = {}
-    failed = (pod for pod in mine if is_tracked(pod) and has_failed(job.spec, pod))
+    failed = (pod for pod in owned if is_tracked(pod) and has_failed(job.spec, pod))
     for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), finish_time(pod))):
-        if _index(pod) not in active and not indexes.has(over, _index(pod)):
+        if _index(pod) not in active and not indexes.has(finished, _index(pod)):
             found[_index(pod)] = pod
     return found

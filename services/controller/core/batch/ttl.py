@@ -21,16 +21,16 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete a Job whose TTL has expired, with its resourceVersion as a precondition."""
-    job, final = seen.job, job_conditions.finished(seen.job)
+    job, final = observed.job, job_conditions.finished(observed.job)
     seconds = job.spec.ttl_seconds_after_finished
     if seconds is None or final is None or final.last_transition_time is None:
         return
     if job.metadata.deletion_timestamp is not None:
         return
     expires = final.last_transition_time + timedelta(seconds=seconds)
-    if expires > seen.now:
+    if expires > observed.now:
         yield RecheckAt(expires)
     else:
         yield Delete(job, propagation="Foreground", is_versioned=True)

@@ -31,35 +31,35 @@ class Observed:
     """None if the ServiceAccount does not exist."""
     token: str
     """A newly issued token, if the Secret needs one."""
-    authority: str
+    ca_bundle: str
     """The CA bundle in PEM; if empty, ca.crt is not published."""
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class DeletedSecret:
     """A deleted Secret that a ServiceAccount still references."""
 
     name: str
     account: ServiceAccount
 
 
-Seen: TypeAlias = Observed | Gone
+Observation: TypeAlias = Observed | DeletedSecret
 
 
-def reconcile(seen: Seen) -> Iterator[Action]:
+def reconcile(observed: Observation) -> Iterator[Action]:
     """Populate the Secret, or delete it if its ServiceAccount does not exist."""
-    if isinstance(seen, Gone):
-        kept = [tree_of(ref) for ref in seen.account.secrets if ref.name != seen.name]
-        if len(kept) < len(seen.account.secrets):
-            yield Patch(seen.account, {"secrets": kept or None})
+    if isinstance(observed, DeletedSecret):
+        remaining = [tree_of(ref) for ref in observed.account.secrets if ref.name != observed.name]
+        if len(remaining) < len(observed.account.secrets):
+            yield Patch(observed.account, {"secrets": remaining or None})
         return
-    secret, account = seen.secret, seen.account
+    secret, account = observed.secret, observed.account
     if secret.metadata.deletion_timestamp is not None:
         return
     if account is None:
         yield Delete(secret)
         return
-    data = {key: _encoded(text) for key, text in _wanted(seen).items()}
+    data = {key: _encoded(text) for key, text in _desired_data(observed).items()}
     changed = {key: text for key, text in data.items() if secret.data.get(key) != text}
     if changed:
         annotations = {NAME: account.metadata.name, UID: account.metadata.uid}
@@ -83,15 +83,15 @@ def request(secret: Secret) -> Json:
     }
 
 
-def _wanted(seen: Observed) -> Mapping[str, str]:
-    wanted = {}
-    if seen.authority:
-        wanted["ca.crt"] = seen.authority
-    if not seen.secret.data.get("namespace"):
-        wanted["namespace"] = seen.secret.metadata.namespace
-    if seen.token:
-        wanted["token"] = seen.token
-    return wanted
+def _desired_data(observed: Observed) -> Mapping[str, str]:
+    desired = {}
+    if observed.ca_bundle:
+        desired["ca.crt"] = observed.ca_bundle
+    if not observed.secret.data.get("namespace"):
+        desired["namespace"] = observed.secret.metadata.namespace
+    if observed.token:
+        desired["token"] = observed.token
+    return desired
 
 
 def _encoded(text: str) -> str:

@@ -30,29 +30,29 @@ class Observed:
     """The inputs of one CSR's reconcile."""
 
     request: CertificateSigningRequest
-    right: str
+    permission: str
     """The subresource for which the requester is authorized; empty if none."""
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Approve the CSR, or requeue it."""
-    if not seen.right:
-        yield RecheckAt(seen.now + RECHECK_AFTER)
+    if not observed.permission:
+        yield RecheckAt(observed.now + RECHECK_AFTER)
         return
-    is_serving = seen.request.spec.signer_name == requests.NODE_SERVING
+    is_serving = observed.request.spec.signer_name == requests.NODE_SERVING
     decision = {
         "type": "Approved",
         "status": "True",
         "reason": "AutoApproved",
-        "message": _SERVING_MESSAGE if is_serving else _MESSAGES[seen.right],
-        "lastUpdateTime": timestamps.format(seen.now),
+        "message": _SERVING_MESSAGE if is_serving else _MESSAGES[observed.permission],
+        "lastUpdateTime": timestamps.format(observed.now),
     }
-    conditions = [*map(tree_of, seen.request.status.conditions), decision]
-    yield Patch(seen.request, {"status": {"conditions": conditions}}, subresource="approval")
+    conditions = [*map(tree_of, observed.request.status.conditions), decision]
+    yield Patch(observed.request, {"status": {"conditions": conditions}}, subresource="approval")
 
 
-def is_open(request: CertificateSigningRequest) -> bool:
+def is_pending(request: CertificateSigningRequest) -> bool:
     """Whether the CSR is pending and has a signer that this controller approves for."""
     signer, annotations = request.spec.signer_name, request.metadata.annotations
     is_renewal = signer == requests.NODE_SERVING and signers.PREVIOUS_CERTIFICATE in annotations
@@ -63,26 +63,26 @@ def is_open(request: CertificateSigningRequest) -> bool:
     )
 
 
-def rights(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ...]:
+def sufficient_permissions(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ...]:
     """Return the CSR subresources on which `create` permission allows auto-approval.
 
     Any one is sufficient. `ca` is the signer's certificate in PEM; during a rotation, the other CA
     follows it.
     """
-    signer, names = request.spec.signer_name, requests.names_of(requests.read(request))
-    if requests.fault(signer, names, request.spec.usages):
+    signer, names = request.spec.signer_name, requests.names_of(requests.parse(request))
+    if requests.validation_error(signer, names, request.spec.usages):
         return ()
     is_own = request.spec.username == names.common_name
     if signer == requests.NODE_CLIENT:
         return ("selfnodeclient", "nodeclient") if is_own else ("nodeclient",)
     if signer == signers.PROXY_SIGNER and is_own:
         return (signers.PROXY_RENEWAL,)
-    if signer == requests.NODE_SERVING and is_own and _was_granted(request, ca):
+    if signer == requests.NODE_SERVING and is_own and _was_issued_before(request, ca):
         return ("selfnodeclient",)
     return ()
 
 
-def _was_granted(request: CertificateSigningRequest, ca: bytes) -> bool:
+def _was_issued_before(request: CertificateSigningRequest, ca: bytes) -> bool:
     """Whether the CA has issued a certificate, possibly expired, for this subject and SANs."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
@@ -94,9 +94,11 @@ def _was_granted(request: CertificateSigningRequest, ca: bytes) -> bool:
         if previous.issuer not in issuers:
             return False
         previous.verify_directly_issued_by(issuers[previous.issuer])
-        granted = previous.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        issued_names = previous.extensions.get_extension_for_class(
+            x509.SubjectAlternativeName
+        ).value
     except (ValueError, TypeError, InvalidSignature, x509.InvalidVersion, x509.ExtensionNotFound):
         return False
-    asked = requests.read(request)
-    wanted = set(requests.alternatives(asked) or ())
-    return previous.subject == asked.subject and wanted <= set(granted)
+    csr = requests.parse(request)
+    requested = set(requests.subject_alt_names(csr) or ())
+    return previous.subject == csr.subject and requested <= set(issued_names)

@@ -25,7 +25,7 @@ KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"
 
 _NAME = re.compile(r"bootstrap-token-([a-z0-9]{6})")
-_LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,40 +45,42 @@ class Signatures:
     now: datetime
 
 
-def clean(seen: Token) -> Iterator[Action]:
+def clean(observed: Token) -> Iterator[Action]:
     """Delete a token when it expires."""
-    when = _expiration(seen.secret)
-    if when is not None and when <= seen.now:
-        yield Delete(seen.secret)
+    when = _expiration(observed.secret)
+    if when is not None and when <= observed.now:
+        yield Delete(observed.secret)
     elif when is not None:
         yield RecheckAt(when)
 
 
-def sign(seen: Signatures) -> Iterator[Action]:
+def sign(observed: Signatures) -> Iterator[Action]:
     """Sign the cluster-info kubeconfig with each signing token, so that its holder can
     verify it.
     """
-    held = seen.info.data
-    if KUBECONFIG not in held:
+    data = observed.info.data
+    if KUBECONFIG not in data:
         return
-    keys = dict(_keys(seen))
-    wanted = {f"{SIGNATURE}{id_}": _signature(held[KUBECONFIG], id_, keys[id_]) for id_ in keys}
-    present = {key: text for key, text in held.items() if key.startswith(SIGNATURE)}
-    if wanted != present:
-        yield Patch(seen.info, {"data": {**dict.fromkeys(present), **wanted}})
-    ends = [when for secret in seen.tokens if (when := _expiration(secret)) and when > seen.now]
-    if ends:
-        yield RecheckAt(min(ends))
+    keys = dict(_keys(observed))
+    desired = {f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, keys[id_]) for id_ in keys}
+    present = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
+    if desired != present:
+        yield Patch(observed.info, {"data": {**dict.fromkeys(present), **desired}})
+    expirations = [
+        when for secret in observed.tokens if (when := _expiration(secret)) and when > observed.now
+    ]
+    if expirations:
+        yield RecheckAt(min(expirations))
 
 
-def _keys(seen: Signatures) -> Iterator[tuple[str, str]]:
+def _keys(observed: Signatures) -> Iterator[tuple[str, str]]:
     """Yield the id and secret of each valid token with usage-bootstrap-signing."""
-    for secret in sorted(seen.tokens, key=lambda secret: secret.metadata.name):
+    for secret in sorted(observed.tokens, key=lambda secret: secret.metadata.name):
         name, expiration = _NAME.fullmatch(secret.metadata.name), _expiration(secret)
         id_, key = _text(secret.data, "token-id"), _text(secret.data, "token-secret")
         if name is None or not key or name[1] != id_:
             continue
-        if expiration is not None and expiration <= seen.now:
+        if expiration is not None and expiration <= observed.now:
             continue
         if _text(secret.data, "usage-bootstrap-signing") == "true":
             yield id_, key
@@ -90,7 +92,7 @@ def _expiration(secret: Secret) -> datetime | None:
     try:
         return timestamps.parse(text) if text else None
     except ValueError:
-        return _LONG_AGO
+        return _EPOCH
 
 
 def _text(data: Mapping[str, str], key: str) -> str:

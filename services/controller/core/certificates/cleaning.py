@@ -29,27 +29,27 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the CSR if it has expired; otherwise requeue it for that time."""
-    when = _ends(seen)
+    when = _delete_at(observed)
     if when is None:
         return
-    if when <= seen.now:
-        yield Delete(seen.request)
+    if when <= observed.now:
+        yield Delete(observed.request)
     else:
         yield RecheckAt(when)
 
 
-def _ends(seen: Observed) -> datetime | None:
-    request = seen.request
-    ends: list[datetime] = []
+def _delete_at(observed: Observed) -> datetime | None:
+    request = observed.request
+    deadlines: list[datetime] = []
     if not request.status.conditions and request.metadata.creation_timestamp is not None:
-        ends.append(request.metadata.creation_timestamp + PENDING)
+        deadlines.append(request.metadata.creation_timestamp + PENDING)
     approved_for = DECIDED if request.status.certificate else PENDING
-    for type_, span in (("Approved", approved_for), ("Denied", DECIDED), ("Failed", DECIDED)):
+    for type_, retention in (("Approved", approved_for), ("Denied", DECIDED), ("Failed", DECIDED)):
         found = requests.condition(request, type_)
         if found is not None and found.last_update_time is not None:
-            ends.append(found.last_update_time + span)
-    if seen.expires is not None:
-        ends.append(seen.expires)
-    return min(ends, default=None)
+            deadlines.append(found.last_update_time + retention)
+    if observed.expires is not None:
+        deadlines.append(observed.expires)
+    return min(deadlines, default=None)

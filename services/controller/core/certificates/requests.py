@@ -43,21 +43,21 @@ class Names:
     uris: tuple[str, ...] = ()
 
 
-def read(request: CertificateSigningRequest) -> "X509Request":
+def parse(request: CertificateSigningRequest) -> "X509Request":
     """Parse spec.request. Raises ValueError, though the API server rejects malformed CSRs."""
     from cryptography import x509
 
     return x509.load_pem_x509_csr(base64.b64decode(request.spec.request))
 
 
-def names_of(asked: "X509Request") -> Names:
+def names_of(csr: "X509Request") -> Names:
     """Return the subject and SANs of a CSR."""
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
-    common = [str(each.value) for each in asked.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    organizations = asked.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    others = alternatives(asked) or ()
+    common = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    organizations = csr.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    others = subject_alt_names(csr) or ()
 
     def of(kind: type["x509.GeneralName"]) -> tuple[str, ...]:
         return tuple(str(each.value) for each in others if isinstance(each, kind))
@@ -72,26 +72,26 @@ def names_of(asked: "X509Request") -> Names:
     )
 
 
-def alternatives(asked: "X509Request") -> "SubjectAlternativeName | None":
+def subject_alt_names(csr: "X509Request") -> "SubjectAlternativeName | None":
     """Return the CSR's subjectAltName extension, if it has one."""
     from cryptography import x509
 
     try:
-        return asked.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        return csr.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return None
 
 
-def fault(signer: str, names: Names, usages: Sequence[str]) -> str:
+def validation_error(signer: str, names: Names, usages: Sequence[str]) -> str:
     """Return why the signer rejects these names or usages; empty if they are valid."""
     if signer == API_CLIENT:
-        return _client_fault(usages)
+        return _client_error(usages)
     if signer == NODE_CLIENT:
-        return _node_fault(names, usages, is_server=False)
+        return _node_error(names, usages, is_server=False)
     if signer == NODE_SERVING:
-        return _node_fault(names, usages, is_server=True)
+        return _node_error(names, usages, is_server=True)
     if signer == signers.PROXY_SIGNER:
-        return _proxy_fault(names, usages)
+        return _proxy_error(names, usages)
     return ""
 
 
@@ -109,7 +109,7 @@ def condition(
     )
 
 
-def _client_fault(usages: Sequence[str]) -> str:
+def _client_error(usages: Sequence[str]) -> str:
     for usage in usages:
         if usage != "client auth" and usage not in _OPTIONAL:
             return f"invalid usage for client certificate: {usage}"
@@ -118,7 +118,7 @@ def _client_fault(usages: Sequence[str]) -> str:
     return ""
 
 
-def _proxy_fault(names: Names, usages: Sequence[str]) -> str:
+def _proxy_error(names: Names, usages: Sequence[str]) -> str:
     if not names.common_name.startswith(signers.PROXY_USER) or names.organizations:
         return f"the subject must be a common name that begins with {signers.PROXY_USER}"
     if names.emails or names.uris or {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}:
@@ -128,7 +128,7 @@ def _proxy_fault(names: Names, usages: Sequence[str]) -> str:
     return ""
 
 
-def _node_fault(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
+def _node_error(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
     """Validate a kubelet CSR: a serving certificate needs DNS or IP SANs, a client one has none."""
     if names.organizations != _NODES:
         return "subject organization is not system:nodes"
@@ -140,9 +140,9 @@ def _node_fault(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
     for kind, found in others.items():
         if found:
             return f"{kind} subjectAltNames are not allowed"
-    wanted = {"digital signature", "server auth" if is_server else "client auth"}
-    if set(usages) - {"key encipherment"} != wanted:
-        return f"usages did not match [{' '.join(sorted({*wanted, 'key encipherment'}))}]"
+    required = {"digital signature", "server auth" if is_server else "client auth"}
+    if set(usages) - {"key encipherment"} != required:
+        return f"usages did not match [{' '.join(sorted({*required, 'key encipherment'}))}]"
     if not names.common_name.startswith(_NODE):
         return "subject common name does not begin with system:node:"
     return ""

@@ -13,7 +13,7 @@ from ..actions import Action, Create, Patch
 NAME = "kube-root-ca.crt"
 KEY = "ca.crt"
 DESCRIPTION = "kubernetes.io/description"
-ABOUT = (
+DESCRIPTION_TEXT = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "
     "endpoints such as the internal service IP or kubernetes.default.svc. No other usage is "
     "guaranteed across distributions of Kubernetes clusters."
@@ -26,19 +26,21 @@ class Observed:
 
     namespace: Namespace
     root_ca: ConfigMap | None
-    authority: str
+    ca_bundle: str
     """The CA bundle in PEM; if empty, nothing is published."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Create the ConfigMap with the CA bundle, and revert changes to it."""
-    if seen.namespace.metadata.deletion_timestamp is not None or not seen.authority:
+    if observed.namespace.metadata.deletion_timestamp is not None or not observed.ca_bundle:
         return
-    data = {KEY: seen.authority}
-    if seen.root_ca is None:
-        name = seen.namespace.metadata.name
-        meta = {"name": NAME, "namespace": name, "annotations": {DESCRIPTION: ABOUT}}
+    data = {KEY: observed.ca_bundle}
+    if observed.root_ca is None:
+        name = observed.namespace.metadata.name
+        meta = {"name": NAME, "namespace": name, "annotations": {DESCRIPTION: DESCRIPTION_TEXT}}
         yield Create(ConfigMap, {"metadata": meta, "data": data})
-    elif seen.root_ca.data != data:
-        foreign: dict[str, str | None] = {key: None for key in seen.root_ca.data if key != KEY}
-        yield Patch(seen.root_ca, {"data": foreign | data})
+    elif observed.root_ca.data != data:
+        extra_keys: dict[str, str | None] = {
+            key: None for key in observed.root_ca.data if key != KEY
+        }
+        yield Patch(observed.root_ca, {"data": extra_keys | data})

@@ -56,7 +56,7 @@ _PURPOSES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Authority:
+class SigningCa:
     """The signing CA's certificate and key, in PEM."""
 
     certificate: bytes
@@ -68,36 +68,36 @@ class Observed:
     """The inputs of one CSR's reconcile."""
 
     request: CertificateSigningRequest
-    authority: Authority
+    ca: SigningCa
     serial: int
     now: datetime
     validity: timedelta = VALIDITY
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Sign an approved CSR, or mark it Failed. Raises ValueError if the CA has expired."""
-    if not is_due(seen.request):
+    if not needs_signing(observed.request):
         return
-    asked = requests.read(seen.request)
-    spec = seen.request.spec
-    fault = requests.fault(spec.signer_name, requests.names_of(asked), spec.usages)
-    if fault:
+    csr = requests.parse(observed.request)
+    spec = observed.request.spec
+    error = requests.validation_error(spec.signer_name, requests.names_of(csr), spec.usages)
+    if error:
         failure = {
             "type": "Failed",
             "status": "True",
             "reason": "SignerValidationFailure",
-            "message": fault,
-            "lastUpdateTime": timestamps.format(seen.now),
+            "message": error,
+            "lastUpdateTime": timestamps.format(observed.now),
         }
-        conditions = [*map(tree_of, seen.request.status.conditions), failure]
-        yield Patch(seen.request, {"status": {"conditions": conditions}}, subresource="status")
+        conditions = [*map(tree_of, observed.request.status.conditions), failure]
+        yield Patch(observed.request, {"status": {"conditions": conditions}}, subresource="status")
         return
-    pem = signed(seen, asked)
-    answer = {"certificate": base64.b64encode(pem).decode()}
-    yield Patch(seen.request, {"status": answer}, subresource="status")
+    pem = issue_certificate(observed, csr)
+    status = {"certificate": base64.b64encode(pem).decode()}
+    yield Patch(observed.request, {"status": status}, subresource="status")
 
 
-def is_due(request: CertificateSigningRequest) -> bool:
+def needs_signing(request: CertificateSigningRequest) -> bool:
     """Whether the CSR is for a built-in signer, approved, and not yet issued, denied or failed."""
     return (
         request.spec.signer_name in requests.SIGNERS
@@ -108,43 +108,43 @@ def is_due(request: CertificateSigningRequest) -> bool:
     )
 
 
-def signed(seen: Observed, asked: "x509.CertificateSigningRequest") -> bytes:
+def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest") -> bytes:
     """Return the certificate in PEM; only the subject, SANs and key are copied from the CSR."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
-    issuer = x509.load_pem_x509_certificate(seen.authority.certificate)
-    key = ca_keys.key_of(issuer, seen.authority.key)
-    begins, ends = _validity(seen, issuer.not_valid_after_utc)
+    issuer = x509.load_pem_x509_certificate(observed.ca.certificate)
+    key = ca_keys.key_of(issuer, observed.ca.key)
+    not_before, not_after = _validity(observed, issuer.not_valid_after_utc)
     builder = (
         x509.CertificateBuilder()
-        .subject_name(asked.subject)
+        .subject_name(csr.subject)
         .issuer_name(issuer.subject)
-        .public_key(asked.public_key())
-        .serial_number(seen.serial)
-        .not_valid_before(begins)
-        .not_valid_after(ends)
+        .public_key(csr.public_key())
+        .serial_number(observed.serial)
+        .not_valid_before(not_before)
+        .not_valid_after(not_after)
     )
-    for extension, is_critical in _extensions(seen.request.spec.usages):
+    for extension, is_critical in _extensions(observed.request.spec.usages):
         builder = builder.add_extension(extension, critical=is_critical)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
-    ours = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
-    builder = builder.add_extension(ours, critical=False)
-    if names := requests.alternatives(asked):
-        builder = builder.add_extension(names, critical=not list(asked.subject))
+    key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
+    builder = builder.add_extension(key_id, critical=False)
+    if names := requests.subject_alt_names(csr):
+        builder = builder.add_extension(names, critical=not list(csr.subject))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def _validity(seen: Observed, until: datetime) -> tuple[datetime, datetime]:
-    if seen.now >= until:
-        raise ValueError(f"the signer has expired: NotAfter={timestamps.format(until)}")
-    wanted_s = seen.request.spec.expiration_seconds
-    span = seen.validity
-    if wanted_s is not None:
-        span = min(max(timedelta(seconds=wanted_s), VALIDITY_MIN), span)
-    ends = seen.now + (span if span < SHORT else span - BACKDATE)
+def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, datetime]:
+    if observed.now >= ca_not_after:
+        raise ValueError(f"the signer has expired: NotAfter={timestamps.format(ca_not_after)}")
+    requested_s = observed.request.spec.expiration_seconds
+    lifetime = observed.validity
+    if requested_s is not None:
+        lifetime = min(max(timedelta(seconds=requested_s), VALIDITY_MIN), lifetime)
+    not_after = observed.now + (lifetime if lifetime < SHORT else lifetime - BACKDATE)
     # Nodes renew at 70 % of the validity period; backdating must not put that point in the past.
-    return seen.now - min(BACKDATE, seen.validity / 10), min(ends, until)
+    return observed.now - min(BACKDATE, observed.validity / 10), min(not_after, ca_not_after)
 
 
 def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":

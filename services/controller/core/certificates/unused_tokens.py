@@ -35,29 +35,33 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Invalidate or delete an unused token; requeue after a day."""
-    meta = seen.secret.metadata
-    if seen.tracked_since is None or not seen.is_named or meta.deletion_timestamp is not None:
+    meta = observed.secret.metadata
+    if (
+        observed.tracked_since is None
+        or not observed.is_named
+        or meta.deletion_timestamp is not None
+    ):
         return
-    today, long_ago = seen.now.date(), (seen.now - UNUSED).date()
-    if seen.is_mounted or _last_use(seen) >= long_ago:
-        yield RecheckAt(seen.now + CHECK_AFTER)
+    today, cutoff = observed.now.date(), (observed.now - UNUSED).date()
+    if observed.is_mounted or _last_use(observed) >= cutoff:
+        yield RecheckAt(observed.now + CHECK_AFTER)
         return
-    marked = _day(meta.labels.get(INVALID_SINCE))
-    if marked is None:
-        yield Patch(seen.secret, {"metadata": {"labels": {INVALID_SINCE: str(today)}}})
-    elif marked < long_ago:
-        yield Delete(seen.secret, is_versioned=True)
+    invalid_since = _day(meta.labels.get(INVALID_SINCE))
+    if invalid_since is None:
+        yield Patch(observed.secret, {"metadata": {"labels": {INVALID_SINCE: str(today)}}})
+    elif invalid_since < cutoff:
+        yield Delete(observed.secret, is_versioned=True)
         return
-    yield RecheckAt(seen.now + CHECK_AFTER)
+    yield RecheckAt(observed.now + CHECK_AFTER)
 
 
-def _last_use(seen: Observed) -> date:
+def _last_use(observed: Observed) -> date:
     """Return the last day on which the token may have been used."""
-    meta = seen.secret.metadata
-    assert seen.tracked_since is not None
-    days = [seen.tracked_since + timedelta(days=1)]
+    meta = observed.secret.metadata
+    assert observed.tracked_since is not None
+    days = [observed.tracked_since + timedelta(days=1)]
     if meta.creation_timestamp is not None:
         days.append(meta.creation_timestamp.date())
     if LAST_USED in meta.labels:  # an unparseable date counts as recent use

@@ -22,35 +22,47 @@ class Observed:
     """The inputs of one reconcile."""
 
     claim: ResourceClaim
-    gone: frozenset[str]
+    stale_consumers: frozenset[str]
     """The uids in reservedFor of pods that no longer need the ResourceClaim."""
     is_obsolete: bool
     """Whether the ResourceClaim was generated for a pod that no longer needs it."""
-    is_freed: bool
+    was_deallocated: bool
     """Whether the ResourceClaim was just deallocated."""
 
 
 def needs_claims(pod: Pod) -> bool:
     """Whether the pod's containers are running or may still run."""
-    is_placed = bool(pod.spec.node_name)
-    return not pods.is_terminal(pod) and (is_placed or pod.metadata.deletion_timestamp is None)
+    is_scheduled = bool(pod.spec.node_name)
+    return not pods.is_terminal(pod) and (is_scheduled or pod.metadata.deletion_timestamp is None)
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Drop stale reservations, deallocate unused devices, then remove the finalizer."""
-    claim, status = seen.claim, seen.claim.status
+    claim, status = observed.claim, observed.claim.status
     is_deleted = claim.metadata.deletion_timestamp is not None
-    is_held = FINALIZER in claim.metadata.finalizers
-    kept = [consumer for consumer in status.reserved_for if consumer.uid not in seen.gone]
-    is_left = len(kept) < len(status.reserved_for)
-    is_returned = is_held and not kept and (is_left or is_deleted) and status.allocation is not None
-    if is_left or is_returned:
-        change: Json = {"reservedFor": [*map(tree_of, kept)] or None}
-        if is_returned:
+    has_finalizer = FINALIZER in claim.metadata.finalizers
+    remaining = [
+        consumer for consumer in status.reserved_for if consumer.uid not in observed.stale_consumers
+    ]
+    has_stale = len(remaining) < len(status.reserved_for)
+    should_deallocate = (
+        has_finalizer
+        and not remaining
+        and (has_stale or is_deleted)
+        and status.allocation is not None
+    )
+    if has_stale or should_deallocate:
+        change: Json = {"reservedFor": [*map(tree_of, remaining)] or None}
+        if should_deallocate:
             change["allocation"] = None
         yield Patch(claim, {"status": change}, subresource="status")
-    elif is_held and status.allocation is None and not kept and (is_deleted or seen.is_freed):
+    elif (
+        has_finalizer
+        and status.allocation is None
+        and not remaining
+        and (is_deleted or observed.was_deallocated)
+    ):
         others = [each for each in claim.metadata.finalizers if each != FINALIZER]
         yield Patch(claim, {"metadata": {"finalizers": others or None}})
-    if seen.is_obsolete and not kept and not is_deleted:
+    if observed.is_obsolete and not remaining and not is_deleted:
         yield Delete(claim)

@@ -40,51 +40,51 @@ class Observed:
     """The ResourceClaims that are reserved for the pod."""
     taints: Taints
     """The NoExecute taints on the devices of these ResourceClaims."""
-    is_awaited: bool
+    is_eviction_pending: bool
     """Whether the previous reconcile scheduled an eviction."""
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the pod if its eviction deadline has passed; otherwise requeue for that time."""
-    pod, end = seen.pod, deadline(seen)
-    if end is None:
-        if seen.is_awaited and not _is_over(pod):
+    pod, evict_at = observed.pod, deadline(observed)
+    if evict_at is None:
+        if observed.is_eviction_pending and not _is_finished_or_deleted(pod):
             yield RecordEvent(pod, "Normal", REASON, "Cancelling deletion")
-    elif end > seen.now:
-        yield RecheckAt(end)
+    elif evict_at > observed.now:
+        yield RecheckAt(evict_at)
     else:
         yield RecordEvent(pod, "Normal", REASON, "Marking for deletion")
-        yield from _explain(pod, seen.now)
+        yield from _set_disruption_target(pod, observed.now)
         yield Delete(pod)
 
 
-def deadline(seen: Observed) -> datetime | None:
+def deadline(observed: Observed) -> datetime | None:
     """Return the pod's eviction deadline; None if it has none."""
-    if not seen.pod.spec.node_name or _is_over(seen.pod):
+    if not observed.pod.spec.node_name or _is_finished_or_deleted(observed.pod):
         return None
-    ends = [
-        end
-        for claim in seen.claims
+    deadlines = [
+        evict_at
+        for claim in observed.claims
         if claim.status.allocation is not None
-        for given in claim.status.allocation.devices.results
-        for taint in seen.taints.get((given.driver, given.pool, given.device), ())
-        if (end := _end(taint, given.tolerations, seen.now)) is not None
+        for result in claim.status.allocation.devices.results
+        for taint in observed.taints.get((result.driver, result.pool, result.device), ())
+        if (evict_at := _tolerated_until(taint, result.tolerations, observed.now)) is not None
     ]
-    return min(ends, default=None)
+    return min(deadlines, default=None)
 
 
-def expelling(found: ResourceSlice | None) -> dict[Device, tuple[DeviceTaint, ...]]:
+def no_execute_taints(found: ResourceSlice | None) -> dict[Device, tuple[DeviceTaint, ...]]:
     """Return the NoExecute taints of a ResourceSlice, by device."""
     taints = {}
     if found is not None:
         for device in found.spec.devices:
-            if ending := tuple(taint for taint in device.taints if taint.effect == "NoExecute"):
-                taints[found.spec.driver, found.spec.pool.name, device.name] = ending
+            if no_execute := tuple(taint for taint in device.taints if taint.effect == "NoExecute"):
+                taints[found.spec.driver, found.spec.pool.name, device.name] = no_execute
     return taints
 
 
-def _end(
+def _tolerated_until(
     taint: DeviceTaint, tolerations: tuple[DeviceToleration, ...], now: datetime
 ) -> datetime | None:
     """Return until when a taint is tolerated; the shortest toleration wins."""
@@ -94,27 +94,30 @@ def _end(
         for each in tolerations
         if device_claims.tolerates(each, taint)
     ]
-    ending = [limit for limit in limits if limit is not None]
-    if len(ending) < len(limits):
+    finite = [limit for limit in limits if limit is not None]
+    if len(finite) < len(limits):
         return None
-    return (taint.time_added or now) + timedelta(seconds=max(0, min(ending, default=0)))
+    return (taint.time_added or now) + timedelta(seconds=max(0, min(finite, default=0)))
 
 
-def _is_over(pod: Pod) -> bool:
+def _is_finished_or_deleted(pod: Pod) -> bool:
     return pods.is_terminal(pod) or pod.metadata.deletion_timestamp is not None
 
 
-def _explain(pod: Pod, now: datetime) -> Iterator[Patch]:
+def _set_disruption_target(pod: Pod, now: datetime) -> Iterator[Patch]:
     """Set the pod's DisruptionTarget condition, unless it is already set."""
-    why = PodCondition(
+    condition = PodCondition(
         type="DisruptionTarget",
         status="True",
         last_transition_time=now.replace(microsecond=0),
         reason="DeletionByDeviceTaintManager",
         message="Device Taint manager: deleting due to NoExecute taint",
     )
-    held = pods.condition(pod, why.type)
-    if held is None or (held.status, held.reason) != (why.status, why.reason):
-        others = (found for found in pod.status.conditions if found is not held)
-        conditions = [tree_of(found) for found in (*others, why)]
+    existing = pods.condition(pod, condition.type)
+    if existing is None or (existing.status, existing.reason) != (
+        condition.status,
+        condition.reason,
+    ):
+        others = (found for found in pod.status.conditions if found is not existing)
+        conditions = [tree_of(found) for found in (*others, condition)]
         yield Patch(pod, {"status": {"conditions": conditions}}, subresource="status")

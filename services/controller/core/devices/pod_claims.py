@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from .. import pods
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents, tree_of
 
-MADE_FOR = "resource.kubernetes.io/pod-claim-name"
+POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
 """On generated ResourceClaims: the name of the entry in the pod's spec.resourceClaims."""
 BASE_MAX = 57
 """The longest generateName prefix; a hyphen and five characters follow."""
@@ -32,81 +32,87 @@ class Observed:
     templates: Mapping[str, ResourceClaimTemplate]
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Create missing ResourceClaims, record their names in the pod status, and reserve them."""
-    pod = seen.pod
+    pod = observed.pod
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return
     found: dict[str, str] = {}
     for entry in pod.spec.resource_claims:
-        if entry.resource_claim_template_name is None or _is_settled(seen, entry):
+        if entry.resource_claim_template_name is None or _is_resolved(observed, entry):
             continue
-        made = _made_for(seen, entry)
-        if made is None:
-            yield _create(seen, entry, entry.resource_claim_template_name)
+        generated = _generated_claim(observed, entry)
+        if generated is None:
+            yield _create(observed, entry, entry.resource_claim_template_name)
         else:
-            found[entry.name] = made.metadata.name
+            found[entry.name] = generated.metadata.name
     if found:
-        told = {each.name: tree_of(each) for each in pod.status.resource_claim_statuses}
-        told |= {name: {"name": name, "resourceClaimName": claim} for name, claim in found.items()}
-        status: Json = {"resourceClaimStatuses": [*told.values()]}
+        statuses = {each.name: tree_of(each) for each in pod.status.resource_claim_statuses}
+        statuses |= {
+            name: {"name": name, "resourceClaimName": claim} for name, claim in found.items()
+        }
+        status: Json = {"resourceClaimStatuses": [*statuses.values()]}
         yield Patch(pod, {"status": status}, subresource="status")
     if pod.spec.node_name:
-        yield from _reserve(seen)
+        yield from _reserve(observed)
 
 
-def _is_settled(seen: Observed, entry: PodResourceClaim) -> bool:
+def _is_resolved(observed: Observed, entry: PodResourceClaim) -> bool:
     """Whether the pod's status resolves this entry, and the ResourceClaim exists."""
-    name = device_claims.claim_name(seen.pod, entry)
-    claim = seen.claims.get(name or "")
-    return name == "" or (claim is not None and device_claims.is_usable_by(claim, seen.pod, entry))
+    name = device_claims.claim_name(observed.pod, entry)
+    claim = observed.claims.get(name or "")
+    return name == "" or (
+        claim is not None and device_claims.is_usable_by(claim, observed.pod, entry)
+    )
 
 
-def _made_for(seen: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
+def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
     """Return a ResourceClaim that was generated but is not in the pod's status yet."""
-    for claim in seen.claims.values():
-        is_ours = device_claims.owner_uid(claim) == seen.pod.metadata.uid
-        if is_ours and claim.metadata.annotations.get(MADE_FOR) == entry.name:
+    for claim in observed.claims.values():
+        is_owned = device_claims.owner_uid(claim) == observed.pod.metadata.uid
+        if is_owned and claim.metadata.annotations.get(POD_CLAIM_NAME) == entry.name:
             return claim
     return None
 
 
-def _create(seen: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
-    pod, template = seen.pod, seen.templates.get(name)
+def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
+    pod, template = observed.pod, observed.templates.get(name)
     text = f"PodResourceClaim {entry.name}"
     if template is None:
-        why = f'resourceclaimtemplate.resource.k8s.io "{name}" not found'
+        error = f'resourceclaimtemplate.resource.k8s.io "{name}" not found'
         return RecordEvent(
-            pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {why}'
+            pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {error}'
         )
-    of_pod = owners.reference(Pod.resource, pod.metadata.name, pod.metadata.uid, controller=False)
+    owner_ref = owners.reference(
+        Pod.resource, pod.metadata.name, pod.metadata.uid, controller=False
+    )
     meta: Json = {
-        "generateName": _base(pod.metadata.name, entry.name),
+        "generateName": _name_prefix(pod.metadata.name, entry.name),
         "namespace": pod.metadata.namespace,
         "labels": dict(template.spec.metadata.labels),
-        "annotations": {**template.spec.metadata.annotations, MADE_FOR: entry.name},
-        "ownerReferences": [{**of_pod, "controller": True}],
+        "annotations": {**template.spec.metadata.annotations, POD_CLAIM_NAME: entry.name},
+        "ownerReferences": [{**owner_ref, "controller": True}],
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
     failed = f"{text}: create ResourceClaim : {{error}}"
-    said = WriteEvents(pod, "", "", reason_failed=FAILED, message_failed=failed)
-    return Create(ResourceClaim, tree, said)
+    events = WriteEvents(pod, "", "", reason_failed=FAILED, message_failed=failed)
+    return Create(ResourceClaim, tree, events)
 
 
-def _base(pod: str, entry: str) -> str:
+def _name_prefix(pod: str, entry: str) -> str:
     """Return the generateName prefix; if too long, both parts are truncated in proportion."""
     base = f"{pod}-{entry}-"
     if len(base) <= BASE_MAX:
         return base
-    kept = (name[: len(name) * BASE_MAX // len(base)] for name in (pod, entry))
-    return "-".join(kept)
+    parts = (name[: len(name) * BASE_MAX // len(base)] for name in (pod, entry))
+    return "-".join(parts)
 
 
-def _reserve(seen: Observed) -> Iterator[Patch]:
+def _reserve(observed: Observed) -> Iterator[Patch]:
     """Reserve allocated ResourceClaims for a pod that bypassed the scheduler."""
-    pod = seen.pod
+    pod = observed.pod
     for entry in pod.spec.resource_claims:
-        claim = seen.claims.get(device_claims.claim_name(pod, entry) or "")
+        claim = observed.claims.get(device_claims.claim_name(pod, entry) or "")
         if (
             claim is None
             or claim.status.allocation is None

@@ -41,30 +41,30 @@ class Observed:
     """Set if an owner was found only by a live read: the caches may never show its deletion."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete an item without live owners, or process its deletion finalizers."""
-    meta = seen.item.metadata
+    meta = observed.item.metadata
     if meta.deletion_timestamp is not None:
         if ORPHAN in meta.finalizers:
-            yield from _orphan_dependents(seen)
-        elif is_waiting(seen.item) and not any(
-            _blocks(dependent, meta.uid) for dependent in seen.dependents
+            yield from _orphan_dependents(observed)
+        elif is_waiting(observed.item) and not any(
+            _blocks(dependent, meta.uid) for dependent in observed.dependents
         ):
-            yield _without_finalizer(seen.item, FOREGROUND)
+            yield _without_finalizer(observed.item, FOREGROUND)
         return
     refs = meta.owner_references
     if not refs:
         return
-    if Owner.SOLID in seen.owners:
-        yield from _forget_owners(seen)
-        if seen.recheck_at is not None:
-            yield RecheckAt(seen.recheck_at)
-    elif Owner.WAITING in seen.owners and seen.dependents:
-        if any(is_waiting(dependent) for dependent in seen.dependents):
-            yield from _unblock(seen.item)  # break an ownership cycle, which would deadlock
-        yield Delete(seen.item, propagation="Foreground")
+    if Owner.SOLID in observed.owners:
+        yield from _remove_stale_owners(observed)
+        if observed.recheck_at is not None:
+            yield RecheckAt(observed.recheck_at)
+    elif Owner.WAITING in observed.owners and observed.dependents:
+        if any(is_waiting(dependent) for dependent in observed.dependents):
+            yield from _unblock(observed.item)  # break an ownership cycle, which would deadlock
+        yield Delete(observed.item, propagation="Foreground")
     else:
-        yield Delete(seen.item, propagation=_propagation(meta.finalizers), is_versioned=True)
+        yield Delete(observed.item, propagation=_propagation(meta.finalizers), is_versioned=True)
 
 
 def is_waiting(item: Object) -> bool:
@@ -73,20 +73,22 @@ def is_waiting(item: Object) -> bool:
     return meta.deletion_timestamp is not None and FOREGROUND in meta.finalizers
 
 
-def _orphan_dependents(seen: Observed) -> Iterator[Action]:
-    uid = seen.item.metadata.uid
-    for dependent in seen.dependents:
-        kept = [ref for ref in dependent.metadata.owner_references if ref.uid != uid]
-        yield _with_owners(dependent, kept)
-    yield _without_finalizer(seen.item, ORPHAN)
+def _orphan_dependents(observed: Observed) -> Iterator[Action]:
+    uid = observed.item.metadata.uid
+    for dependent in observed.dependents:
+        remaining = [ref for ref in dependent.metadata.owner_references if ref.uid != uid]
+        yield _with_owners(dependent, remaining)
+    yield _without_finalizer(observed.item, ORPHAN)
 
 
-def _forget_owners(seen: Observed) -> Iterator[Action]:
+def _remove_stale_owners(observed: Observed) -> Iterator[Action]:
     """Remove ownerReferences to absent or deleting owners; the item has other owners."""
-    refs = seen.item.metadata.owner_references
-    kept = [ref for ref, state in zip(refs, seen.owners, strict=True) if state is Owner.SOLID]
-    if len(kept) < len(refs):
-        yield _with_owners(seen.item, kept)
+    refs = observed.item.metadata.owner_references
+    remaining = [
+        ref for ref, state in zip(refs, observed.owners, strict=True) if state is Owner.SOLID
+    ]
+    if len(remaining) < len(refs):
+        yield _with_owners(observed.item, remaining)
 
 
 def _unblock(item: Object) -> Iterator[Action]:
@@ -102,8 +104,8 @@ def _with_owners(item: Object, refs: list[OwnerReference]) -> Patch:
 
 
 def _without_finalizer(item: Object, finalizer: str) -> Patch:
-    kept = [found for found in item.metadata.finalizers if found != finalizer]
-    return Patch(item, {"metadata": {"finalizers": kept or None}})
+    remaining = [found for found in item.metadata.finalizers if found != finalizer]
+    return Patch(item, {"metadata": {"finalizers": remaining or None}})
 
 
 def _propagation(finalizers: tuple[str, ...]) -> str:

@@ -24,7 +24,7 @@ class Graph:
 
     def uids(self) -> tuple[Uid, ...]:
         """Return the uids of all objects that garbage collection may act on."""
-        return tuple(uid for uid, item in self._items.items() if _concerns(item))
+        return tuple(uid for uid, item in self._items.items() if _is_relevant(item))
 
     def change(self, old: Object | None, new: Object | None) -> list[Uid]:
         """Apply one watch event; return the uids to enqueue."""
@@ -40,9 +40,9 @@ class Graph:
                 yield from self._dependents.get(old.metadata.uid, ())
                 yield from self._waiting_owners(old)
             return
-        if old is not None and _same(old, new):
+        if old is not None and _is_unchanged(old, new):
             return
-        if _concerns(new):
+        if _is_relevant(new):
             yield new.metadata.uid
         if is_waiting(new):
             yield from self._dependents.get(new.metadata.uid, ())
@@ -72,14 +72,14 @@ class Graph:
                     del self._dependents[ref.uid]
 
 
-def _concerns(item: Object) -> bool:
+def _is_relevant(item: Object) -> bool:
     meta = item.metadata
     if meta.owner_references:
         return True
     return is_waiting(item) or (meta.deletion_timestamp is not None and ORPHAN in meta.finalizers)
 
 
-def _same(old: Object, new: Object) -> bool:
+def _is_unchanged(old: Object, new: Object) -> bool:
     """Whether nothing changed that garbage collection depends on."""
     a, b = old.metadata, new.metadata
     return (

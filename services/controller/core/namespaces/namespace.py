@@ -20,7 +20,7 @@ from ..actions import Action, DeleteContents, Finalize, Patch, RecheckAt, tree_o
 
 FINALIZER = "kubernetes"
 
-FINALIZERS_TAKE = timedelta(seconds=15)
+FINALIZER_ESTIMATE = timedelta(seconds=15)
 """The estimated time for other controllers' finalizers. Source: finalizerEstimateSeconds."""
 
 
@@ -31,7 +31,7 @@ class RemainingObjects:
     count: int
     finalizers: tuple[str, ...] = ()
     """The finalizers of all objects, with duplicates."""
-    is_going: bool = False
+    is_terminating: bool = False
     """Whether all of them are being deleted already."""
     grace_s: int = 0
     """The longest termination grace period among the objects; pods only."""
@@ -51,26 +51,34 @@ class Observed:
     """Group versions, such as `example.com/v1`, whose aggregated discovery failed."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the remaining content, pods first; report what is stuck; finalize when empty."""
-    namespace = seen.namespace
+    namespace = observed.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
-    if not seen.contents and not seen.failures and not seen.silent:
+    if not observed.contents and not observed.failures and not observed.silent:
         yield Finalize(namespace)
         return
-    turn = {which: left for which, left in seen.contents.items() if _is_pods(which)}
-    turn = turn or dict(seen.contents)
-    staying = tuple(sorted((which for which in turn if not turn[which].is_going), key=_order))
-    if seen.failures or seen.silent or not staying:
-        takes = _estimate(seen, turn)
-        yield from _tell(namespace, _conditions(seen, turn, takes))
-        yield RecheckAt(seen.now + takes / 2 + timedelta(seconds=1))
+    current = {
+        resource: remaining
+        for resource, remaining in observed.contents.items()
+        if _is_pods(resource)
+    }
+    current = current or dict(observed.contents)
+    to_delete = tuple(
+        sorted(
+            (resource for resource in current if not current[resource].is_terminating), key=_order
+        )
+    )
+    if observed.failures or observed.silent or not to_delete:
+        estimate = _estimate(observed, current)
+        yield from _write_status(namespace, _conditions(observed, current, estimate))
+        yield RecheckAt(observed.now + estimate / 2 + timedelta(seconds=1))
     elif namespace.status.phase != "Terminating":
-        yield from _tell(namespace, namespace.status.conditions)
-    if staying:
-        yield DeleteContents(staying, namespace.metadata.name)
-        yield RecheckAt(seen.now)  # immediate deletions may produce no event
+        yield from _write_status(namespace, namespace.status.conditions)
+    if to_delete:
+        yield DeleteContents(to_delete, namespace.metadata.name)
+        yield RecheckAt(observed.now)  # immediate deletions may produce no event
 
 
 def _is_pods(resource: Resource) -> bool:
@@ -81,72 +89,80 @@ def _order(resource: Resource) -> tuple[str, str]:
     return (resource.group, resource.plural)
 
 
-def _tell(namespace: Namespace, conditions: Sequence[NamespaceCondition]) -> Iterator[Action]:
+def _write_status(
+    namespace: Namespace, conditions: Sequence[NamespaceCondition]
+) -> Iterator[Action]:
     if (*conditions,) == namespace.status.conditions and namespace.status.phase == "Terminating":
         return
     status = {"phase": "Terminating", "conditions": [tree_of(found) for found in conditions]}
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
-def _estimate(seen: Observed, turn: Mapping[Resource, RemainingObjects]) -> timedelta:
+def _estimate(observed: Observed, current: Mapping[Resource, RemainingObjects]) -> timedelta:
     """Estimate how long the remaining deletions take; zero if they are overdue."""
-    assert seen.namespace.metadata.deletion_timestamp is not None
-    waited = seen.now - seen.namespace.metadata.deletion_timestamp
-    grace = timedelta(seconds=max((left.grace_s for left in turn.values()), default=0))
+    assert observed.namespace.metadata.deletion_timestamp is not None
+    waited = observed.now - observed.namespace.metadata.deletion_timestamp
+    grace = timedelta(seconds=max((remaining.grace_s for remaining in current.values()), default=0))
     if grace > waited:
         return grace
-    return FINALIZERS_TAKE if any(left.finalizers for left in turn.values()) else timedelta()
+    return (
+        FINALIZER_ESTIMATE
+        if any(remaining.finalizers for remaining in current.values())
+        else timedelta()
+    )
 
 
 def _conditions(
-    seen: Observed, turn: Mapping[Resource, RemainingObjects], takes: timedelta
+    observed: Observed, current: Mapping[Resource, RemainingObjects], estimate: timedelta
 ) -> list[NamespaceCondition]:
     """Return the conditions with this controller's updated and all others unchanged."""
-    name = seen.namespace.metadata.name
-    failures = [*seen.failures]
-    if not takes:
+    name = observed.namespace.metadata.name
+    failures = [*observed.failures]
+    if not estimate:
         failures += [
             f"unexpected items still remain in namespace: {name}"
-            f" for gvr: {which.group}/{which.version}, Resource={which.plural}"
-            for which, left in turn.items()
-            if left.is_going
+            f" for gvr: {resource.group}/{resource.version}, Resource={resource.plural}"
+            for resource, remaining in current.items()
+            if remaining.is_terminating
         ]
     counts = [
-        f"{which.plural}.{which.group} has {left.count} resource instances"
-        for which, left in turn.items()
+        f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
+        for resource, remaining in current.items()
     ]
-    finalizers = Counter(found for left in turn.values() for found in left.finalizers)
-    holding = [f"{found} in {count} resource instances" for found, count in finalizers.items()]
-    said = (
-        _said(
+    finalizers = Counter(found for remaining in current.values() for found in remaining.finalizers)
+    finalizer_counts = [
+        f"{found} in {count} resource instances" for found, count in finalizers.items()
+    ]
+    updated = (
+        _condition(
             "NamespaceDeletionDiscoveryFailure",
             *_DISCOVERED,
             ("DiscoveryFailed", _UNDISCOVERED),
-            [f"{each}: stale GroupVersion discovery: {each}" for each in seen.silent],
+            [f"{each}: stale GroupVersion discovery: {each}" for each in observed.silent],
         ),
-        _said("NamespaceDeletionGroupVersionParsingFailure", *_PARSED),
-        _said(
+        _condition("NamespaceDeletionGroupVersionParsingFailure", *_PARSED),
+        _condition(
             "NamespaceDeletionContentFailure",
             *_DELETED,
             ("ContentDeletionFailed", "Failed to delete all resource types, %d remaining: "),
             failures,
         ),
-        _said(
+        _condition(
             "NamespaceContentRemaining",
             *_REMOVED,
             ("SomeResourcesRemain", "Some resources are remaining: "),
             counts,
         ),
-        _said(
+        _condition(
             "NamespaceFinalizersRemaining",
-            *_UNHELD,
+            *_NO_FINALIZERS,
             ("SomeFinalizersRemain", "Some content in the namespace has finalizers remaining: "),
-            holding,
+            finalizer_counts,
         ),
     )
-    conditions = {found.type: found for found in seen.namespace.status.conditions}
-    for new in said:
-        conditions[new.type] = _since(conditions.get(new.type), new, seen.now)
+    conditions = {found.type: found for found in observed.namespace.status.conditions}
+    for new in updated:
+        conditions[new.type] = _with_transition_time(conditions.get(new.type), new, observed.now)
     return [*conditions.values()]
 
 
@@ -158,25 +174,25 @@ _UNDISCOVERED = (
 _PARSED = ("ParsedGroupVersions", "All legacy kube types successfully parsed")
 _DELETED = ("ContentDeleted", "All content successfully deleted, may be waiting on finalization")
 _REMOVED = ("ContentRemoved", "All content successfully removed")
-_UNHELD = ("ContentHasNoFinalizers", "All content-preserving finalizers finished")
+_NO_FINALIZERS = ("ContentHasNoFinalizers", "All content-preserving finalizers finished")
 
 
-def _said(
+def _condition(
     type_: str,
     reason: str,
     message: str,
-    trouble: tuple[str, str] = ("", ""),
+    failure: tuple[str, str] = ("", ""),
     found: Sequence[str] = (),
 ) -> NamespaceCondition:
     """Return a True condition that lists the problems in `found`; False if there are none."""
     if not found:
         return NamespaceCondition(type=type_, status="False", reason=reason, message=message)
-    reason, head = trouble
+    reason, head = failure
     message = head.replace("%d", str(len(found))) + ", ".join(sorted(found))
     return NamespaceCondition(type=type_, status="True", reason=reason, message=message)
 
 
-def _since(
+def _with_transition_time(
     old: NamespaceCondition | None, new: NamespaceCondition, now: datetime
 ) -> NamespaceCondition:
     is_same = old is not None and old.status == new.status

@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..actions import Action, Create, RecheckAt
 
 DEFAULT = "default"
-PATIENCE = timedelta(seconds=2)
+ROOT_CA_TIMEOUT = timedelta(seconds=2)
 """How long to wait for kube-root-ca.crt before creating the ServiceAccount anyway: a webhook may
 block the ConfigMap forever.
 """
@@ -24,20 +24,20 @@ class Observed:
 
     namespace: Namespace
     account: ServiceAccount | None
-    is_furnished: bool
+    has_root_ca: bool
     """Whether the ConfigMap that pods mount exists; pods are admitted once the
     ServiceAccount does.
     """
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Create the default ServiceAccount if it is missing."""
-    meta = seen.namespace.metadata
-    if meta.deletion_timestamp is not None or seen.account is not None:
+    meta = observed.namespace.metadata
+    if meta.deletion_timestamp is not None or observed.account is not None:
         return
-    due = (meta.creation_timestamp or seen.now) + PATIENCE
-    if seen.is_furnished or due <= seen.now:
+    due = (meta.creation_timestamp or observed.now) + ROOT_CA_TIMEOUT
+    if observed.has_root_ca or due <= observed.now:
         yield Create(ServiceAccount, {"metadata": {"name": DEFAULT, "namespace": meta.name}})
     else:
         yield RecheckAt(due)

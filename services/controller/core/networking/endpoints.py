@@ -42,64 +42,64 @@ class Observed:
     endpoints: Endpoints | None
     pods: tuple[Pod, ...]
     """The pods in the namespace whose labels may match."""
-    is_left_over: bool = False
+    was_service_deleted: bool = False
     """Whether the Service was just deleted; user-created Endpoints are then deleted too."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Sync the Endpoints object with the Service's pods."""
-    service, present = seen.service, seen.endpoints
+    service, existing = observed.service, observed.endpoints
     if service is None:
-        if present is None or LEADER in present.metadata.annotations:
+        if existing is None or LEADER in existing.metadata.annotations:
             return
-        if seen.is_left_over or present.metadata.labels.get(MANAGED_BY) == MANAGER:
-            yield Delete(present)
+        if observed.was_service_deleted or existing.metadata.labels.get(MANAGED_BY) == MANAGER:
+            yield Delete(existing)
         return
     if not membership.is_published(service) or service.metadata.deletion_timestamp is not None:
         return
-    subsets, is_truncated = _truncated(_subsets(service, seen.pods))
+    subsets, is_truncated = _truncated(_subsets(service, observed.pods))
     labels = _labels(service)
-    notes = {OVER_CAPACITY: "truncated"} if is_truncated else {}
-    if present is None:
+    annotations = {OVER_CAPACITY: "truncated"} if is_truncated else {}
+    if existing is None:
         meta: Json = {
             "name": service.metadata.name,
             "namespace": service.metadata.namespace,
             "labels": labels,
         }
-        if notes:
-            meta["annotations"] = notes
+        if annotations:
+            meta["annotations"] = annotations
         yield Create(Endpoints, {"metadata": meta, "subsets": [tree_of(sub) for sub in subsets]})
         return
     patch: Json = {}
-    if subsets != present.subsets:
+    if subsets != existing.subsets:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
     meta = {}
-    if changed := labels_patch(present.metadata.labels, labels):
+    if changed := labels_patch(existing.metadata.labels, labels):
         meta["labels"] = changed
-    if (OVER_CAPACITY in present.metadata.annotations) != is_truncated:
-        meta["annotations"] = notes or {OVER_CAPACITY: None}
+    if (OVER_CAPACITY in existing.metadata.annotations) != is_truncated:
+        meta["annotations"] = annotations or {OVER_CAPACITY: None}
     if meta:
         patch["metadata"] = meta
     if patch:
-        yield Patch(present, patch)
+        yield Patch(existing, patch)
 
 
 def _subsets(service: Service, candidates: tuple[Pod, ...]) -> tuple[EndpointSubset, ...]:
     """Return the addresses, grouped by ports and sorted."""
-    everybody = service.spec.publish_not_ready_addresses
+    publish_not_ready = service.spec.publish_not_ready_addresses
     family = membership.families(service)[0]
     ready: dict[Ports, list[EndpointAddress]] = {}
     not_ready: dict[Ports, list[EndpointAddress]] = {}
     for pod in membership.members(service, candidates):
         ports = membership.ports_of(service, pod)
         ip = membership.address(pod, family)
-        is_leaving = pod.metadata.deletion_timestamp is not None
-        if ip is None or (is_leaving and not everybody):
+        is_terminating = pod.metadata.deletion_timestamp is not None
+        if ip is None or (is_terminating and not publish_not_ready):
             continue
         if not ports and not membership.is_headless(service):
             continue
-        side = ready if everybody or pods.is_ready(pod) else not_ready
-        side.setdefault(ports, []).append(_address(service, pod, ip))
+        group = ready if publish_not_ready or pods.is_ready(pod) else not_ready
+        group.setdefault(ports, []).append(_address(service, pod, ip))
     return tuple(
         EndpointSubset(
             addresses=tuple(sorted(ready.get(ports, ()), key=_ip)),
@@ -124,20 +124,20 @@ def _truncated(
     """Keep as many addresses as fit, ready ones first."""
     if sum(len(sub.addresses) + len(sub.not_ready_addresses) for sub in subsets) <= ADDRESSES_MAX:
         return subsets, False
-    room = ADDRESSES_MAX
+    capacity = ADDRESSES_MAX
     ready = []
     for subset in subsets:
-        ready.append(subset.addresses[:room])
-        room -= len(ready[-1])
-    kept = []
+        ready.append(subset.addresses[:capacity])
+        capacity -= len(ready[-1])
+    truncated = []
     for subset, addresses in zip(subsets, ready, strict=True):
-        others = subset.not_ready_addresses[:room]
-        room -= len(others)
+        others = subset.not_ready_addresses[:capacity]
+        capacity -= len(others)
         if addresses or others:
-            kept.append(
+            truncated.append(
                 EndpointSubset(addresses=addresses, not_ready_addresses=others, ports=subset.ports)
             )
-    return tuple(kept), True
+    return tuple(truncated), True
 
 
 def _address(service: Service, pod: Pod, ip: str) -> EndpointAddress:
@@ -162,5 +162,5 @@ def _labels(service: Service) -> dict[str, str]:
     own = {MANAGED_BY: MANAGER}
     if membership.is_headless(service):
         own[HEADLESS] = ""
-    kept = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
-    return kept | own
+    inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
+    return inherited | own

@@ -69,7 +69,7 @@ class Autoscalers:
             scale=scale,
             error=error,
             pods=pods,
-            rivals=self._selections.of(pods),
+            selecting_hpas=self._selections.of(pods),
             readings=readings,
             history=self._histories.get(key, History()),
             settings=self._rules,
@@ -131,7 +131,7 @@ def _rules(config: Config) -> horizontal.Settings:
         period_s=config.horizontal_pod_autoscaler_sync_period_s,
         down_window_s=config.horizontal_pod_autoscaler_downscale_stabilization_s,
         tolerance=config.horizontal_pod_autoscaler_tolerance,
-        patience=ReadinessDelays(
+        readiness_delays=ReadinessDelays(
             config.horizontal_pod_autoscaler_cpu_initialization_period_s,
             config.horizontal_pod_autoscaler_initial_readiness_delay_s,
         ),

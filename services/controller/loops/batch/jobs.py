@@ -12,7 +12,7 @@ from ...caches import owners_of, selector_key
 from ...config import Config
 from ...core.batch import job, job_conditions
 from ...core.batch.backoff import Failures
-from ...core.batch.job_pods import is_of_job, matters
+from ...core.batch.job_pods import is_job_reference, is_relevant
 from ...core.ownership import controller_of
 from ..parts import Loop, Parts
 from .orphan_pods import orphan_pods
@@ -107,4 +107,4 @@ def jobs(parts: Parts, _: Config) -> Loop:
 def _job_uids(pod: Pod) -> Iterable[str]:
     """Index the pods that a Job has to look at; most of a large one have ended and are counted."""
     ref = controller_of(pod.metadata)
-    return (ref.uid,) if ref is not None and is_of_job(ref) and matters(pod) else ()
+    return (ref.uid,) if ref is not None and is_job_reference(ref) and is_relevant(pod) else ()

@@ -6,7 +6,7 @@ from pybernetes.client.kinds import Key, key_of
 from pybernetes.machinery import errors
 
 from ...core.batch import job_conditions, orphan
-from ...core.batch.job_pods import is_of_job, is_tracked
+from ...core.batch.job_pods import is_job_reference, is_tracked
 from ...core.ownership import controller_of
 from ..parts import Loop, Parts
 
@@ -24,7 +24,7 @@ def orphan_pods(parts: Parts) -> Loop:
     async def _job_of(pod: Pod) -> Job | None:
         """Return the pod's Job. Ask the server for one that the cache does not have, or not yet."""
         ref = controller_of(pod.metadata)
-        if ref is None or not is_of_job(ref):
+        if ref is None or not is_job_reference(ref):
             return None
         found = jobs.get(pod.metadata.namespace, ref.name)
         if found is None or found.metadata.uid != ref.uid:

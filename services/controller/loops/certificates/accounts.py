@@ -23,12 +23,12 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
     accounts.add_index("secret", _secrets_of)
     ca = ClusterCa(config.cluster_ca)
 
-    async def observe(key: Key) -> account_tokens.Seen | None:
+    async def observe(key: Key) -> account_tokens.Observation | None:
         namespace, name = key
         found = held.get(namespace, name)
         if found is None:
             naming = accounts.by_index("secret", f"{namespace}/{name}")
-            return account_tokens.Gone(name, naming[0]) if naming else None
+            return account_tokens.DeletedSecret(name, naming[0]) if naming else None
         account = await _find_account(parts, found)
         token = ""
         if account is not None and account_tokens.needs_token(found):
@@ -42,7 +42,7 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
             token = issued["status"]["token"]
         return account_tokens.Observed(found, account, token, ca.pem)
 
-    loop: Controller[Key, account_tokens.Seen] = parts.controller(
+    loop: Controller[Key, account_tokens.Observation] = parts.controller(
         "serviceaccount-token",
         observe=observe,
         reconcile=account_tokens.reconcile,

@@ -21,10 +21,10 @@ def approvals(parts: Parts, config: Config) -> Loop:
 
     async def observe(name: str) -> approval.Observed | None:
         found = requests.get("", name)
-        if found is None or not approval.is_open(found):
+        if found is None or not approval.is_pending(found):
             return None
         ca = config.cluster_signing_cert
-        enough = approval.rights(found, b"" if ca is None else ca.read_bytes())
+        enough = approval.sufficient_permissions(found, b"" if ca is None else ca.read_bytes())
         if not enough:
             return None
         held = [right for right in enough if await may(found, right)]
@@ -61,7 +61,7 @@ def approvals(parts: Parts, config: Config) -> Loop:
     def request_changed(
         old: CertificateSigningRequest | None, new: CertificateSigningRequest | None
     ) -> None:
-        if new is not None and approval.is_open(new):
+        if new is not None and approval.is_pending(new):
             loop.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)
@@ -76,9 +76,14 @@ def signatures(parts: Parts, config: Config) -> Loop:
 
     async def observe(name: str) -> signing.Observed | None:
         found = requests.get("", name)
-        if found is None or not signing.is_due(found) or cert_file is None or key_file is None:
+        if (
+            found is None
+            or not signing.needs_signing(found)
+            or cert_file is None
+            or key_file is None
+        ):
             return None
-        authority = signing.Authority(cert_file.read_bytes(), key_file.read_bytes())
+        authority = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(parts.ids.uid().replace("-", ""), 16)
         return signing.Observed(found, authority, serial, parts.clock.now(), validity)
 
@@ -93,7 +98,7 @@ def signatures(parts: Parts, config: Config) -> Loop:
     def request_changed(
         old: CertificateSigningRequest | None, new: CertificateSigningRequest | None
     ) -> None:
-        if new is not None and signing.is_due(new):
+        if new is not None and signing.needs_signing(new):
             loop.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)

@@ -9,7 +9,7 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.devices import eviction
-from ...core.devices.eviction import Device, expelling
+from ...core.devices.eviction import Device, no_execute_taints
 from ..parts import Loop, Parts
 
 
@@ -20,7 +20,7 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, _devices(claim)))
     slices.add_index("pool", lambda found: (_pool(found),))
-    slices.add_index("tainted device", lambda found: map("/".join, expelling(found)))
+    slices.add_index("tainted device", lambda found: map("/".join, no_execute_taints(found)))
     awaited: set[str] = set()
 
     async def observe(key: Key) -> eviction.Observed | None:
@@ -43,18 +43,18 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
         observe=observe,
         reconcile=eviction.reconcile,
         keys=lambda: {
-            key for found in slices.list() for key in _users_of(claims, expelling(found))
+            key for found in slices.list() for key in _users_of(claims, no_execute_taints(found))
         },
         needs=(pods, claims, slices),
     )
 
     def slice_changed(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
         """Another generation of a pool also says something of the devices in its other slices."""
-        affected = {**expelling(old), **expelling(new)}
+        affected = {**no_execute_taints(old), **no_execute_taints(new)}
         if old is None or new is None or old.spec.pool != new.spec.pool:
             for found in filter(None, (old, new)):
                 for other in slices.by_index("pool", _pool(found)):
-                    affected |= expelling(other)
+                    affected |= no_execute_taints(other)
         for key in _users_of(claims, affected):
             loop.queue.add(key)
 
@@ -82,7 +82,7 @@ def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceT
     for found in slices.by_index("tainted device", "/".join(device)):
         others = slices.by_index("pool", _pool(found))
         if found.spec.pool.generation == max(each.spec.pool.generation for each in others):
-            return expelling(found)[device]
+            return no_execute_taints(found)[device]
     return ()
 
 

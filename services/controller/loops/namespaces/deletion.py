@@ -98,7 +98,7 @@ def _remains(resource: Resource, left: list[Json]) -> namespace.RemainingObjects
     return namespace.RemainingObjects(
         len(left),
         finalizers=tuple(found for meta in metas for found in meta.get("finalizers") or ()),
-        is_going=all("deletionTimestamp" in meta for meta in metas),
+        is_terminating=all("deletionTimestamp" in meta for meta in metas),
         grace_s=max(map(_grace_s, left)) if resource.kind == "Pod" else 0,
     )
 

@@ -123,13 +123,13 @@ def test_the_most_cautious_wish_of_a_window_counts(
     reason: str,
 ) -> None:
     up, down = rules(window_s=up_s), rules(window_s=down_s)
-    history = History(wishes=marks(*wishes))
+    history = History(recommendations=marks(*wishes))
     verdict = stabilize(current, wanted, history, Bounds(1, 1000, up, down, 300), NOW)
     assert (verdict.replicas, verdict.reason) == (replicas, reason)
 
 
 def test_without_rules_the_most_of_the_usual_window_counts() -> None:
-    history = History(wishes=marks((6, 50), (4, 10), (1, 3)))
+    history = History(recommendations=marks((6, 50), (4, 10), (1, 3)))
     plain = Bounds(1, 1000, None, None, 300)
     assert stabilize(8, 2, history, plain, NOW).replicas == 10
     assert stabilize(8, 12, history, plain, NOW).replicas == 12

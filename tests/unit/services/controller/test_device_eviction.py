@@ -9,7 +9,11 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.services.controller.core.actions import Delete, Patch, RecheckAt, RecordEvent
-from pybernetes.services.controller.core.devices.eviction import Observed, expelling, reconcile
+from pybernetes.services.controller.core.devices.eviction import (
+    Observed,
+    no_execute_taints,
+    reconcile,
+)
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 SINCE = NOW - timedelta(seconds=60)
@@ -41,7 +45,7 @@ def pool(*taints: dict[str, Any]) -> ResourceSlice:
 def after(
     found: Pod, *claims: ResourceClaim, taint: dict[str, Any] = BROKEN, is_awaited: bool = False
 ) -> list[Any]:
-    return list(reconcile(Observed(found, claims, expelling(pool(taint)), is_awaited, NOW)))
+    return list(reconcile(Observed(found, claims, no_execute_taints(pool(taint)), is_awaited, NOW)))
 
 
 def test_a_pod_leaves_and_says_why() -> None:

@@ -87,7 +87,11 @@ def used(*milli: int) -> Reading:
 def observed(
     of: HorizontalPodAutoscaler, target: TargetScale | None, *readings: Reading, **more: Any
 ) -> Observed:
-    found = {"error": "", "pods": pods(target.spec.replicas if target else 0), "rivals": ["ns/web"]}
+    found = {
+        "error": "",
+        "pods": pods(target.spec.replicas if target else 0),
+        "selecting_hpas": ["ns/web"],
+    }
     rest: dict[str, Any] = {"history": History(), "rules": RULES, "now": NOW}
     return Observed(of, target, readings=readings, **(found | rest | more))
 
@@ -212,7 +216,7 @@ def test_one_metric_that_fails_keeps_the_target_from_shrinking(
 
 
 @pytest.mark.parametrize(
-    ("selector", "rivals", "condition"),
+    ("selector", "selecting_hpas", "condition"),
     [
         ("", ["ns/web"], "False InvalidSelector"),
         ("a b", ["ns/web"], "False InvalidSelector"),
@@ -220,9 +224,11 @@ def test_one_metric_that_fails_keeps_the_target_from_shrinking(
     ],
 )
 def test_whose_pods_are_unclear_is_not_scaled(
-    selector: str, rivals: list[str], condition: str
+    selector: str, selecting_hpas: list[str], condition: str
 ) -> None:
-    seen = observed(hpa(CPU), scale(3, selector), used(900, 900, 900), rivals=rivals)
+    seen = observed(
+        hpa(CPU), scale(3, selector), used(900, 900, 900), selecting_hpas=selecting_hpas
+    )
     found = actions(seen)
     assert replicas(found) is None
     assert conditions(found)["ScalingActive"] == condition

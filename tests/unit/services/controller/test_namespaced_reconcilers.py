@@ -54,7 +54,7 @@ def told(patch: Patch) -> dict[str, str]:
 def test_pods_are_deleted_first_and_then_the_rest() -> None:
     here, going = (
         namespace.RemainingObjects(1),
-        namespace.RemainingObjects(1, is_going=True, grace_s=30),
+        namespace.RemainingObjects(1, is_terminating=True, grace_s=30),
     )
     both = closing(pods=here, configmaps=here)
     assert both == [DeleteContents((Pod.resource,), "shop"), RecheckAt(NOW)]
@@ -67,7 +67,7 @@ def test_pods_are_deleted_first_and_then_the_rest() -> None:
 
 
 def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
-    held = namespace.RemainingObjects(2, ("x", "y", "x"), is_going=True, grace_s=30)
+    held = namespace.RemainingObjects(2, ("x", "y", "x"), is_terminating=True, grace_s=30)
     status, recheck = closing(pods=held, configmaps=namespace.RemainingObjects(1))
     assert told(status) == {
         "NamespaceContentRemaining": (
@@ -89,7 +89,7 @@ def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
 
 
 def test_pods_that_outstay_their_grace_are_a_failure() -> None:
-    slow = namespace.RemainingObjects(1, is_going=True, grace_s=30)
+    slow = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
     status, _ = closing(pods=slow, deleted=NOW - timedelta(seconds=31))
     assert told(status)["NamespaceDeletionContentFailure"] == (
         "Failed to delete all resource types, 1 remaining: "
@@ -124,7 +124,7 @@ def test_conditions_of_others_are_kept_and_ours_keep_their_time() -> None:
         "lastTransitionTime": (NOW - timedelta(minutes=1)).isoformat(),
     }
     theirs = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "theirs"}
-    going = namespace.RemainingObjects(1, is_going=True, grace_s=30)
+    going = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
     status, _ = closing(pods=going, conditions=[before, theirs])
     assert told(status)["StatusPatch"] == "theirs"
     assert status.tree["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-01T11:59:00Z"
@@ -155,7 +155,7 @@ def test_every_namespace_gets_an_account_and_the_authority() -> None:
 
 def test_an_account_does_not_wait_for_ever_for_an_authority_that_is_refused() -> None:
     new = space(going=False)
-    due = NOW + serviceaccount.PATIENCE
+    due = NOW + serviceaccount.ROOT_CA_TIMEOUT
     early = serviceaccount.reconcile(serviceaccount.Observed(new, None, False, NOW))
     assert list(early) == [RecheckAt(due)]
     (account,) = serviceaccount.reconcile(serviceaccount.Observed(new, None, False, due))

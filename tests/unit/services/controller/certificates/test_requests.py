@@ -24,11 +24,11 @@ APPROVED = {"type": "Approved", "status": "True"}
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> signing.Authority:
+def authority(tmp_path_factory: pytest.TempPathFactory) -> signing.SigningCa:
     directory: Path = tmp_path_factory.mktemp("authority")
     make_ca(directory, FakeClock(NOW))
     cert, key = (directory / name for name in ("ca.crt", "ca.key"))
-    return signing.Authority(cert.read_bytes(), key.read_bytes())
+    return signing.SigningCa(cert.read_bytes(), key.read_bytes())
 
 
 def request(
@@ -91,17 +91,17 @@ def request(
 def test_each_signer_has_its_rules(
     signer: str, asked: CertificateSigningRequest, fault: str
 ) -> None:
-    names = requests.names_of(requests.read(asked))
-    assert requests.fault(signer, names, asked.spec.usages) == fault
+    names = requests.names_of(requests.parse(asked))
+    assert requests.validation_error(signer, names, asked.spec.usages) == fault
 
 
 def test_a_node_may_ask_for_itself_with_either_right() -> None:
     kubelet = {"signer": "kube-apiserver-client-kubelet", "usages": NODE}
     own = request("system:node:n", "system:nodes", username="system:node:n", **kubelet)
-    assert approval.rights(own) == ("selfnodeclient", "nodeclient")
+    assert approval.sufficient_permissions(own) == ("selfnodeclient", "nodeclient")
     other = request("system:node:n", "system:nodes", username="bootstrap", **kubelet)
-    assert approval.rights(other) == ("nodeclient",)
-    assert approval.rights(request("anna", **kubelet)) == ()
+    assert approval.sufficient_permissions(other) == ("nodeclient",)
+    assert approval.sufficient_permissions(request("anna", **kubelet)) == ()
     [patch] = approval.reconcile(approval.Observed(own, "selfnodeclient", NOW))
     assert isinstance(patch, Patch)
     assert patch.subresource == "approval"
@@ -111,23 +111,23 @@ def test_a_node_may_ask_for_itself_with_either_right() -> None:
     assert recheck == RecheckAt(NOW + approval.RECHECK_AFTER)
 
 
-def sign(asked: CertificateSigningRequest, authority: signing.Authority) -> list[Action]:
+def sign(asked: CertificateSigningRequest, authority: signing.SigningCa) -> list[Action]:
     return list(signing.reconcile(signing.Observed(asked, authority, 42, NOW)))
 
 
 def test_the_first_ca_of_a_bundle_signs_whatever_the_order_of_the_keys(
-    authority: signing.Authority, tmp_path: Path
+    authority: signing.SigningCa, tmp_path: Path
 ) -> None:
     new = make_ca(tmp_path, FakeClock(NOW), name="new")
     keys = authority.key + (tmp_path / "ca.key").read_bytes()
-    both = signing.Authority(new.file.read_bytes() + authority.certificate, keys)
+    both = signing.SigningCa(new.file.read_bytes() + authority.certificate, keys)
     [patch] = sign(request("anna", conditions=(APPROVED,)), both)
     assert isinstance(patch, Patch)
     made = x509.load_pem_x509_certificate(base64.b64decode(patch.tree["status"]["certificate"]))
     made.verify_directly_issued_by(new.certificate)
 
 
-def test_a_certificate_says_what_was_asked_for(authority: signing.Authority) -> None:
+def test_a_certificate_says_what_was_asked_for(authority: signing.SigningCa) -> None:
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": ["n", "10.0.0.1"]}
     asked = request("system:node:n", "system:nodes", conditions=(APPROVED,), **serving)
     [patch] = sign(asked, authority)
@@ -156,7 +156,7 @@ def test_a_certificate_says_what_was_asked_for(authority: signing.Authority) -> 
     ],
 )
 def test_it_is_valid_as_long_as_was_asked_within_limits(
-    asked_s: int | None, valid: timedelta, authority: signing.Authority
+    asked_s: int | None, valid: timedelta, authority: signing.SigningCa
 ) -> None:
     more = {} if asked_s is None else {"expirationSeconds": asked_s}
     [patch] = sign(request("anna", conditions=(APPROVED,), **more), authority)
@@ -165,7 +165,7 @@ def test_it_is_valid_as_long_as_was_asked_within_limits(
     assert made.not_valid_after_utc - made.not_valid_before_utc == valid
 
 
-def test_what_is_not_approved_or_not_allowed_is_not_signed(authority: signing.Authority) -> None:
+def test_what_is_not_approved_or_not_allowed_is_not_signed(authority: signing.SigningCa) -> None:
     assert sign(request("anna"), authority) == []
     assert sign(request("anna", conditions=(APPROVED,), certificate="x"), authority) == []
     assert sign(request("anna", conditions=(APPROVED,), signer="other"), authority) == []
@@ -214,19 +214,23 @@ def test_a_serving_certificate_is_renewed_only_for_the_names_that_were_granted(
     ours = rotated + make_ca(tmp_path / "ours").file.read_bytes()
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": hosts, "username": username}
     first = request("system:node:n", "system:nodes", **serving)
-    assert not approval.is_open(first)
+    assert not approval.is_pending(first)
     for text, expected in ((previous, is_approved), ("garbage", False)):
         annotations = {signers.PREVIOUS_CERTIFICATE: text}
         metadata = msgspec.structs.replace(first.metadata, annotations=annotations)
         renewal = msgspec.structs.replace(first, metadata=metadata)
-        assert approval.is_open(renewal)
-        assert approval.rights(renewal, ours) == (("selfnodeclient",) if expected else ())
+        assert approval.is_pending(renewal)
+        assert approval.sufficient_permissions(renewal, ours) == (
+            ("selfnodeclient",) if expected else ()
+        )
 
 
 def test_a_proxy_may_renew_only_its_own_certificate() -> None:
     def rights(*subject: str, **more: Any) -> tuple[str, ...]:
         usual = {"signerName": signers.PROXY_SIGNER, "usages": signers.PROXY_USAGES}
-        return approval.rights(request(*subject, **{**usual, "username": subject[0], **more}))
+        return approval.sufficient_permissions(
+            request(*subject, **{**usual, "username": subject[0], **more})
+        )
 
     own = "system:kube-proxy:abcdef"
     assert rights(own, hosts=signers.PROXY_HOSTS) == ("selfproxy",)

@@ -101,6 +101,6 @@ def test_a_secret_gets_all_that_a_client_needs() -> None:
 
 def test_a_secret_and_its_account_do_not_outlive_each_other() -> None:
     assert look(held(), None) == [Delete(held())]
-    [patch] = account_tokens.reconcile(account_tokens.Gone("held", ACCOUNT))
+    [patch] = account_tokens.reconcile(account_tokens.DeletedSecret("held", ACCOUNT))
     assert isinstance(patch, Patch)
     assert patch.tree == {"secrets": [{"name": "other"}]}

@@ -104,5 +104,5 @@ def test_more_than_a_thousand_addresses_are_too_many() -> None:
 def test_what_people_wrote_for_a_service_goes_with_it() -> None:
     found = written(subset(80, "10.0.0.1"))
     assert list(endpoints.reconcile(endpoints.Observed(None, found, ()))) == []
-    left_over = endpoints.Observed(None, found, (), is_left_over=True)
+    left_over = endpoints.Observed(None, found, (), was_service_deleted=True)
     assert list(endpoints.reconcile(left_over)) == [Delete(found)]
