@@ -1,4 +1,4 @@
-"""Delegated authentication and authorization: a component asks the API server about callers.
+"""Delegated authentication and authorization, by TokenReview and SubjectAccessReview.
 
 Client certificates are verified locally, and administrators are always authorized. Source: kubelet,
 cmd/kubelet/app/auth.go, and the defaults of its configuration.
@@ -79,7 +79,7 @@ def _no_token(request: Request) -> str:
 
 
 class _Answers(Generic[K, V]):
-    """Answers of the API server, each kept for a while; who asks the same meanwhile waits."""
+    """A TTL cache of review results; concurrent lookups of one key share a request."""
 
     def __init__(self, clock: Clock, kept_s: Callable[[V], float]) -> None:
         self._clock = clock
@@ -88,7 +88,7 @@ class _Answers(Generic[K, V]):
         self._asking: WeakValueDictionary[K, asyncio.Lock] = WeakValueDictionary()
 
     async def get(self, key: K, ask: Callable[[], Awaitable[V]]) -> V:
-        """Return what is known, or ask. Raises ApiError, which is not remembered."""
+        """Return the cached result, or fetch it. Raises ApiError, which is not cached."""
         lock = self._asking.setdefault(key, asyncio.Lock())
         async with lock:
             answer, until_s = self._known.pop(key, (None, 0.0))
@@ -155,9 +155,9 @@ class Callers:
         return await self._rights.get((user, access), lambda: self._ask(user, access))
 
     def _certified(self, peer: Peer) -> User | None:
-        """Return whom a certificate names; TLS has judged it when the connection began.
+        """Return the user of a client certificate, which the TLS handshake has verified.
 
-        Raises Unauthorized when it cannot be read.
+        Raises Unauthorized if the certificate cannot be parsed.
         """
         if peer.certificate is None:
             return None

@@ -34,18 +34,18 @@ STATUS_METADATA_KEY: Final = "pybernetes-status-bin"
 """Trailing metadata with the whole meta/v1 Status of a failed call, as JSON."""
 
 IMPERSONATE_KEY: Final = "impersonate-user"
-"""The metadata key for impersonation: the user as whom an authorized caller makes a call."""
+"""The metadata key for impersonation; its value is the user to impersonate."""
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
-"""Between two attempts of a call: quick enough for a restart, slow enough for an outage."""
+"""Maximum retry backoff: short enough for a restart, long enough for an outage."""
 
 WATCH_MIN_S = 300
 WATCH_MAX_S = 600
 """A watch is renewed after a random time in this range, so that servers can shed connections."""
 
 WATCH_GRACE_S = 30
-"""How much longer than asked we wait for the server to end a watch."""
+"""Extra time, beyond the requested timeout, for the server to end a watch."""
 
 LIST_PAGE = 5_000
 """The page size of lists. The server ends a page early if it gets too large for a message."""
@@ -55,31 +55,31 @@ LISTS_MAX = 8
 on which too much is queued."""
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
-"""Resources that are written for ever, whatever happens, and questions of which nothing stays."""
+"""Heartbeats and reviews, whose writes do not count as progress."""
 
 _UNFENCED = _UNCOUNTED | {"events"}
-"""What a replica on standby may write."""
+"""The resources that a standby replica may write."""
 
 
 @dataclass(slots=True)
 class Fence:
-    """Until when a client may write, by `time.monotonic`; leader election sets it."""
+    """The `time.monotonic` deadline for a client's writes; leader election sets it."""
 
     until_s: float = math.inf
 
     def left_s(self) -> float:
-        """Return how long a write may take. Raises Unavailable if the term is over."""
+        """Return the time left for a write. Raises Unavailable if leadership has expired."""
         if (left_s := self.until_s - monotonic()) <= 0:
             raise errors.Unavailable("this replica does not hold the leader election Lease")
         return left_s
 
 
 class _Write(Protocol):
-    """A request that changes something."""
+    """A write request."""
 
     @property
     def ref(self) -> pb.ResourceRef:
-        """What it changes."""
+        """The target of the write."""
         ...
 
 
@@ -187,7 +187,7 @@ class Calls:
         self.fence = Fence()
 
     def acting_as(self, user: str) -> "Calls":
-        """Return the same calls, impersonating a user."""
+        """Return a copy that impersonates `user`."""
         other = copy.copy(self)
         other._impersonation = ((IMPERSONATE_KEY, user),)
         return other
@@ -204,7 +204,7 @@ class Calls:
         return (await self._read(self._stub.Get, request)).object
 
     async def list(self, of: pb.ResourceRef, selection: pb.Selection) -> RawList:
-        """Return all objects selected, of one revision."""
+        """Return all selected objects at one resourceVersion."""
         items: list[bytes] = []
         async with aclosing(self.pages(of, selection, LIST_PAGE)) as pages:
             async for page in pages:
@@ -219,7 +219,7 @@ class Calls:
         *,
         metadata_only: bool = False,
     ) -> AsyncGenerator[RawList, None]:
-        """Yield the objects selected, at most `limit` at once, all of one revision."""
+        """Yield the selected objects in pages of at most `limit`, at one resourceVersion."""
         token = ""
         while True:
             request = pb.ListRequest(
@@ -312,26 +312,26 @@ class Calls:
                 timeout_s = min(timeout_s, self.fence.left_s())
             try:
                 return await self._attempt(method, request, timeout_s)
-            finally:  # a call that failed may have been carried out
+            finally:  # a failed call may still have been applied
                 if request.ref.resource not in _UNCOUNTED:
                     self._wrote()
 
         return await self._retry(attempt, self._timeout_s, _is_not_attempted)
 
     async def _read(self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q) -> A:
-        """Call, and again while the server is unavailable."""
+        """Make a read call, retrying while the server is unavailable."""
         return await self._retry(partial(self._call, method, request), self._timeout_s, _is_down)
 
     async def _call(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
     ) -> A:
-        """Call, and again while it is throttled or turned away: nothing was done then."""
+        """Make a call, retrying only if the server rejected it without acting on it."""
         return await self._retry(
             partial(self._attempt, method, request), timeout_s, _is_not_attempted
         )
 
     def _failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
-        """Return a call's error; leave a server that says that it cannot serve."""
+        """Convert a call's error; fail over if the server is stopping or has no quorum."""
         why = api_error(error)
         if _is_turned_away(why):
             fail_over(self._channel)
@@ -343,7 +343,7 @@ class Calls:
         timeout_s: float,
         is_retriable: Callable[[errors.ApiError], bool],
     ) -> A:
-        """Try until it succeeds, fails for good, or the deadline is near."""
+        """Retry until success, a permanent error, or the deadline."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         tries = 0

@@ -48,7 +48,7 @@ log = get_logger("events")
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
-    """What makes two occurrences the same event."""
+    """The deduplication key of an Event."""
 
     api_version: str
     kind: str
@@ -64,7 +64,7 @@ class _Subject:
 
 @dataclass(slots=True)
 class _Occurrences:
-    """Occurrences of one subject that wait to be sent."""
+    """The unsent occurrences of one Event."""
 
     resource_version: str
     message: str
@@ -72,12 +72,12 @@ class _Occurrences:
     last: datetime
     count: int = 1
     name: str = ""
-    """Of the event to create; the same for every attempt, lest a late success be doubled."""
+    """The name of the Event to create; fixed across retries so that none creates a duplicate."""
 
 
 @dataclass(slots=True)
 class _Known:
-    """An event that the server has."""
+    """An Event that exists on the server."""
 
     name: str
     count: int
@@ -173,7 +173,7 @@ class EventRecorder:
             self._sending = ()
 
     async def flushed(self) -> None:
-        """Wait until everything recorded so far has been sent or given up."""
+        """Wait until every recorded event has been sent or dropped."""
         await self._idle.wait()
 
     async def _send(self, subject: _Subject, occurrences: _Occurrences) -> None:
@@ -184,7 +184,8 @@ class EventRecorder:
                 await asyncio.sleep(
                     delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
                 )
-            except errors.ApiError as error:  # the namespace goes away, or we have no right
+            # the namespace is terminating, or RBAC denies the write
+            except errors.ApiError as error:
                 log.debug("event rejected", reason=subject.reason, message=error.message)
                 break
             else:
@@ -208,7 +209,8 @@ class EventRecorder:
                 self._known.move_to_end(subject)
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
-        with suppress(errors.AlreadyExists):  # by an earlier attempt whose answer was lost
+        # created by an earlier attempt whose response was lost
+        with suppress(errors.AlreadyExists):
             await self._client.create(Event, self._tree(subject, occurrences), _namespace(subject))
         self._known[subject] = _Known(occurrences.name, occurrences.count)
         if len(self._known) > KNOWN_MAX:
@@ -241,5 +243,5 @@ class EventRecorder:
 
 
 def _namespace(subject: _Subject) -> str:
-    """Return where the event lives: beside its object, or in `default`."""
+    """Return the Event's namespace: the object's, or `default` for a cluster-scoped one."""
     return subject.namespace or "default"

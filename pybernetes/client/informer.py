@@ -24,7 +24,7 @@ from .sharing import CacheDecoder
 
 BACKOFF_INITIAL_S = 0.1
 BACKOFF_MAX_S = 2.0
-"""The longest backoff between fruitless requests: a restarted server is found within 2 s."""
+"""The longest backoff after failed requests: a restarted server is found within 2 s."""
 
 Handler = Callable[[T | None, T | None], None]
 
@@ -32,7 +32,10 @@ log = get_logger("informer")
 
 
 class Informer(Generic[T]):
-    """The cache of one collection. Its objects are frozen and may be stale."""
+    """A cache of one collection, kept current by list and watch.
+
+    Get one from `Informers.of`. Its objects are frozen, shared and may be stale.
+    """
 
     def __init__(
         self,
@@ -71,21 +74,24 @@ class Informer(Generic[T]):
         return self._mirror.revision
 
     def get(self, namespace: str, name: str) -> T | None:
-        """Return one object; the namespace of a cluster-scoped one is empty."""
+        """Return a cached object, or None. The namespace of a cluster-scoped object is empty."""
         return self._mirror.items.get((namespace, name))
 
     def list(self, namespace: str = "") -> list[T]:
-        """Return all objects, or those of one namespace."""
+        """Return all cached objects, or only those in `namespace`."""
         if namespace:
             return self.by_index("namespace", namespace)
         return [*self._mirror.items.values()]
 
     def by_index(self, index: str, value: str) -> builtins.list[T]:
-        """Return the objects for which the function of `index` yields `value`."""
+        """Return the objects that `index` lists under `value`; see `add_index`."""
         return [*self._indexes[index].get(value, {}).values()]
 
     def add_index(self, name: str, values_of: Callable[[T], Iterable[str]]) -> None:
-        """Index by what `values_of` yields; it must be pure."""
+        """Add an index for `by_index`. Raises ValueError if `name` is taken.
+
+        `values_of` returns the index values of an object, and must be pure.
+        """
         if name in self._index_functions:
             raise ValueError(f"index {name!r} exists")
         self._index_functions[name] = values_of
@@ -94,7 +100,7 @@ class Informer(Generic[T]):
             self._insert(name, key_of(obj), obj)
 
     def add_handler(self, handler: Handler[T]) -> None:
-        """Call `handler(old, new)` at every change, on the loop, after the cache has changed.
+        """Call `handler(old, new)` on the event loop after every change to the cache.
 
         `old` is None for an addition, `new` for a deletion. Objects already in the cache are
         reported as additions at once. A handler must not block; one that raises crashes the
@@ -124,7 +130,7 @@ class Informer(Generic[T]):
             )
 
     async def _ask(self) -> bool:
-        """Ask what the mirror wants; return whether the answer brought anything."""
+        """Make the Reflector's next list or watch request; return whether it delivered anything."""
         request = self._mirror.next_request()
         if isinstance(request, List):
             answer = await self._client.list(
@@ -165,7 +171,7 @@ class Informer(Generic[T]):
     def _apply(self, change: Change[T]) -> None:
         either = change.new or change.old
         assert either is not None
-        key = key_of(either)  # one for all indexes
+        key = key_of(either)  # shared by all indexes
         for name in self._indexes:
             if change.old is not None:
                 self._remove(name, key, change.old)
@@ -188,7 +194,7 @@ class Informer(Generic[T]):
                     del index[value]
 
     def _report(self, error: errors.ApiError) -> None:
-        """Say once per outage that the server does not answer, and every refusal."""
+        """Log an outage once, and every other error each time."""
         if isinstance(error, errors.Unavailable | errors.Timeout) and self._mirror.failures > 1:
             return
         log.info(
@@ -210,7 +216,10 @@ class Informers:
         managed_fields: bool = True,
         rng: random.Random | None = None,
     ) -> None:
-        """Without `managed_fields`, objects omit them and take a fraction of the memory."""
+        """Create a factory whose informers run in `tasks`.
+
+        With `managed_fields=False`, cached objects omit `managedFields`, which saves memory.
+        """
         self._client = client
         self._tasks = tasks
         self._managed_fields = managed_fields
@@ -227,7 +236,10 @@ class Informers:
         label_selector: str = "",
         namespace: str = "",
     ) -> Informer[T]:
-        """Return the informer of a collection, the same one for the same arguments."""
+        """Return the informer of a collection; equal arguments share one informer.
+
+        An empty `namespace` means all namespaces. After `start`, a new informer starts at once.
+        """
         which = (kind, namespace, label_selector, field_selector)
         informer = self._all.get(which)
         if informer is None:
@@ -267,7 +279,7 @@ class Informers:
             task.cancel()
 
     async def wait_synced(self, timeout_s: float | None = 60) -> None:
-        """Wait until every cache holds a first list. Raises TimeoutError."""
+        """Wait until every cache holds its first list. Raises TimeoutError after `timeout_s`."""
         async with asyncio.timeout(timeout_s):
             for informer in [*self._all.values()]:
                 await informer.synced.wait()

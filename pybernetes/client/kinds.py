@@ -40,18 +40,18 @@ class Meta(Protocol):
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """What selectors match."""
+        """The object's labels."""
         ...
 
 
 class Kind(Protocol):
-    """A typed view of one kind: the Structs of `pybernetes.api`, or one made in a test."""
+    """A typed view of one kind: a Struct of `pybernetes.api`, or a type of your own."""
 
     resource: ClassVar[Resource]
 
     @property
     def metadata(self) -> Meta:
-        """Name, uid, version."""
+        """The object's ObjectMeta."""
         ...
 
 

@@ -1,8 +1,7 @@
 """The Progress gRPC service: a component's pending work and the revision that it has seen.
 
-One object for each service, which its parts report to: caches say which revision they reflect, and
-whoever has a queue names what is in it. Nothing here asks again and again: whoever becomes idle
-says so with `moved`.
+Each service has one Progress. Caches report the revision that they reflect, and parts with a work
+queue list its pending items. There is no polling: a part calls `moved` when it makes progress.
 """
 
 import asyncio
@@ -20,91 +19,91 @@ from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
 from .rpc_server import RpcServer
 
 NAMED_MAX = 10
-"""So much of what is left of one part is named; the rest is counted."""
+"""Maximum pending items listed per part; the rest are only counted."""
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class Part(Protocol):
-    """Something that has work of its own: a control loop, the pods of a node."""
+    """A source of pending work, such as a controller or a node's pods."""
 
     @property
     def name(self) -> str:
-        """What humans call it."""
+        """The display name."""
         ...
 
     def left(self) -> Iterable[str]:
-        """Name what waits, is being worked on, or will be tried again.
+        """Describe the work that is queued, in progress or awaiting a retry.
 
-        What is only looked at anew from time to time does not count.
+        Periodic resyncs do not count.
         """
         ...
 
 
 class Cache(Protocol):
-    """Something that follows the API server."""
+    """A cache that watches the API server."""
 
     @property
     def name(self) -> str:
-        """What humans call it."""
+        """The display name."""
         ...
 
     @property
     def revision(self) -> int:
-        """The newest revision that it reflects, its handlers having been told."""
+        """The newest revision that the cache has applied and passed to its handlers."""
         ...
 
 
 class Progress:
-    """What one service has left to do. Parts that are gone are forgotten."""
+    """Tracks the pending work of one service. Parts and caches are held by weak reference."""
 
     def __init__(self) -> None:
         self.writes = random.getrandbits(48)
-        """Grows with every write to the API server, heartbeats apart."""
+        """Increases with every write to the API server, except heartbeats."""
         self._stands_by = False
         self._parts: weakref.WeakSet[Part] = weakref.WeakSet()
         self._caches: weakref.WeakSet[Cache] = weakref.WeakSet()
         self._moves: set[asyncio.Future[None]] = set()
 
     def add(self, part: Part) -> None:
-        """Count what is left of a part."""
+        """Register a source of pending work."""
         self._parts.add(part)
 
     def parts(self) -> list[Part]:
-        """Return all that have work of their own."""
+        """Return the registered parts."""
         return [*self._parts]
 
     def follow(self, cache: Cache) -> None:
-        """Have those who wait wait for this cache, too."""
+        """Register a cache whose revision `wait` must check."""
         self._caches.add(cache)
 
     def leave(self, cache: Cache) -> None:
-        """Wait for a cache no more."""
+        """Unregister a cache."""
         self._caches.discard(cache)
         self.moved()
 
     def stand_by(self, *, stands_by: bool) -> None:
-        """Say whether another replica leads: then nothing is ours to do."""
+        """Set whether this replica is on standby; a standby has no pending work."""
         self._stands_by = stands_by
         self.moved()
 
     @property
     def stands_by(self) -> bool:
-        """Whether another replica leads."""
+        """Whether this replica is on standby because another one leads."""
         return self._stands_by
 
     def wrote(self) -> None:
-        """Something was written that others may act on."""
+        """Count a write that other components may react to."""
         self.writes += 1
 
     def moved(self) -> None:
-        """Say that a part has less to do, or that a cache has seen more."""
+        """Wake the waiters: a part finished some work, or a cache advanced."""
         for move in self._moves:
             if not move.done():
                 move.set_result(None)
 
     def left(self, revision: int) -> list[str]:
-        """Return what is left to do before all up to `revision` is seen and dealt with."""
+        """Describe the caches that are behind `revision`, and all pending work."""
         if self._stands_by:
             return []
         late = [
@@ -115,7 +114,7 @@ class Progress:
         return sorted(late) + sorted(text for part in self._parts for text in _named(part))
 
     async def wait(self, revision: int, timeout_s: float) -> list[str]:
-        """Wait until nothing is left; return what is, after `timeout_s`."""
+        """Wait until no work is pending; on timeout, return the remaining work."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while left := self.left(revision):
@@ -149,7 +148,7 @@ def _named(part: Part) -> Iterable[str]:
 
 
 def serve_progress(progress: Progress, rpc: RpcServer) -> None:
-    """Let a server, not started yet, tell the progress of its component."""
+    """Register the Progress service on a server that has not started yet."""
     pb_grpc.add_ProgressServicer_to_server(_Servicer(progress), rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Progress"].full_name)
 
@@ -159,6 +158,6 @@ class _Servicer(pb_grpc.ProgressServicer):
         self._progress = progress
 
     async def Wait(self, request: pb.WaitRequest, context: Context) -> pb.WaitReply:
-        """Answer when nothing is left, or when the time is over."""
+        """Respond when no work is pending, or at the timeout."""
         left = await self._progress.wait(request.resource_version, request.timeout_ms / 1000)
         return pb.WaitReply(writes=self._progress.writes, left=left)

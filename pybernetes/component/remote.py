@@ -1,6 +1,6 @@
 """A JSON client for external servers: OIDC issuers, webhooks, scheduler extenders.
 
-What it takes is loaded with the first of them: most clusters have none.
+aiohttp is imported on first use, because most clusters have no such servers.
 """
 
 import ssl
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
     import aiohttp
 
 ANSWER_BYTES_MAX: Final = 64 << 20
-"""An extender may send the nodes of a large cluster back; all else is much smaller."""
+"""An extender may return all nodes of a large cluster; other responses are much smaller."""
 
 
 class RemoteError(Exception):
-    """No good answer; the text says why."""
+    """A request failed or returned an invalid response."""
 
     def __init__(self, text: str, status: int = 0) -> None:
         super().__init__(text)
         self.status = status
-        """Of the answer; 0: there was none."""
+        """The HTTP status; 0 if there was no response."""
 
 
 class Remote:
-    """Asks one server; connections stay open for the next question."""
+    """An HTTP client for one server, with keep-alive connections."""
 
     def __init__(
         self,
@@ -40,9 +40,9 @@ class Remote:
         headers: Mapping[str, str] = {},
         server_name: str | None = None,
     ) -> None:
-        """Without a context, certificates are judged by the authorities of this machine.
+        """Without a `context`, certificates are verified against the system's CAs.
 
-        `server_name` is what the server's certificate must say instead of the host.
+        `server_name` replaces the host name in certificate verification.
         """
         self._context = context
         self._timeout_s = timeout_s
@@ -51,23 +51,23 @@ class Remote:
         self._session: aiohttp.ClientSession | None = None
 
     async def get(self, url: str) -> Json:
-        """Return the JSON that is at a URL. Raises RemoteError."""
+        """GET a URL and return its JSON object. Raises RemoteError."""
         return _object(url, await self._ask("GET", url, None))
 
     async def download(self, url: str, headers: Mapping[str, str]) -> bytes:
-        """Return whatever is at a URL. Raises RemoteError."""
+        """GET a URL and return the raw body. Raises RemoteError."""
         return await self._ask("GET", url, None, headers)
 
     async def post(self, url: str, body: Any) -> Json:
-        """Send JSON, and return the JSON that comes back. Raises RemoteError."""
+        """POST JSON and return the response's JSON object. Raises RemoteError."""
         return _object(url, await self.tell(url, body))
 
     async def tell(self, url: str, body: Any) -> bytes:
-        """Send JSON, and return whatever comes back. Raises RemoteError."""
+        """POST JSON and return the raw response body. Raises RemoteError."""
         return await self.send(url, orjson.dumps(body))
 
     async def send(self, url: str, body: bytes) -> bytes:
-        """Send what is JSON already, and return whatever comes back. Raises RemoteError."""
+        """POST already encoded JSON and return the raw response body. Raises RemoteError."""
         return await self._ask("POST", url, body)
 
     async def close(self) -> None:
@@ -106,7 +106,7 @@ class Remote:
 
 
 async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
-    """Return the whole of an answer."""
+    """Read a whole response body, up to the size limit."""
     raw = bytearray()
     async for piece in content.iter_any():
         raw += piece

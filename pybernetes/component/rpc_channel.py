@@ -19,7 +19,7 @@ from .tls import TlsFiles, key_pair, rpc_client_ssl_context
 
 RECONNECT_MIN_MS = 100
 RECONNECT_MAX_MS = 1_000
-"""A restarted service must be found again within a second."""
+"""Clients must reconnect to a restarted service within a second."""
 
 
 def dial(
@@ -30,15 +30,15 @@ def dial(
     pair: Pair | None = None,
     keepalive: bool = True,
 ) -> grpc.aio.Channel:
-    """Return a channel to `host:port`, or to the first that responds of several.
+    """Return a channel to `host:port`, or to the first responding server of several.
 
-    Several are comma-separated, or in a file, `file:PATH`: one on each line, preferred first. The
-    file is read at each connection; while it is missing or damaged, the last list is used.
+    Several servers are given comma-separated, or in a file, `file:PATH`: one on each line,
+    preferred first. The file is read at each connection; while it is missing or damaged, the last
+    list is used.
 
-    `tls` may be a CA file alone, for a client without a certificate.
-
-    `server_name` is what the server's certificate must say instead of the host. A certificate that
-    is replaced on disk is used for new calls within a second. The caller closes the channel.
+    `tls` may be a CA file alone, for a client without a certificate. `server_name` replaces the
+    host name in certificate verification. A certificate that is replaced on disk is used for new
+    calls within a second. The caller closes the channel.
 
     `keepalive` must be False for a third party's server: by default, gRPC servers close a
     connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
@@ -63,7 +63,7 @@ def dial(
 
 
 def renew(channel: grpc.aio.Channel) -> None:
-    """Let calls from now on make a new connection; on grpc.aio they do within a second."""
+    """Make later calls use a new connection; with grpc.aio this takes up to a second."""
     if (connector := getattr(channel, "connector", None)) is not None:
         connector.renew()
 
@@ -75,11 +75,11 @@ def fail_over(channel: grpc.aio.Channel) -> None:
 
 
 def _newest(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
-    """Return a function that reads the files anew; while it cannot, what they held is good."""
+    """Return a function that reloads the TLS files, keeping the last good context on errors."""
     held = [rpc_client_ssl_context(tls)]
 
     def read() -> ssl.SSLContext:
-        with suppress(OSError):  # of which ssl.SSLError is one
+        with suppress(OSError):  # includes ssl.SSLError
             held[0] = rpc_client_ssl_context(tls)
         return held[0]
 

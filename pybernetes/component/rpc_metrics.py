@@ -23,7 +23,7 @@ _LABELS = ("grpc_type", "grpc_service", "grpc_method")
 
 
 def call_metrics(methods: Iterable[Method]) -> "Iterator[Metric]":
-    """Yield how many calls of each method began, and how those that ended did."""
+    """Yield the started and handled counts of each method."""
     named = [(_labels(method), method) for method in methods]
     yield labelled(
         "grpc_server_started_total",
@@ -51,4 +51,4 @@ def _labels(method: Method) -> tuple[str, str, str]:
 def _failed(method: Method) -> Iterator[tuple[str, int]]:
     for code, count in method.failed.items():
         words = "".join(word.title() for word in code.name.split("_"))
-        yield words.replace("Cancelled", "Canceled"), count  # Go spells it so
+        yield words.replace("Cancelled", "Canceled"), count  # Go's spelling

@@ -7,16 +7,16 @@ VARIABLE = "PYBERNETES_TRANSPORT"
 
 
 class Pair(StrEnum):
-    """A server and a channel that belong together; each understands the other's peer."""
+    """A gRPC implementation: a server and a channel. The two implementations interoperate."""
 
     H2 = "h2"
-    """`pybernetes.transport`: a twentieth of the cost."""
+    """`pybernetes.transport`, at a twentieth of grpc.aio's cost."""
     GRPCIO = "grpcio"
-    """grpc.aio: the plain choice, and the judge in differential tests."""
+    """grpc.aio, the reference implementation in differential tests."""
 
 
 def chosen_pair() -> Pair:
-    """Return what the environment asks for; ValueError for what there is not."""
+    """Return the implementation that the environment selects. Raises ValueError if unknown."""
     text = os.environ.get(VARIABLE, Pair.H2)
     try:
         return Pair(text)

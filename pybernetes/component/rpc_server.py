@@ -42,14 +42,14 @@ Metadata = tuple[tuple[str, str | bytes], ...]
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who calls: the subject of a client certificate."""
+    """A client's identity: the subject of its certificate."""
 
     user: str
     groups: tuple[str, ...] = ()
 
 
 def peer_identity(context: Context) -> Identity | None:
-    """Return the caller as its certificate names it (CN, O); None without a certificate."""
+    """Return the user (CN) and groups (O) of the client's certificate; None without one."""
     pem = context.auth_context().get("x509_pem_cert")
     return _identity_of_certificate(next(iter(pem))) if pem else None
 
@@ -95,25 +95,25 @@ class RpcServer:
             self.server = self._grpcio.server
 
     def add(self, service_full_name: str) -> None:
-        """Name a service for reflection and health."""
+        """Register a service name for reflection and health checks."""
         self._services.append(service_full_name)
 
     @property
     def accept(self) -> "GrpcAccept":
-        """How a front that listens for us hands over our calls; to be asked before `start`."""
+        """The callback through which a front end hands over connections; read it before `start`."""
         if self._grpcio is not None:
             return self._grpcio.relay()
         return cast("Server", self._ours).accept
 
     def methods(self) -> Iterable[Method]:
-        """Return what was called, and how it ended; nothing from grpc.aio, which does not count."""
+        """Return the call statistics of each method; empty with grpc.aio, which keeps none."""
         return self._ours.methods if self._ours is not None else ()
 
     async def start(self, *, is_serving: bool = True, binds: bool = True) -> int:
-        """Bind and serve; return the port. Raises OSError when the address cannot be had.
+        """Bind and serve; return the port. Raises OSError if the address cannot be bound.
 
-        Not serving yet means only that the health service says so, until `set_serving`. Without
-        `binds` some front listens for us, and the port is 0.
+        `is_serving` only sets the initial health status; see `set_serving`. With `binds=False` a
+        front end does the listening, and the port is 0.
         """
         if binds and not activation.is_given(self.listen):
             _refuse_taken(self.listen)
@@ -142,17 +142,19 @@ class RpcServer:
         return port
 
     def set_serving(self, is_serving: bool) -> None:
-        """Let the health service say whether calls are worth trying."""
+        """Set the health status of the process and all its services."""
         self.health.set(serving=is_serving, services=("", *self._services))
 
     async def drain(self, grace_s: float) -> None:
-        """Say that we stop, let calls in flight finish for `grace_s` seconds, then cancel them."""
+        """Report NOT_SERVING, let calls in flight finish for `grace_s` seconds, then cancel
+        them.
+        """
         self.health.end()
         await (self._grpcio or self.server).stop(grace_s)
 
 
 def _refuse_taken(listen: str) -> None:
-    """Raise OSError with a clear text when `listen` cannot be bound; gRPC's own says little."""
+    """Raise a clear OSError if `listen` cannot be bound; gRPC's own error is vague."""
     if listen.startswith("unix:"):
         return
     host, _, port = listen.rpartition(":")
@@ -166,9 +168,9 @@ def _refuse_taken(listen: str) -> None:
 
 
 def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
-    """Return the status of a call whose handler raised: an ApiError's own, else INTERNAL.
+    """Map a handler's exception to a gRPC status: an ApiError's own, otherwise INTERNAL.
 
-    The RPC boundary of both pairs.
+    This is the error boundary of both gRPC implementations.
     """
     if not isinstance(error, ApiError):
         log.error("call failed", method=method, exc_info=error)

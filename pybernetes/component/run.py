@@ -22,17 +22,17 @@ from . import crashes, logs, unused_memory
 C = TypeVar("C")
 
 DRAIN_GRACE_S = 5.0
-"""How long calls in flight may take once we are told to stop."""
+"""Grace period for calls in flight after a stop signal."""
 DESCRIPTORS = 65_536
-"""The usual soft limit of 1,024 is raised to this. Not further: pods inherit it."""
+"""The soft RLIMIT_NOFILE, usually 1,024, is raised to this and no further: pods inherit it."""
 HEARTBEAT_S = 1.0
-"""Between two heartbeats to the supervisor, which restarts a service that sends none."""
+"""Interval of heartbeats to the supervisor, which restarts a service that sends none."""
 BUGS = (AssertionError, AttributeError, LookupError, NameError, RuntimeError, TypeError)
-"""Errors that get a traceback even at the start; the others are due to settings or the host."""
+"""Errors that get a traceback even during startup; others come from settings or the host."""
 
 
 async def _nothing() -> None:
-    """Drain a service that has nothing to drain."""
+    """The default drain, which does nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +40,11 @@ class Service:
     """A started service, as the runner sees it."""
 
     drain: Callable[[], Awaitable[None]] = _nothing
-    """Stop accepting, finish what is in flight."""
+    """Stops accepting requests and finishes those in flight."""
     drain_s: float = DRAIN_GRACE_S
-    """How long that may take."""
+    """The timeout of `drain`."""
     once: bool = False
-    """All was done at the start: there is nothing to wait for."""
+    """Exit right after the start, without waiting for a stop signal."""
 
 
 GC_THRESHOLDS = (50_000, 20, 100)
@@ -53,7 +53,7 @@ Start = Callable[[C, asyncio.TaskGroup, AsyncExitStack], Awaitable[Service]]
 
 
 class _Stopped(Exception):
-    """Raised inside the task group to cancel what is left."""
+    """Raised inside the task group to cancel the remaining tasks."""
 
 
 async def serve(
@@ -76,7 +76,7 @@ async def serve(
 def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | None = None) -> int:
     """Parse settings, serve until SIGTERM or SIGINT, return the exit code.
 
-    0: stopped as told; 1: crashed; 2: bad settings.
+    0: clean shutdown; 1: crashed; 2: bad settings.
     """
     try:
         settings = configuration.parse(
@@ -139,7 +139,7 @@ def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _sparing_the_collector(start: Start[C]) -> Start[C]:
-    """Objects are trees without cycles: what was loaded stays, and the rest hardly needs a look."""
+    """Wrap `start` to freeze startup objects and raise the GC thresholds; cycles are rare."""
 
     async def started(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
         service = await start(config, tasks, resources)

@@ -1,10 +1,9 @@
-"""The one port of scheduler, controller and proxy: gRPC, health checks and metrics.
+"""The single port of scheduler, controller and proxy: gRPC, health checks and metrics.
 
-`/healthz`, `/livez` and `/readyz` answer everybody; `/metrics` and `/metrics/slis` those whom the
-API server lets read them. gRPC is for those who show a certificate. Without TLS there is neither
-certificate nor token, and whoever reaches the port may read all.
-
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/healthz, cmd/kube-scheduler/app.
+`/healthz`, `/livez` and `/readyz` are public. `/metrics` and `/metrics/slis` need authorization by
+the API server, and gRPC needs a client certificate. Without TLS there is no authentication, and
+every client may read everything. Source: Kubernetes
+staging/src/k8s.io/apiserver/pkg/server/healthz, cmd/kube-scheduler/app.
 """
 
 import asyncio
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
 TEXT_TYPE: Final = "text/plain; charset=utf-8"
 
 Admit = Callable[[Request], Awaitable[None]]
-"""Returns if the caller may have what is asked for. Raises ApiError."""
+"""Authorizes a request. Raises ApiError if it is denied."""
 
 log = get_logger("http")
 
@@ -73,7 +72,7 @@ class StatusServer:
         self._handlers[path] = handler
 
     async def start(self, *, is_serving: bool = True) -> None:
-        """Bind and serve. Raises OSError when the address cannot be had."""
+        """Bind and serve. Raises OSError if the address cannot be bound."""
         if self._front is None:
             await self._rpc.start(is_serving=is_serving)
             return
@@ -82,8 +81,8 @@ class StatusServer:
         log.info("serving HTTP and gRPC", listen=self._rpc.listen)
 
     async def drain(self, grace_s: float) -> None:
-        """Let what is in flight finish for `grace_s` seconds, then end it."""
-        self._rpc.health.end()  # first: who watches it holds a connection
+        """Let requests in flight finish for `grace_s` seconds, then cancel them."""
+        self._rpc.health.end()  # first, because health watches keep connections open
         if self._front is not None:
             await self._front.drain(grace_s)
         await self._rpc.drain(grace_s)
@@ -113,7 +112,7 @@ class StatusServer:
             raise MethodNotAllowed("Method Not Allowed")
 
     def _answer(self, request: Request) -> tuple[int, str, bytes]:
-        """Return status, type and body. Raises ApiError."""
+        """Return the status, content type and body. Raises ApiError."""
         first, *rest = request.path.strip("/").split("/")
         checks = self._checks.get(first)
         if checks is not None and (told := checks.answer(first, rest, Query(request.query))):

@@ -19,7 +19,7 @@ from .trust import TlsFiles as TlsFiles
 
 
 def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles | None:
-    """Return the three files, or None when none is given; ValueError for anything between."""
+    """Return the three files, or None if none is given. Raises ValueError if only some are."""
     if ca and cert and key:
         return TlsFiles(ca, cert, key)
     if ca or cert or key:
@@ -30,7 +30,7 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
 
 
 def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
-    """Return credentials of a gRPC server that judges its clients by our authority."""
+    """Return gRPC server credentials that verify clients against the cluster's CA."""
     pair, bundle = key_pair(files.cert, files.key), ca_bundle(files.ca)
     served = pair.newest(), bundle.newest()
 
@@ -48,7 +48,7 @@ def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.
 
 
 def channel_credentials(files: TlsFiles) -> grpc.ChannelCredentials:
-    """Return credentials of a gRPC client that shows its own certificate."""
+    """Return gRPC client credentials with a client certificate."""
     return grpc.ssl_channel_credentials(
         root_certificates=files.ca.read_bytes(),
         private_key=files.key.read_bytes(),
@@ -57,7 +57,7 @@ def channel_credentials(files: TlsFiles) -> grpc.ChannelCredentials:
 
 
 def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the context of an HTTPS server; a client may come without a certificate."""
+    """Return an HTTPS server context in which client certificates are optional."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.follow(key_pair(files.cert, files.key))
@@ -67,9 +67,9 @@ def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
 
 def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the context of an HTTPS server that serves clients with bad certificates, too.
+    """Return an HTTPS server context that also accepts invalid client certificates.
 
-    Such a certificate names nobody; `Peer.refusal` says why.
+    Such a client is unauthenticated; `Peer.refusal` holds the reason.
     """
     bundle = ca_bundle(files.ca)
     context = Judge(bundle.newest(), key_pair(files.cert, files.key)).asking
@@ -78,7 +78,7 @@ def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
 
 def client_ssl_context(files: TlsFiles) -> ReloadingContext:
-    """Return the context of a TLS client that shows its own certificate."""
+    """Return a TLS client context with a client certificate."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = VERIFY_FLAGS
     context.follow_ca(ca_bundle(files.ca))
@@ -88,28 +88,28 @@ def client_ssl_context(files: TlsFiles) -> ReloadingContext:
 
 @lru_cache(maxsize=100)
 def key_pair(cert: Path, key: Path) -> KeyPair:
-    """Return a pair that the process shares, so that it is usable while its files are replaced."""
+    """Return a process-wide KeyPair, which stays usable while its files are being replaced."""
     return KeyPair(cert, key)
 
 
 def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the context of a gRPC server: HTTP/2 only, no client without a certificate.
+    """Return a gRPC server context: HTTP/2 only, client certificate required.
 
-    Servers with the same files share one context, so nobody may change it.
+    Servers with the same files share one context, so do not modify it.
     """
     return _rpc_server_ssl_context(_Loaded(files))
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the context of a component's port, for gRPC and for clients without a certificate.
+    """Return the context of a component's port: gRPC and HTTPS, client certificate optional.
 
-    Shared as that of gRPC servers.
+    The context is shared, so do not modify it.
     """
     return _status_ssl_context(_Loaded(files))
 
 
 def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
-    """Return the context of a gRPC client, HTTP/2 only; shared as that of servers.
+    """Return a shared gRPC client context, HTTP/2 only.
 
     With a CA file alone, the client has no certificate.
     """
@@ -119,9 +119,9 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
 
 
 class _Loaded:
-    """TLS files, equal to others that are in the same place and hold the same.
+    """A cache key for TLS files: equal if their paths and contents are equal.
 
-    An added CA makes no difference: contexts load it themselves, and connections can stay open.
+    An added CA does not change the key: contexts load it themselves, and connections can stay open.
     """
 
     def __init__(self, files: TlsFiles) -> None:

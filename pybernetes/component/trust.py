@@ -15,10 +15,10 @@ VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CH
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """Who we are and whom we trust, as PEM files."""
+    """The PEM files of a TLS identity: CA bundle, certificate and key."""
 
     ca: Path
-    """Certificates of the authorities that sign our peers."""
+    """The CAs that sign peer certificates."""
     cert: Path
     key: Path
 

@@ -7,25 +7,28 @@ import time
 from contextlib import suppress
 
 SETTLED_AFTER_S = 5.0
-"""Nothing of a service's start goes on for longer."""
+"""A service's startup work is over after this time."""
 TRIMMED_EVERY_S = 60.0
-"""It takes some milliseconds of a process with a hundred MiB."""
+"""A trim takes a few milliseconds in a process of 100 MiB."""
 
 COLLECTING_SHARE = 0.0002
-"""Of the time, for full garbage collections. The collector's own thresholds count objects, so it
-hardly ever frees the few large ones in cycles, such as the buffers of closed TLS connections."""
+"""The share of time for full garbage collections.
+
+The collector's own thresholds count objects, so it rarely frees the few large ones in cycles, such
+as the buffers of closed TLS connections.
+"""
 
 _MADV_DONTNEED = 4
 _PAGE_BYTES = 4096
 _SMALLEST_BLOCK_BYTES = 32
-"""Of glibc's malloc, with its header."""
+"""The smallest chunk of glibc's malloc, including its header."""
 _GAP_BLOCKS_MAX = 10_000
 
 
 async def give_back() -> None:
-    """Give back what only the start needed, and then what work has left behind, for ever.
+    """Release startup-only memory, then trim the heap periodically until cancelled.
 
-    A service that has taken in ten thousand objects at once would else keep half as much again.
+    Otherwise a service that has loaded 10,000 objects at once would keep 50% more memory.
     """
     await asyncio.sleep(SETTLED_AFTER_S)
     let_go()
@@ -40,8 +43,8 @@ async def give_back() -> None:
 
 
 def let_go() -> None:
-    """Give back pages of programs and libraries that are as in their files, and free heap."""
-    with suppress(OSError):  # not every system tells what a process has in memory
+    """Release clean file-backed pages of programs and libraries, and free heap memory."""
+    with suppress(OSError):  # /proc/self/smaps is not available everywhere
         _drop_pages()
     _trim()
 
@@ -65,13 +68,12 @@ def fill_gaps() -> None:
 
 
 def _drop_pages() -> None:
-    """Give back pages that are as in their files, from where they come when they are needed again.
+    """Drop clean, read-only file mappings; the kernel reloads their pages on demand.
 
-    Some that can only be read were written when they were loaded, and those that can be written may
-    be at any time: they stay.
+    Writable mappings stay, as do read-only ones that were modified when they were loaded.
     """
     libc = ctypes.CDLL(None)
-    with open("/proc/self/smaps") as told:  # line by line: it is long
+    with open("/proc/self/smaps") as told:  # read line by line, because the file is large
         addresses, is_constant = "", False
         for line in told:
             name, value, *rest = line.split(maxsplit=5)
@@ -83,7 +85,7 @@ def _drop_pages() -> None:
 
 
 def _trim() -> None:
-    """Give back free heap."""
+    """Return free heap memory to the operating system."""
     libc = ctypes.CDLL(None)
-    if hasattr(libc, "malloc_trim"):  # glibc's own
+    if hasattr(libc, "malloc_trim"):  # glibc only
         libc.malloc_trim(0)

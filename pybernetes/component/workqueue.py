@@ -1,8 +1,8 @@
 """WorkQueue: the keys that a controller has to reconcile.
 
-Fair: first come, first served. Stingy: a key is queued at most once and held by at most one worker;
-a key that is added meanwhile is handed out again afterwards. Bounded by the number of keys that
-exist. Source: client-go util/workqueue.
+Keys are processed in FIFO order. A key is queued at most once and held by at most one worker; a key
+that is added meanwhile is handed out again afterwards. The queue is bounded by the number of
+distinct keys. Source: client-go util/workqueue.
 """
 
 import asyncio
@@ -44,13 +44,14 @@ class WorkQueue(Generic[K]):
         self._retry_max_s = retry_max_s
         self._rng = rng or random.Random()
         self._ready: deque[K] = deque()
-        # In _ready, or to go there when their worker is done; since when. Likewise the next.
+        # Keys that are queued or will be when their worker is done, with the time they were added.
+        # `_working` has the time at which a worker took each key.
         self._waiting: dict[K, float] = {}
         self._working: dict[K, float] = {}
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
         self._timers: dict[K, asyncio.TimerHandle] = {}
-        self._owed: set[K] = set()  # those with a timer that is for work, not for a mere look
+        self._owed: set[K] = set()  # keys whose timer counts as pending work, unlike a recheck
         self._resting: dict[K, asyncio.TimerHandle] = {}
         self._added = asyncio.Event()
         self.adds = 0
@@ -59,7 +60,7 @@ class WorkQueue(Generic[K]):
         self.worked_s = Histogram(DURATIONS_S)
 
     def __len__(self) -> int:
-        """How many keys wait for a worker now."""
+        """The number of keys that are ready for a worker."""
         return len(self._ready)
 
     @property
@@ -74,7 +75,7 @@ class WorkQueue(Generic[K]):
         yield from self._owed.difference(self._working, self._waiting)
 
     def working_since_s(self) -> list[float]:
-        """Return when the workers took the keys that they have now, by the monotonic clock."""
+        """Return the monotonic start time of each key in progress."""
         return [*self._working.values()]
 
     def add(self, key: K) -> None:
@@ -112,14 +113,14 @@ class WorkQueue(Generic[K]):
     def rest(self, key: K, delay_s: float) -> None:
         """Hold `key` back for some seconds, so that additions in the meantime are batched.
 
-        To be called by the worker that has the key.
+        Only the worker that holds the key may call this.
         """
         if before := self._resting.pop(key, None):
             before.cancel()
         self._resting[key] = asyncio.get_running_loop().call_later(delay_s, self._rested, key)
 
     def retry(self, key: K, failure: Exception | None = None) -> None:
-        """Add `key` after a delay that doubles with each retry since `forget`; record why."""
+        """Requeue `key` with exponential backoff, and record the failure."""
         if failure is not None:
             self._failures[key] = failure
         attempt = self._attempts.get(key, 0)
@@ -137,7 +138,7 @@ class WorkQueue(Generic[K]):
         return self._attempts.get(key, 0)
 
     def failure(self, key: K) -> Exception | None:
-        """Return why `key` was retried last; None if it was not, since `forget`."""
+        """Return the last failure of `key` since `forget`, or None."""
         return self._failures.get(key)
 
     def forget(self, key: K) -> None:

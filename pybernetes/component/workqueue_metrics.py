@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Metric]":
-    """Yield the metrics of queues, by their names."""
+    """Yield the metrics of work queues, labelled by name."""
     named = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
     lasting = [(name, [now_s - since for since in it.working_since_s()]) for name, it in named]
