@@ -78,27 +78,27 @@ def _no_token(request: Request) -> str:
     return ""
 
 
-class _Answers(Generic[K, V]):
+class _ReviewCache(Generic[K, V]):
     """A TTL cache of review results; concurrent lookups of one key share a request."""
 
     def __init__(self, clock: Clock, kept_s: Callable[[V], float]) -> None:
         self._clock = clock
-        self._kept_s = kept_s
-        self._known: dict[K, tuple[V, float]] = {}
-        self._asking: WeakValueDictionary[K, asyncio.Lock] = WeakValueDictionary()
+        self._ttl_s = kept_s
+        self._entries: dict[K, tuple[V, float]] = {}
+        self._locks: WeakValueDictionary[K, asyncio.Lock] = WeakValueDictionary()
 
     async def get(self, key: K, ask: Callable[[], Awaitable[V]]) -> V:
         """Return the cached result, or fetch it. Raises ApiError, which is not cached."""
-        lock = self._asking.setdefault(key, asyncio.Lock())
+        lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
-            answer, until_s = self._known.pop(key, (None, 0.0))
-            if answer is None or self._clock.monotonic_s() >= until_s:
-                answer = await ask()
-                until_s = self._clock.monotonic_s() + self._kept_s(answer)
-            self._known[key] = (answer, until_s)
-            if len(self._known) > REMEMBERED_MAX:
-                del self._known[next(iter(self._known))]
-        return answer
+            result, until_s = self._entries.pop(key, (None, 0.0))
+            if result is None or self._clock.monotonic_s() >= until_s:
+                result = await ask()
+                until_s = self._clock.monotonic_s() + self._ttl_s(result)
+            self._entries[key] = (result, until_s)
+            if len(self._entries) > REMEMBERED_MAX:
+                del self._entries[next(iter(self._entries))]
+        return result
 
 
 class Callers:
@@ -114,16 +114,16 @@ class Callers:
         self._client = client
         self._clock = clock
         self._other_token = other_token
-        self._tokens: _Answers[bytes, TokenReview] = _Answers(
+        self._tokens: _ReviewCache[bytes, TokenReview] = _ReviewCache(
             clock, lambda review: 0.0 if review.status.error else KNOWN_S
         )
-        self._rights: _Answers[tuple[User, Access], bool] = _Answers(
+        self._decisions: _ReviewCache[tuple[User, Access], bool] = _ReviewCache(
             clock, lambda allowed: ALLOWED_S if allowed else REFUSED_S
         )
 
     async def identify(self, request: Request) -> User:
         """Authenticate the caller by certificate or by token. Raises Unauthorized."""
-        user = self._certified(request.peer)
+        user = self._user_from_certificate(request.peer)
         if user is not None:
             return user
         scheme, _, token = request.header("authorization").strip().partition(" ")
@@ -133,7 +133,7 @@ class Callers:
             raise Unauthorized(request.peer.refusal or "no credentials")
         key = sha256(token.encode()).digest()
         try:
-            review = await self._tokens.get(key, lambda: self._review(token))
+            review = await self._tokens.get(key, lambda: self._review_token(token))
         except ApiError as error:
             raise Unauthorized(f"TokenReview failed: {error.message}") from error
         if not review.status.authenticated:
@@ -152,9 +152,9 @@ class Callers:
         """Return whether a user is authorized. Raises ApiError if the check itself fails."""
         if ADMINISTRATORS in user.groups:
             return True
-        return await self._rights.get((user, access), lambda: self._ask(user, access))
+        return await self._decisions.get((user, access), lambda: self._review_access(user, access))
 
-    def _certified(self, peer: Peer) -> User | None:
+    def _user_from_certificate(self, peer: Peer) -> User | None:
         """Return the user of a client certificate, which the TLS handshake has verified.
 
         Raises Unauthorized if the certificate cannot be parsed.
@@ -162,18 +162,21 @@ class Callers:
         if peer.certificate is None:
             return None
         try:
-            names, (begins, ends) = names_of(peer.certificate), validity_of(peer.certificate)
+            names, (not_before, not_after) = (
+                names_of(peer.certificate),
+                validity_of(peer.certificate),
+            )
         except ValueError as error:
             raise Unauthorized(str(error)) from error
-        if not names.common_name or not begins <= self._clock.now() <= ends:
+        if not names.common_name or not not_before <= self._clock.now() <= not_after:
             return None
         uid = names.user_ids[0] if names.user_ids else ""
         return User(names.common_name, (*names.organizations, AUTHENTICATED), uid)
 
-    async def _review(self, token: str) -> TokenReview:
+    async def _review_token(self, token: str) -> TokenReview:
         return await self._client.create(TokenReview, {"spec": {"token": token}})
 
-    async def _ask(self, user: User, access: Access) -> bool:
+    async def _review_access(self, user: User, access: Access) -> bool:
         spec: Json = {
             "user": user.name,
             "groups": list(user.groups),

@@ -119,13 +119,13 @@ def _is_down(error: errors.ApiError) -> bool:
     return isinstance(error, errors.Unavailable)
 
 
-def _is_turned_away(error: errors.ApiError) -> bool:
+def _should_fail_over(error: errors.ApiError) -> bool:
     return _is_down(error) and error.message in (errors.NO_QUORUM, errors.STOPPING)
 
 
 def _is_not_attempted(error: errors.ApiError) -> bool:
     is_throttled = isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
-    return is_throttled or _is_turned_away(error)
+    return is_throttled or _should_fail_over(error)
 
 
 def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
@@ -332,10 +332,10 @@ class Calls:
 
     def _failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
         """Convert a call's error; fail over if the server is stopping or has no quorum."""
-        why = api_error(error)
-        if _is_turned_away(why):
+        api_failure = api_error(error)
+        if _should_fail_over(api_failure):
             fail_over(self._channel)
-        return why
+        return api_failure
 
     async def _retry(
         self,
@@ -363,14 +363,14 @@ class Calls:
     async def _attempt(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
     ) -> A:
-        began_s = perf_counter()
+        started_s = perf_counter()
         try:
-            answer = await method(
+            response = await method(
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True
             )
         except grpc.aio.AioRpcError as error:
-            why = self._failure(error)
-            self.requests.failed(request, why.http_code, perf_counter() - began_s)
-            raise why from None
-        self.requests.answered(request, perf_counter() - began_s)
-        return answer
+            api_failure = self._failure(error)
+            self.requests.failed(request, api_failure.http_code, perf_counter() - started_s)
+            raise api_failure from None
+        self.requests.answered(request, perf_counter() - started_s)
+        return response

@@ -76,7 +76,7 @@ class _Occurrences:
 
 
 @dataclass(slots=True)
-class _Known:
+class _SentEvent:
     """An Event that exists on the server."""
 
     name: str
@@ -105,7 +105,7 @@ class EventRecorder:
         self._ids = ids
         self._rng = rng or random.Random()
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
-        self._known: OrderedDict[_Subject, _Known] = OrderedDict()
+        self._sent: OrderedDict[_Subject, _SentEvent] = OrderedDict()
         self._similar, self._budget = Similar(), Budget()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
@@ -140,13 +140,21 @@ class EventRecorder:
         overrides the recorder's source component.
         """
         meta, now = obj.metadata, self._clock.now()
-        about = (obj.resource.api_version, obj.resource.kind, meta.namespace, meta.name, meta.uid)
+        object_key = (
+            obj.resource.api_version,
+            obj.resource.kind,
+            meta.namespace,
+            meta.name,
+            meta.uid,
+        )
         key = message = message[:MESSAGE_CHARACTERS_MAX]
-        if self._similar.is_too_much((*about, type_, reason), message, now):
+        if self._similar.is_too_much((*object_key, type_, reason), message, now):
             key, message = COMBINED, f"{COMBINED}{message}"[:MESSAGE_CHARACTERS_MAX]
-        if not self._budget.takes((*about, type_), now):
+        if not self._budget.takes((*object_key, type_), now):
             return
-        subject = _Subject(*about, type_, reason, key, field_path, component or self._component)
+        subject = _Subject(
+            *object_key, type_, reason, key, field_path, component or self._component
+        )
         waiting = self._pending.get(subject)
         if waiting is not None:
             waiting.last, waiting.message = now, message
@@ -193,28 +201,28 @@ class EventRecorder:
         self.dropped += 1
 
     async def _write(self, subject: _Subject, occurrences: _Occurrences) -> None:
-        known = self._known.get(subject)
-        if known is not None:
+        sent = self._sent.get(subject)
+        if sent is not None:
             patch = {
-                "count": known.count + occurrences.count,
+                "count": sent.count + occurrences.count,
                 "lastTimestamp": timestamps.format(occurrences.last),
                 "message": occurrences.message,
             }
             try:
-                await self._client.patch(Event, known.name, patch, _namespace(subject))
+                await self._client.patch(Event, sent.name, patch, _namespace(subject))
             except errors.NotFound:  # expired meanwhile
-                del self._known[subject]
+                del self._sent[subject]
             else:
-                known.count += occurrences.count
-                self._known.move_to_end(subject)
+                sent.count += occurrences.count
+                self._sent.move_to_end(subject)
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
         # created by an earlier attempt whose response was lost
         with suppress(errors.AlreadyExists):
             await self._client.create(Event, self._tree(subject, occurrences), _namespace(subject))
-        self._known[subject] = _Known(occurrences.name, occurrences.count)
-        if len(self._known) > KNOWN_MAX:
-            self._known.popitem(last=False)
+        self._sent[subject] = _SentEvent(occurrences.name, occurrences.count)
+        if len(self._sent) > KNOWN_MAX:
+            self._sent.popitem(last=False)
 
     def _tree(self, subject: _Subject, occurrences: _Occurrences) -> Json:
         involved = {

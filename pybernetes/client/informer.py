@@ -57,7 +57,7 @@ class Informer(Generic[T]):
         self._field_selector = field_selector
         self._rng = rng
         self._decoder = CacheDecoder(kind, managed_fields=managed_fields)
-        self._mirror: Reflector[T] = Reflector()
+        self._reflector: Reflector[T] = Reflector()
         self._handlers: list[Handler[T]] = []
         self._index_functions: dict[str, Callable[[T], Iterable[str]]] = {}
         self._indexes: dict[str, dict[str, dict[Key, T]]] = {}
@@ -71,17 +71,17 @@ class Informer(Generic[T]):
     @property
     def revision(self) -> int:
         """The newest revision that this cache reflects; 0 before the first list."""
-        return self._mirror.revision
+        return self._reflector.revision
 
     def get(self, namespace: str, name: str) -> T | None:
         """Return a cached object, or None. The namespace of a cluster-scoped object is empty."""
-        return self._mirror.items.get((namespace, name))
+        return self._reflector.items.get((namespace, name))
 
     def list(self, namespace: str = "") -> list[T]:
         """Return all cached objects, or only those in `namespace`."""
         if namespace:
             return self.by_index("namespace", namespace)
-        return [*self._mirror.items.values()]
+        return [*self._reflector.items.values()]
 
     def by_index(self, index: str, value: str) -> builtins.list[T]:
         """Return the objects that `index` lists under `value`; see `add_index`."""
@@ -96,7 +96,7 @@ class Informer(Generic[T]):
             raise ValueError(f"index {name!r} exists")
         self._index_functions[name] = values_of
         self._indexes[name] = {}
-        for obj in self._mirror.items.values():
+        for obj in self._reflector.items.values():
             self._insert(name, key_of(obj), obj)
 
     def add_handler(self, handler: Handler[T]) -> None:
@@ -116,13 +116,13 @@ class Informer(Generic[T]):
             try:
                 if await self._ask():
                     continue
-                self._mirror.failed(None)
+                self._reflector.failed(None)
             except errors.ApiError as error:
-                self._mirror.failed(error)
+                self._reflector.failed(error)
                 self._report(error)
             await asyncio.sleep(
                 delay_s(
-                    self._mirror.failures - 1,
+                    self._reflector.failures - 1,
                     initial_s=BACKOFF_INITIAL_S,
                     max_s=BACKOFF_MAX_S,
                     rng=self._rng,
@@ -131,16 +131,16 @@ class Informer(Generic[T]):
 
     async def _ask(self) -> bool:
         """Make the Reflector's next list or watch request; return whether it delivered anything."""
-        request = self._mirror.next_request()
+        request = self._reflector.next_request()
         if isinstance(request, List):
-            answer = await self._client.list(
+            response = await self._client.list(
                 self.kind,
                 self._namespace,
                 label_selector=self._label_selector,
                 field_selector=self._field_selector,
                 decode=self._decoder.decode,
             )
-            await self._listed(answer)
+            await self._listed(response)
             self._client.progress.moved()
             if not self.synced.is_set():
                 self.synced.set()
@@ -154,24 +154,24 @@ class Informer(Generic[T]):
             field_selector=self._field_selector,
             decode=self._decoder.decode,
         )
-        heard = False
+        received = False
         async with aclosing(events):
             async for event in events:
-                heard = True
-                for change in self._mirror.event(event):
+                received = True
+                for change in self._reflector.event(event):
                     self._apply(change)
                 self._client.progress.moved()
-        return heard
+        return received
 
-    async def _listed(self, answer: Listed[T]) -> None:
+    async def _listed(self, response: Listed[T]) -> None:
         """Apply a full list at once; a subclass may give up that atomicity."""
-        for change in self._mirror.listed(answer):
+        for change in self._reflector.listed(response):
             self._apply(change)
 
     def _apply(self, change: Change[T]) -> None:
-        either = change.new or change.old
-        assert either is not None
-        key = key_of(either)  # shared by all indexes
+        obj = change.new or change.old
+        assert obj is not None
+        key = key_of(obj)  # shared by all indexes
         for name in self._indexes:
             if change.old is not None:
                 self._remove(name, key, change.old)
@@ -195,7 +195,7 @@ class Informer(Generic[T]):
 
     def _report(self, error: errors.ApiError) -> None:
         """Log an outage once, and every other error each time."""
-        if isinstance(error, errors.Unavailable | errors.Timeout) and self._mirror.failures > 1:
+        if isinstance(error, errors.Unavailable | errors.Timeout) and self._reflector.failures > 1:
             return
         log.info(
             "cache watch interrupted",
@@ -240,10 +240,10 @@ class Informers:
 
         An empty `namespace` means all namespaces. After `start`, a new informer starts at once.
         """
-        which = (kind, namespace, label_selector, field_selector)
-        informer = self._all.get(which)
+        cache_key = (kind, namespace, label_selector, field_selector)
+        informer = self._all.get(cache_key)
         if informer is None:
-            informer = self._all[which] = Informer(
+            informer = self._all[cache_key] = Informer(
                 self._client,
                 kind,
                 namespace=namespace,
@@ -272,7 +272,9 @@ class Informers:
 
     def drop(self, informer: Informer[Any]) -> None:
         """Stop one informer, whose collection no longer exists."""
-        self._all = {which: found for which, found in self._all.items() if found is not informer}
+        self._all = {
+            cache_key: found for cache_key, found in self._all.items() if found is not informer
+        }
         self._client.progress.leave(informer)
         task = self._running.pop(informer, None)
         if task is not None:

@@ -113,7 +113,7 @@ class Supervisor:
         self._start(last)
         gc.freeze()
         gc.enable()
-        unused_memory.let_go()
+        unused_memory.release()
         while not self._must_end:
             if self._must_resize:
                 self._must_resize = False

@@ -59,11 +59,13 @@ class Timings:
 
     def __init__(self, limits_s: Sequence[float]) -> None:
         self._limits_s = limits_s
-        self._of: dict[tuple[str, ...], Histogram] = {}
+        self._series: dict[tuple[str, ...], Histogram] = {}
 
     def add(self, labels: tuple[str, ...], took_s: float) -> None:
         """Record one duration."""
-        found = self._of.get(labels) or self._of.setdefault(labels, Histogram(self._limits_s))
+        found = self._series.get(labels) or self._series.setdefault(
+            labels, Histogram(self._limits_s)
+        )
         found.observe(took_s)
 
     @contextmanager
@@ -77,11 +79,11 @@ class Timings:
 
     def forget(self, labels: tuple[str, ...]) -> None:
         """Drop the series with these labels."""
-        self._of.pop(labels, None)
+        self._series.pop(labels, None)
 
     def items(self) -> list[tuple[tuple[str, ...], Histogram]]:
         """Return the labels and histogram of every series."""
-        return list(self._of.items())
+        return list(self._series.items())
 
 
 def gauge(name: str, help: str, value: float) -> "Metric":

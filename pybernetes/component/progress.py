@@ -18,7 +18,7 @@ from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
 
 from .rpc_server import RpcServer
 
-NAMED_MAX = 10
+LISTED_MAX = 10
 """Maximum pending items listed per part; the rest are only counted."""
 
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -63,7 +63,7 @@ class Progress:
         self._stands_by = False
         self._parts: weakref.WeakSet[Part] = weakref.WeakSet()
         self._caches: weakref.WeakSet[Cache] = weakref.WeakSet()
-        self._moves: set[asyncio.Future[None]] = set()
+        self._waiters: set[asyncio.Future[None]] = set()
 
     def add(self, part: Part) -> None:
         """Register a source of pending work."""
@@ -98,20 +98,22 @@ class Progress:
 
     def moved(self) -> None:
         """Wake the waiters: a part finished some work, or a cache advanced."""
-        for move in self._moves:
-            if not move.done():
-                move.set_result(None)
+        for waiter in self._waiters:
+            if not waiter.done():
+                waiter.set_result(None)
 
     def left(self, revision: int) -> list[str]:
         """Describe the caches that are behind `revision`, and all pending work."""
         if self._stands_by:
             return []
-        late = [
+        lagging = [
             f"{cache.name}: at revision {cache.revision}, waiting for {revision}"
             for cache in self._caches
             if cache.revision < revision
         ]
-        return sorted(late) + sorted(text for part in self._parts for text in _named(part))
+        return sorted(lagging) + sorted(
+            text for part in self._parts for text in _describe_pending(part)
+        )
 
     async def wait(self, revision: int, timeout_s: float) -> list[str]:
         """Wait until no work is pending; on timeout, return the remaining work."""
@@ -120,7 +122,7 @@ class Progress:
         while left := self.left(revision):
             try:
                 async with asyncio.timeout_at(deadline_s):
-                    await self._next_move()
+                    await self._next_change()
             except TimeoutError:
                 return left
         return []
@@ -128,23 +130,23 @@ class Progress:
     async def reach(self, cache: Cache, revision: int) -> None:
         """Wait until one cache reflects a revision."""
         while cache.revision < revision:
-            await self._next_move()
+            await self._next_change()
 
-    async def _next_move(self) -> None:
-        move: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._moves.add(move)
+    async def _next_change(self) -> None:
+        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiters.add(waiter)
         try:
-            await move
+            await waiter
         finally:
-            self._moves.discard(move)
+            self._waiters.discard(waiter)
 
 
-def _named(part: Part) -> Iterable[str]:
+def _describe_pending(part: Part) -> Iterable[str]:
     left = iter(part.left())
-    for text in islice(left, NAMED_MAX):
+    for text in islice(left, LISTED_MAX):
         yield f"{part.name}: {text}"
-    if more := sum(1 for _ in left):
-        yield f"{part.name}: {more} more"
+    if remaining := sum(1 for _ in left):
+        yield f"{part.name}: {remaining} more"
 
 
 def serve_progress(progress: Progress, rpc: RpcServer) -> None:

@@ -17,7 +17,7 @@ from .trust import client_context
 if TYPE_CHECKING:
     import aiohttp
 
-ANSWER_BYTES_MAX: Final = 64 << 20
+RESPONSE_BYTES_MAX: Final = 64 << 20
 """An extender may return all nodes of a large cluster; other responses are much smaller."""
 
 
@@ -52,23 +52,23 @@ class Remote:
 
     async def get(self, url: str) -> Json:
         """GET a URL and return its JSON object. Raises RemoteError."""
-        return _object(url, await self._ask("GET", url, None))
+        return _object(url, await self._request("GET", url, None))
 
     async def download(self, url: str, headers: Mapping[str, str]) -> bytes:
         """GET a URL and return the raw body. Raises RemoteError."""
-        return await self._ask("GET", url, None, headers)
+        return await self._request("GET", url, None, headers)
 
     async def post(self, url: str, body: Any) -> Json:
         """POST JSON and return the response's JSON object. Raises RemoteError."""
-        return _object(url, await self.tell(url, body))
+        return _object(url, await self.post_raw(url, body))
 
-    async def tell(self, url: str, body: Any) -> bytes:
+    async def post_raw(self, url: str, body: Any) -> bytes:
         """POST JSON and return the raw response body. Raises RemoteError."""
         return await self.send(url, orjson.dumps(body))
 
     async def send(self, url: str, body: bytes) -> bytes:
         """POST already encoded JSON and return the raw response body. Raises RemoteError."""
-        return await self._ask("POST", url, body)
+        return await self._request("POST", url, body)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -76,7 +76,7 @@ class Remote:
             await self._session.close()
             self._session = None
 
-    async def _ask(
+    async def _request(
         self, method: str, url: str, body: bytes | None, headers: Mapping[str, str] = {}
     ) -> bytes:
         import aiohttp
@@ -93,11 +93,13 @@ class Remote:
         try:
             async with self._session.request(
                 method, url, data=body, headers=headers, server_hostname=self._server_name
-            ) as answer:
-                raw = await _read(url, answer.content)
-                if not 200 <= answer.status < 300:
+            ) as response:
+                raw = await _read(url, response.content)
+                if not 200 <= response.status < 300:
                     text = raw[:1000].decode("utf-8", "replace")
-                    raise RemoteError(f"{answer.status} {answer.reason}: {text}", answer.status)
+                    raise RemoteError(
+                        f"{response.status} {response.reason}: {text}", response.status
+                    )
                 return raw
         except TimeoutError:
             raise RemoteError(f'{method.capitalize()} "{url}": context deadline exceeded') from None
@@ -110,8 +112,8 @@ async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
     raw = bytearray()
     async for piece in content.iter_any():
         raw += piece
-        if len(raw) > ANSWER_BYTES_MAX:
-            raise RemoteError(f"{url}: the response has more than {ANSWER_BYTES_MAX} bytes")
+        if len(raw) > RESPONSE_BYTES_MAX:
+            raise RemoteError(f"{url}: the response has more than {RESPONSE_BYTES_MAX} bytes")
     return bytes(raw)
 
 

@@ -51,15 +51,15 @@ def dial(
         return _dial_grpcio(target, tls, server_name, limits)
     from pybernetes.transport.channel import Channel
 
-    ours = Channel(
+    channel = Channel(
         target,
-        tls=None if tls is None else _newest(tls),
+        tls=None if tls is None else _context_loader(tls),
         server_name=server_name,
         receive_max=MESSAGE_BYTES_MAX,
         send_max=MESSAGE_BYTES_MAX,
         limits=limits,
     )
-    return cast("grpc.aio.Channel", ours)
+    return cast("grpc.aio.Channel", channel)
 
 
 def renew(channel: grpc.aio.Channel) -> None:
@@ -74,14 +74,14 @@ def fail_over(channel: grpc.aio.Channel) -> None:
         method()
 
 
-def _newest(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
+def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
     """Return a function that reloads the TLS files, keeping the last good context on errors."""
-    held = [rpc_client_ssl_context(tls)]
+    latest = [rpc_client_ssl_context(tls)]
 
     def read() -> ssl.SSLContext:
         with suppress(OSError):  # includes ssl.SSLError
-            held[0] = rpc_client_ssl_context(tls)
-        return held[0]
+            latest[0] = rpc_client_ssl_context(tls)
+        return latest[0]
 
     return read
 
@@ -96,10 +96,10 @@ def _dial_grpcio(
             limits = replace(
                 limits, keepalive_s=KEEPALIVE_S, keepalive_timeout_s=KEEPALIVE_TIMEOUT_S
             )
-        several = FailoverChannel(
+        failover = FailoverChannel(
             Targets(target), lambda address: _dial_grpcio(address, tls, server_name, limits)
         )
-        return cast("grpc.aio.Channel", several)
+        return cast("grpc.aio.Channel", failover)
     options: list[tuple[str, str | int]] = [
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),

@@ -21,5 +21,5 @@ def chosen_pair() -> Pair:
     try:
         return Pair(text)
     except ValueError:
-        known = ", ".join(Pair)
-        raise ValueError(f"{VARIABLE}={text}: supported values: {known}") from None
+        supported = ", ".join(Pair)
+        raise ValueError(f"{VARIABLE}={text}: supported values: {supported}") from None

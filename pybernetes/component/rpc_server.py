@@ -81,13 +81,13 @@ class RpcServer:
         self.health = Health()
         self._tls = tls
         self._services: list[str] = []
-        self._ours: Server | None = None
+        self._h2: Server | None = None
         self._grpcio: GrpcioServer | None = None
         if (pair or chosen_pair()) is Pair.H2:
             from pybernetes.transport import server
 
-            self._ours = server.Server(failure=on_error, receive_max=receive_max, send_max=send_max)
-            self.server = cast("grpc.aio.Server", self._ours)
+            self._h2 = server.Server(failure=on_error, receive_max=receive_max, send_max=send_max)
+            self.server = cast("grpc.aio.Server", self._h2)
         else:
             from . import grpcio_server
 
@@ -103,11 +103,11 @@ class RpcServer:
         """The callback through which a front end hands over connections; read it before `start`."""
         if self._grpcio is not None:
             return self._grpcio.relay()
-        return cast("Server", self._ours).accept
+        return cast("Server", self._h2).accept
 
     def methods(self) -> Iterable[Method]:
         """Return the call statistics of each method; empty with grpc.aio, which keeps none."""
-        return self._ours.methods if self._ours is not None else ()
+        return self._h2.methods if self._h2 is not None else ()
 
     async def start(self, *, is_serving: bool = True, binds: bool = True) -> int:
         """Bind and serve; return the port. Raises OSError if the address cannot be bound.
@@ -116,7 +116,7 @@ class RpcServer:
         front end does the listening, and the port is 0.
         """
         if binds and not activation.is_given(self.listen):
-            _refuse_taken(self.listen)
+            _check_bindable(self.listen)
         health_pb2_grpc.add_HealthServicer_to_server(self.health, self.server)
         names = (*self._services, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)
         Reflection(names, self._reflected_files).add_to(self.server)
@@ -128,10 +128,10 @@ class RpcServer:
         return port
 
     async def _bind(self) -> int:
-        if self._ours is not None:
+        if self._h2 is not None:
             tls = self._tls
             context = None if tls is None else rpc_server_ssl_context(tls)
-            return await self._ours.listen(self.listen, context)
+            return await self._h2.listen(self.listen, context)
         try:
             if self._tls is None:
                 return self.server.add_insecure_port(self.listen)
@@ -153,7 +153,7 @@ class RpcServer:
         await (self._grpcio or self.server).stop(grace_s)
 
 
-def _refuse_taken(listen: str) -> None:
+def _check_bindable(listen: str) -> None:
     """Raise a clear OSError if `listen` cannot be bound; gRPC's own error is vague."""
     if listen.startswith("unix:"):
         return

@@ -31,7 +31,7 @@ BUGS = (AssertionError, AttributeError, LookupError, NameError, RuntimeError, Ty
 """Errors that get a traceback even during startup; others come from settings or the host."""
 
 
-async def _nothing() -> None:
+async def _no_drain() -> None:
     """The default drain, which does nothing."""
 
 
@@ -39,7 +39,7 @@ async def _nothing() -> None:
 class Service:
     """A started service, as the runner sees it."""
 
-    drain: Callable[[], Awaitable[None]] = _nothing
+    drain: Callable[[], Awaitable[None]] = _no_drain
     """Stops accepting requests and finishes those in flight."""
     drain_s: float = DRAIN_GRACE_S
     """The timeout of `drain`."""
@@ -93,9 +93,9 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
     started, stop = asyncio.Event(), asyncio.Event()
 
     async def starting(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-        watching = tasks.create_task(_abort_start(stop), name="abort-start")
-        service = await _sparing_the_collector(start)(config, tasks, resources)
-        watching.cancel()
+        abort_task = tasks.create_task(_abort_start(stop), name="abort-start")
+        service = await _with_gc_tuning(start)(config, tasks, resources)
+        abort_task.cancel()
         started.set()
         return service
 
@@ -110,8 +110,8 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         uvloop.run(main())
     except Exception as error:
         causes = _causes(error)
-        unplanned = [each for each in causes if not isinstance(each, crashes.Fatal)]
-        if any(started.is_set() or isinstance(each, BUGS) for each in unplanned):
+        unexpected = [each for each in causes if not isinstance(each, crashes.Fatal)]
+        if any(started.is_set() or isinstance(each, BUGS) for each in unexpected):
             log.exception("crashed")
             crashes.report(program, error)
         for cause in causes:
@@ -138,7 +138,7 @@ def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
     loop.call_later(HEARTBEAT_S, _send_heartbeats, loop)
 
 
-def _sparing_the_collector(start: Start[C]) -> Start[C]:
+def _with_gc_tuning(start: Start[C]) -> Start[C]:
     """Wrap `start` to freeze startup objects and raise the GC thresholds; cycles are rare."""
 
     async def started(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -147,7 +147,7 @@ def _sparing_the_collector(start: Start[C]) -> Start[C]:
         gc.collect(1)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        tasks.create_task(unused_memory.give_back(), name="unused-memory")
+        tasks.create_task(unused_memory.release_periodically(), name="unused-memory")
         return service
 
     return started

@@ -51,7 +51,7 @@ class StatusServer:
         self._metrics = Metrics(collect)
         alive: Callable[[], str] = lambda: ""  # noqa: E731
         self._live = HealthChecks({"ping": alive})
-        self._ready = HealthChecks({"ping": alive, "serving": self._fault})
+        self._ready = HealthChecks({"ping": alive, "serving": self._check_serving})
         self._checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
         self._handlers: dict[str, Handler] = {}
         self._front: Front | None = None
@@ -87,7 +87,7 @@ class StatusServer:
             await self._front.drain(grace_s)
         await self._rpc.drain(grace_s)
 
-    def _fault(self) -> str:
+    def _check_serving(self) -> str:
         return "" if self._rpc.health.is_serving else "not ready yet"
 
     async def _serve(self, request: Request, reply: Reply) -> None:
@@ -96,7 +96,7 @@ class StatusServer:
             if handler := self._handlers.get(request.path):
                 await handler(request, reply)
                 return
-            status, content_type, body = self._answer(request)
+            status, content_type, body = self._build_response(request)
         except ApiError as error:
             log.info("request rejected", path=request.path, why=error.message)
             status, content_type, body = error.http_code, TEXT_TYPE, f"{error.message}\n".encode()
@@ -111,12 +111,12 @@ class StatusServer:
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed("Method Not Allowed")
 
-    def _answer(self, request: Request) -> tuple[int, str, bytes]:
+    def _build_response(self, request: Request) -> tuple[int, str, bytes]:
         """Return the status, content type and body. Raises ApiError."""
         first, *rest = request.path.strip("/").split("/")
         checks = self._checks.get(first)
-        if checks is not None and (told := checks.answer(first, rest, Query(request.query))):
-            return told[0], TEXT_TYPE, told[1].encode()
+        if checks is not None and (result := checks.answer(first, rest, Query(request.query))):
+            return result[0], TEXT_TYPE, result[1].encode()
         match first, *rest:
             case ["metrics"]:
                 return 200, CONTENT_TYPE, self._metrics.text()

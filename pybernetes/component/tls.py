@@ -66,7 +66,7 @@ def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     return context
 
 
-def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+def lenient_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return an HTTPS server context that also accepts invalid client certificates.
 
     Such a client is unauthenticated; `Peer.refusal` holds the reason.
@@ -97,7 +97,7 @@ def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Servers with the same files share one context, so do not modify it.
     """
-    return _rpc_server_ssl_context(_Loaded(files))
+    return _rpc_server_ssl_context(_ContextKey(files))
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -105,7 +105,7 @@ def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     The context is shared, so do not modify it.
     """
-    return _status_ssl_context(_Loaded(files))
+    return _status_ssl_context(_ContextKey(files))
 
 
 def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
@@ -115,10 +115,10 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     """
     if isinstance(files, Path):
         return _anonymous_ssl_context(files.read_bytes())
-    return _rpc_client_ssl_context(_Loaded(files))
+    return _rpc_client_ssl_context(_ContextKey(files))
 
 
-class _Loaded:
+class _ContextKey:
     """A cache key for TLS files: equal if their paths and contents are equal.
 
     An added CA does not change the key: contexts load it themselves, and connections can stay open.
@@ -131,14 +131,14 @@ class _Loaded:
         self._content = (self.files, pair, ca_bundle(self.files.ca).removals())
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Loaded) and self._content == other._content
+        return isinstance(other, _ContextKey) and self._content == other._content
 
     def __hash__(self) -> int:
         return hash(self._content)
 
 
 @lru_cache(maxsize=100)
-def _rpc_server_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
+def _rpc_server_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
     context = server_ssl_context(loaded.files)
     context.verify_mode = ssl.CERT_REQUIRED
     context.set_alpn_protocols(["h2"])
@@ -146,7 +146,7 @@ def _rpc_server_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=100)
-def _status_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
+def _status_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
     return server_ssl_context(loaded.files)
 
 
@@ -160,7 +160,7 @@ def _anonymous_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=100)
-def _rpc_client_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
+def _rpc_client_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
     context = client_ssl_context(loaded.files)
     context.set_alpn_protocols(["h2"])
     return context

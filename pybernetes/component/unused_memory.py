@@ -25,24 +25,24 @@ _SMALLEST_BLOCK_BYTES = 32
 _GAP_BLOCKS_MAX = 10_000
 
 
-async def give_back() -> None:
+async def release_periodically() -> None:
     """Release startup-only memory, then trim the heap periodically until cancelled.
 
     Otherwise a service that has loaded 10,000 objects at once would keep 50% more memory.
     """
     await asyncio.sleep(SETTLED_AFTER_S)
-    let_go()
+    release()
     collect_at_s = 0.0
     while True:
         await asyncio.sleep(TRIMMED_EVERY_S)
         if time.monotonic() >= collect_at_s:
-            began_s = time.thread_time()
+            started_s = time.thread_time()
             gc.collect()
-            collect_at_s = time.monotonic() + (time.thread_time() - began_s) / COLLECTING_SHARE
+            collect_at_s = time.monotonic() + (time.thread_time() - started_s) / COLLECTING_SHARE
         _trim()
 
 
-def let_go() -> None:
+def release() -> None:
     """Release clean file-backed pages of programs and libraries, and free heap memory."""
     with suppress(OSError):  # /proc/self/smaps is not available everywhere
         _drop_pages()
@@ -73,9 +73,9 @@ def _drop_pages() -> None:
     Writable mappings stay, as do read-only ones that were modified when they were loaded.
     """
     libc = ctypes.CDLL(None)
-    with open("/proc/self/smaps") as told:  # read line by line, because the file is large
+    with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
         addresses, is_constant = "", False
-        for line in told:
+        for line in smaps:
             name, value, *rest = line.split(maxsplit=5)
             if not name.endswith(":"):
                 addresses, is_constant = name, "w" not in value and rest[-1].startswith("/")

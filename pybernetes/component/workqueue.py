@@ -51,8 +51,10 @@ class WorkQueue(Generic[K]):
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
         self._timers: dict[K, asyncio.TimerHandle] = {}
-        self._owed: set[K] = set()  # keys whose timer counts as pending work, unlike a recheck
-        self._resting: dict[K, asyncio.TimerHandle] = {}
+        self._delayed_work: set[K] = (
+            set()
+        )  # keys whose timer counts as pending work, unlike a recheck
+        self._held_back: dict[K, asyncio.TimerHandle] = {}
         self._added = asyncio.Event()
         self.adds = 0
         self.retried = 0
@@ -72,7 +74,7 @@ class WorkQueue(Generic[K]):
         """Yield the keys that are queued, being processed, or delayed with pending work."""
         yield from self._working
         yield from self._waiting.keys() - self._working.keys()
-        yield from self._owed.difference(self._working, self._waiting)
+        yield from self._delayed_work.difference(self._working, self._waiting)
 
     def working_since_s(self) -> list[float]:
         """Return the monotonic start time of each key in progress."""
@@ -93,7 +95,7 @@ class WorkQueue(Generic[K]):
         If a worker takes the key earlier, the delay is cancelled.
         """
         if delay_s > 0:
-            self._owed.add(key)
+            self._delayed_work.add(key)
         self.recheck_after(key, delay_s)
 
     def recheck_after(self, key: K, delay_s: float) -> None:
@@ -115,9 +117,9 @@ class WorkQueue(Generic[K]):
 
         Only the worker that holds the key may call this.
         """
-        if before := self._resting.pop(key, None):
+        if before := self._held_back.pop(key, None):
             before.cancel()
-        self._resting[key] = asyncio.get_running_loop().call_later(delay_s, self._rested, key)
+        self._held_back[key] = asyncio.get_running_loop().call_later(delay_s, self._release, key)
 
     def retry(self, key: K, failure: Exception | None = None) -> None:
         """Requeue `key` with exponential backoff, and record the failure."""
@@ -150,11 +152,11 @@ class WorkQueue(Generic[K]):
         """Cancel all delayed additions; the next consumer starts by enqueueing all keys."""
         for timer in self._timers.values():
             timer.cancel()
-        self._owed.difference_update(self._timers)
+        self._delayed_work.difference_update(self._timers)
         self._timers.clear()
-        for key, rest in [*self._resting.items()]:
-            rest.cancel()
-            self._rested(key)
+        for key, hold_timer in [*self._held_back.items()]:
+            hold_timer.cancel()
+            self._release(key)
 
     async def get(self) -> K:
         """Wait for a key and take it; the caller must call `done` with it."""
@@ -164,7 +166,7 @@ class WorkQueue(Generic[K]):
         key = self._ready.popleft()
         now_s = monotonic()
         self.waited_s.observe(now_s - self._waiting.pop(key))
-        self._owed.discard(key)
+        self._delayed_work.discard(key)
         if timer := self._timers.pop(key, None):
             timer.cancel()
         self._working[key] = now_s
@@ -178,12 +180,12 @@ class WorkQueue(Generic[K]):
         self._moved()
 
     def _push(self, key: K) -> None:
-        if key not in self._resting:
+        if key not in self._held_back:
             self._ready.append(key)
             self._added.set()
 
-    def _rested(self, key: K) -> None:
-        del self._resting[key]
+    def _release(self, key: K) -> None:
+        del self._held_back[key]
         if key in self._waiting and key not in self._working:
             self._push(key)
 

@@ -18,24 +18,24 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
     """Yield the metrics of work queues, labelled by name."""
     named = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
-    lasting = [(name, [now_s - since for since in it.working_since_s()]) for name, it in named]
+    running_s = [(name, [now_s - since for since in q.working_since_s()]) for name, q in named]
     for suffix, help, values in (
-        ("depth", "Current depth of the work queue.", [(name, len(it)) for name, it in named]),
-        ("adds_total", "Keys added to the work queue.", [(name, it.adds) for name, it in named]),
+        ("depth", "Current depth of the work queue.", [(name, len(q)) for name, q in named]),
+        ("adds_total", "Keys added to the work queue.", [(name, q.adds) for name, q in named]),
         (
             "retries_total",
             "Retries handled by the work queue.",
-            [(name, it.retried) for name, it in named],
+            [(name, q.retried) for name, q in named],
         ),
         (
             "unfinished_work_seconds",
             "Total seconds of work in progress.",
-            [(name, sum(each)) for name, each in lasting],
+            [(name, sum(each)) for name, each in running_s],
         ),
         (
             "longest_running_processor_seconds",
             "Duration of the longest-running work item.",
-            [(name, max(each, default=0)) for name, each in lasting],
+            [(name, max(each, default=0)) for name, each in running_s],
         ),
     ):
         yield labelled(f"workqueue_{suffix}", help, ("name",), values)
@@ -43,11 +43,11 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
         "workqueue_queue_duration_seconds",
         "Time that a key waits in the work queue.",
         ("name",),
-        [(name, it.waited_s) for name, it in named],
+        [(name, q.waited_s) for name, q in named],
     )
     yield labelled_histogram(
         "workqueue_work_duration_seconds",
         "Time to process a key.",
         ("name",),
-        [(name, it.worked_s) for name, it in named],
+        [(name, q.worked_s) for name, q in named],
     )

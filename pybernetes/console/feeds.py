@@ -55,7 +55,7 @@ class Reader(Informer[Any]):
         return [obj for each in self._indexes["namespace"].values() for obj in each.values()]
 
     async def _ask(self) -> bool:
-        is_list = isinstance(self._mirror.next_request(), List)
+        is_list = isinstance(self._reflector.next_request(), List)
         try:
             return await (super()._ask() if is_list else self._until_recheck(super()._ask()))
         except errors.ApiError as error:
@@ -63,7 +63,7 @@ class Reader(Informer[Any]):
                 is_list or isinstance(error, errors.Forbidden)
             ):
                 raise
-            self._mirror.failed(error)
+            self._reflector.failed(error)
         if is_list:
             self._set_access(is_readable=False, is_refused=self.is_refused)
             await self._apply_in_steps(Listed([], ""))
@@ -89,7 +89,7 @@ class Reader(Informer[Any]):
         self._set_access(is_readable=True, is_refused=False)
 
     async def _apply_in_steps(self, answer: Listed[Any]) -> None:
-        for count, change in enumerate(self._mirror.listed(answer), 1):
+        for count, change in enumerate(self._reflector.listed(answer), 1):
             self._apply(change)
             if count % APPLIED_AT_ONCE == 0:
                 await asyncio.sleep(0)

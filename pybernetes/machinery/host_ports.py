@@ -20,11 +20,11 @@ class Port(Protocol):
     """A port of a container."""
 
     @property
-    def host_ip(self) -> str: ...  # noqa: D102 (fields of the API)
+    def host_ip(self) -> str: ...
     @property
-    def protocol(self) -> str: ...  # noqa: D102
+    def protocol(self) -> str: ...
     @property
-    def host_port(self) -> int: ...  # noqa: D102
+    def host_port(self) -> int: ...
 
 
 def taken(ports: Iterable[Port]) -> frozenset[HostPort]:

@@ -11,20 +11,20 @@ class Requirement(Protocol):
     """One condition on a label or a field."""
 
     @property
-    def key(self) -> str: ...  # noqa: D102 (fields of the API)
+    def key(self) -> str: ...
     @property
-    def operator(self) -> str: ...  # noqa: D102
+    def operator(self) -> str: ...
     @property
-    def values(self) -> Sequence[str]: ...  # noqa: D102
+    def values(self) -> Sequence[str]: ...
 
 
 class Term(Protocol):
     """Conditions that must all hold."""
 
     @property
-    def match_expressions(self) -> Sequence[Requirement]: ...  # noqa: D102 (fields of the API)
+    def match_expressions(self) -> Sequence[Requirement]: ...
     @property
-    def match_fields(self) -> Sequence[Requirement]: ...  # noqa: D102
+    def match_fields(self) -> Sequence[Requirement]: ...
 
 
 def matches(term: Term, name: str, labels: Mapping[str, str]) -> bool:

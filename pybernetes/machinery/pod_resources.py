@@ -62,31 +62,31 @@ class Resources(Protocol):
     """Resource requests and limits."""
 
     @property
-    def requests(self) -> Mapping[str, str]: ...  # noqa: D102
+    def requests(self) -> Mapping[str, str]: ...
     @property
-    def limits(self) -> Mapping[str, str]: ...  # noqa: D102
+    def limits(self) -> Mapping[str, str]: ...
 
 
 class Container(Protocol):
     """A container of a pod."""
 
     @property
-    def resources(self) -> Resources: ...  # noqa: D102
+    def resources(self) -> Resources: ...
     @property
-    def restart_policy(self) -> str | None: ...  # noqa: D102
+    def restart_policy(self) -> str | None: ...
 
 
 class PodSpec(Protocol):
     """The parts of a PodSpec that determine its resources."""
 
     @property
-    def containers(self) -> Sequence[Container]: ...  # noqa: D102
+    def containers(self) -> Sequence[Container]: ...
     @property
-    def init_containers(self) -> Sequence[Container]: ...  # noqa: D102
+    def init_containers(self) -> Sequence[Container]: ...
     @property
-    def resources(self) -> Resources | None: ...  # noqa: D102
+    def resources(self) -> Resources | None: ...
     @property
-    def overhead(self) -> Mapping[str, str]: ...  # noqa: D102
+    def overhead(self) -> Mapping[str, str]: ...
 
 
 def requested(spec: PodSpec, unstated: Mapping[str, int] | None = None) -> Amounts:

@@ -11,18 +11,18 @@ class Taint(Protocol):
     """A node taint."""
 
     @property
-    def key(self) -> str: ...  # noqa: D102 (fields of the API)
+    def key(self) -> str: ...
     @property
-    def value(self) -> str: ...  # noqa: D102
+    def value(self) -> str: ...
     @property
-    def effect(self) -> str: ...  # noqa: D102
+    def effect(self) -> str: ...
 
 
 class Toleration(Taint, Protocol):
     """A pod's toleration of taints."""
 
     @property
-    def operator(self) -> str: ...  # noqa: D102
+    def operator(self) -> str: ...
 
 
 def tolerates(tolerations: Iterable[Toleration], taint: Taint) -> bool:

@@ -55,7 +55,7 @@ _PLAIN: Final = {
 _Loader.yaml_implicit_resolvers = {
     first: [
         (tag, _PLAIN.get(tag, pattern))
-        for tag, pattern in sorted(resolvers, key=lambda known: known[0] == f"{_TAG}float")
+        for tag, pattern in sorted(resolvers, key=lambda entry: entry[0] == f"{_TAG}float")
         if tag not in (f"{_TAG}timestamp", f"{_TAG}value")
     ]
     for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
@@ -66,7 +66,7 @@ _Dumper.yaml_implicit_resolvers = {
 }
 
 _PATTERNS: Final = {
-    tag: pattern for known in _Loader.yaml_implicit_resolvers.values() for tag, pattern in known
+    tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
 _CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
 _STR, _INT, _MERGE_TAG = f"{_TAG}str", f"{_TAG}int", f"{_TAG}merge"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.logs import get_logger
-from pybernetes.component.tls import TlsFiles, asking_ssl_context
+from pybernetes.component.tls import TlsFiles, lenient_ssl_context
 from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import Front, GrpcAccept
@@ -81,7 +81,7 @@ class HttpServer:
         self._recorder = recorder
         self._is_secure = tls is not None
         self._fan_out = FanOut()
-        context = asking_ssl_context(tls) if tls is not None else None
+        context = lenient_ssl_context(tls) if tls is not None else None
         self._fronts = {
             address: Front(
                 self._serve,

@@ -13,7 +13,7 @@ from pybernetes.client.callers import Access, Callers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_server import RpcServer
-from pybernetes.component.tls import TlsFiles, asking_ssl_context
+from pybernetes.component.tls import TlsFiles, lenient_ssl_context
 from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.transport.http.front import Front, certified
 from pybernetes.transport.http.reply import Reply
@@ -55,7 +55,7 @@ class KubeletServer:
             self._serve,
             tasks,
             clock,
-            context=asking_ssl_context(tls),
+            context=lenient_ssl_context(tls),
             grpc=certified(rpc.accept),
         )
 

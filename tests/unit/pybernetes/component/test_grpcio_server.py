@@ -12,7 +12,7 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer, peer_identity
-from pybernetes.component.tls import TlsFiles, asking_ssl_context, channel_credentials
+from pybernetes.component.tls import TlsFiles, channel_credentials, lenient_ssl_context
 from pybernetes.transport.http.front import Front, certified
 
 OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
@@ -32,7 +32,7 @@ class Shared:
             [grpc.method_handlers_generic_handler("Test", handlers)]
         )
         accept = certified(self.rpc.accept) if needs_certificate else self.rpc.accept
-        context = asking_ssl_context(self.files)
+        context = lenient_ssl_context(self.files)
         self.front = Front(self.page, tasks, SystemClock(), context=context, grpc=accept)
 
     async def page(self, request, reply) -> None:

@@ -2,7 +2,7 @@ import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from pybernetes.component.progress import NAMED_MAX, Progress
+from pybernetes.component.progress import LISTED_MAX, Progress
 
 
 @dataclass(eq=False)
@@ -34,8 +34,8 @@ def test_what_is_left_is_named_and_much_of_it_is_counted() -> None:
         "cache of pods: at revision 3, waiting for 5",
         "deployment: default/web",
     ]
-    queue.keys = [str(number) for number in range(NAMED_MAX + 2)]
-    assert len(progress.left(3)) == NAMED_MAX + 1
+    queue.keys = [str(number) for number in range(LISTED_MAX + 2)]
+    assert len(progress.left(3)) == LISTED_MAX + 1
     assert "deployment: 2 more" in progress.left(3)
 
 

@@ -10,5 +10,5 @@ def clean_kib() -> int:
 
 def test_code_is_given_back_and_comes_again_when_it_is_needed() -> None:
     before = clean_kib()
-    unused_memory.let_go()
+    unused_memory.release()
     assert clean_kib() < before
