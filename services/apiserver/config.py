@@ -15,7 +15,7 @@ from .flow_control.options import FlowControlOptions
 
 PORT = 6443
 TOKEN_LIFETIME_MIN_S = 10
-"""Differs: Kubernetes wants at least an hour, which is too long to test renewal."""
+"""Differs: Kubernetes requires at least an hour, which is too long for testing renewal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,17 +170,17 @@ class Config(FlowControlOptions):
 
     @property
     def components(self) -> Mapping[str, Endpoint]:
-        """Where other components listen. Raises ValueError."""
+        """The endpoints of the other components. Raises ValueError."""
         return endpoints_of(self.component_endpoints)
 
     @property
     def rest_addresses(self) -> tuple[str, ...]:
-        """Where REST is served."""
+        """The addresses on which REST is served."""
         return (self.listen, self.extra_listen) if self.extra_listen else (self.listen,)
 
     @property
     def shares_port(self) -> bool:
-        """Whether gRPC has no port of its own."""
+        """Whether gRPC shares the REST port."""
         return self.grpc_listen == self.listen
 
     @property

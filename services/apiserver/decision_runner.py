@@ -10,13 +10,13 @@ from pybernetes.machinery.errors import Internal
 from .core.missing_input import MissingInput
 
 TRIES_MAX: Final = 1_000
-"""Each may lack something that is known to be needed only once the one before has what it wants."""
+"""Each attempt may discover one more missing input, after the previous one was fetched."""
 
 T = TypeVar("T")
 
 
 async def run_decision(decide: Callable[[], T]) -> T:
-    """Return a decision, made again until it lacks nothing: it must not mind."""
+    """Run a decision, fetching missing inputs and retrying. It must be safe to repeat."""
     for _ in range(TRIES_MAX):
         try:
             return await _run_inline_or_in_thread(decide)
@@ -26,7 +26,7 @@ async def run_decision(decide: Callable[[], T]) -> T:
 
 
 async def _run_inline_or_in_thread(decide: Callable[[], T]) -> T:
-    """Make it here, or once more in a thread if it takes long."""
+    """Run a decision inline; restart it in a thread if it exceeds the inline budget."""
     inline_budget.begin()
     try:
         return decide()

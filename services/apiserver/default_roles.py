@@ -26,15 +26,15 @@ from .writing.registry import Options, Registry
 from .writing.transact import Transactor
 
 TOGETHER = 60
-"""So many are made in one transaction: etcd refuses more than 128."""
+"""Objects created per transaction; etcd allows at most 128 operations."""
 TRIES = 5
-"""So often another API server may make some of them at the same moment."""
+"""Attempts, because another API server may create the same objects concurrently."""
 
 log = get_logger("roles")
 
 
 class DefaultRoles:
-    """Makes and mends them."""
+    """Creates and reconciles the default roles and bindings."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class DefaultRoles:
         self._wanted = tuple(default_roles.default_objects())
 
     async def make(self) -> None:
-        """Make those that are missing; return once they are in force."""
+        """Create the missing objects; return once the caches contain them."""
         for _ in range(TRIES):
             missing = [each for each in self._wanted if self._is_missing(each)]
             if not missing:
@@ -70,7 +70,7 @@ class DefaultRoles:
             await self._caches.fresh()
 
     async def mend(self) -> None:
-        """Give back to those that were there what they lack now."""
+        """Restore missing rules and subjects in the existing objects."""
         for each in self._wanted:
             found = self._found(each)
             if found is None:
@@ -82,7 +82,7 @@ class DefaultRoles:
             try:
                 if trees.text(mended, "metadata.uid"):
                     await self._registry.update(served, namespace, name, mended, Options())
-                else:  # it binds another role, which cannot be changed
+                else:  # roleRef is immutable: recreate the binding
                     await self._registry.delete(served, namespace, name, {})
                     await self._registry.create(
                         served, namespace, complete_object(served, mended), Options()
@@ -93,7 +93,7 @@ class DefaultRoles:
                 log.info("reconciled a default RBAC object", name=name)
 
     def _new(self, wanted: DefaultObject) -> tuple[Resource, Json]:
-        """Return an object as it is stored; all are whole and canonical as they are written."""
+        """Return an object in its stored form; the defaults are already complete and canonical."""
         served, namespace, _ = self._place(wanted)
         resource = served.resource
         tree = {"kind": resource.kind, "apiVersion": resource.api_version, **wanted.tree}

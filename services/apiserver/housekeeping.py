@@ -9,16 +9,16 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 
 AGAIN_S: Final = 1.0
-"""Somebody else has written, or the store is away: so long until the next try."""
+"""Retry delay after a conflict or while the store is unavailable."""
 
 RESTART_S: Final = 10.0
 
 
 @contextmanager
 def skipped_on_error(what: str) -> Iterator[None]:
-    """Log a failure of the server's own housekeeping and go on, unless the store is away.
+    """Log a housekeeping failure and continue, unless the store is unavailable.
 
-    Whatever is stored, even an object that was damaged in the store, must not stop the server.
+    No stored object, even a corrupt one, may stop the server.
     """
     try:
         yield
@@ -43,7 +43,7 @@ async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> N
 async def reconcile_on_wake(
     what: str, woken: asyncio.Event, settle: Callable[[], Awaitable[None]]
 ) -> None:
-    """Settle each time that somebody sets the event, and again after an error, until cancelled."""
+    """Reconcile whenever the event is set, and retry after errors, until cancelled."""
     log = get_logger(what)
     while True:
         await woken.wait()

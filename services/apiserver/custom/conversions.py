@@ -1,8 +1,7 @@
 """Converts custom resources between versions through a CRD's conversion webhook.
 
-What decides does not wait: it raises Unconverted, is made again once the webhook has answered, and
-then finds the answer at hand. Objects in caches are converted once for each version, whoever reads
-or watches them.
+Decision code cannot await: it raises Unconverted and is retried once the webhook's response is
+cached. Objects in the watch cache are converted once per version, for all readers and watchers.
 """
 
 import asyncio
@@ -24,22 +23,22 @@ from ..core.watching.unreadable import KEYS_SHOWN_MAX
 from ..core.writing import versions
 
 CALL_S: Final = 30.0
-"""How long a webhook may take. As Kubernetes."""
+"""Webhook timeout, as in Kubernetes."""
 
 REVIEW_BYTES: Final = 8 << 20
-"""Objects in one ConversionReview, so that the response stays within its limit."""
+"""Maximum total size of the objects in one ConversionReview, to bound the response size."""
 
 
 class Webhooks(Protocol):
-    """Who calls webhooks."""
+    """The webhook client."""
 
     async def call(self, client_config: Json, body: Json, timeout_s: float) -> Json:
-        """Post JSON to a webhook and return the JSON that it answers. Raises ApiError."""
+        """Post JSON to a webhook and return its JSON response. Raises ApiError."""
         ...
 
 
 class Conversions:
-    """Asks the webhooks of definitions."""
+    """Calls the conversion webhooks of CRDs."""
 
     def __init__(
         self,
@@ -48,17 +47,17 @@ class Conversions:
         tasks: asyncio.TaskGroup,
         report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
     ) -> None:
-        """`report` is told the keys of stored objects that could not be converted, and why."""
+        """`report` receives the keys of stored objects that failed conversion, and the reason."""
         self.report = report
         self._webhooks = webhooks
         self._ids = ids
         self.tasks = tasks
-        """Those of watches, which cannot wait themselves."""
+        """Runs conversions for watches, which cannot await."""
         self.under_way: dict[tuple[Entry, str], asyncio.Event] = {}
-        """Cached objects that are being converted, and to what; the event says that it is over."""
+        """Conversions in flight, by cache entry and target version; the event is set when done."""
 
     async def ask(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
-        """Have a webhook convert objects of one definition to one version. Raises Unexplained."""
+        """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
         objects, wanted = missing[0].versions, missing[0].wanted
         first, webhook = missing[0].obj, trees.members(objects.conversion, "webhook")
         subject = f"{first['apiVersion']}, Kind={first['kind']}"
@@ -80,7 +79,7 @@ class Conversions:
 
 
 async def at_hand(entries: Iterable[Entry], served: ResourceType, *, is_list: bool = True) -> None:
-    """Have cached objects converted to the version in which they are served."""
+    """Ensure that cache entries have been converted to the served version."""
     if not isinstance(served, CustomResource) or not served.definition.asks_webhook:
         return
     waiting = list(entries)
@@ -109,14 +108,14 @@ def _missing(entries: Iterable[Entry], served: CustomResource) -> list[tuple[Ent
 async def _convert(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
-    """Convert what nobody else has begun to convert."""
+    """Convert entries that have no conversion in flight yet."""
     asker, done = missing[0][1].asker, asyncio.Event()
     places = [(entry, served.form) for entry, _ in missing]
     asker.under_way.update(dict.fromkeys(places, done))
     try:
         await asker.ask([found for _, found in missing], is_list=is_list)
         for entry, _ in missing:
-            versions.json_of(entry, served)  # which keeps it
+            versions.json_of(entry, served)  # caches the result
     except ApiError as error:
         keys = [entry.key for entry, _ in missing]
         asker.report(served.resource, keys, error.message)

@@ -1,7 +1,7 @@
 """The CRD controller: keeps the catalogue in sync with the stored CRDs, and reconciles them.
 
-The API server does this itself, so that it serves what is defined without any controller. Several
-may do it beside each other: they come to the same decisions.
+It runs inside the API server, so that CRDs are served without a controller manager. Several API
+servers may run it concurrently, because they make the same decisions.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from ..storage.cache import Caches
 from ..writing.registry import Options, Registry
 
 WORKERS = 8
-"""Definitions that are settled at the same time: most of it is waiting for the store."""
+"""CRDs reconciled concurrently; most of the time is spent waiting for the store."""
 
 _OPTIONS = Options(manager="kube-apiserver")
 
@@ -38,7 +38,7 @@ log = get_logger("definitions")
 
 
 class Definitions:
-    """The definitions that there are: one who listens to their cache, and a loop that decides."""
+    """The CRD controller: a listener on the CRD watch cache, and a work queue."""
 
     def __init__(
         self, resources: ServedResources, registry: Registry, caches: Caches, clock: Clock
@@ -55,7 +55,7 @@ class Definitions:
         caches.listen(DEFINITIONS, self)
 
     def refilled(self, entries: Iterable[Entry]) -> None:
-        """Take all definitions as they are."""
+        """Replace all CRDs after the cache was refilled."""
         found = {entry.name: entry for entry in entries}
         for name in [name for name in self._catalogue.definitions if name not in found]:
             self._catalogue.remove(name)
@@ -63,14 +63,14 @@ class Definitions:
             self._put(entry.name, entry.raw, entry.revision)
 
     def changed(self, key: str, entry: Entry | None) -> None:
-        """Take one definition as it is now."""
+        """Handle an added, updated or deleted CRD."""
         if entry is None:
             self._catalogue.remove(key.rpartition("/")[2])
         else:
             self._put(entry.name, entry.raw, entry.revision)
 
     async def run(self) -> None:
-        """Settle what has to be settled; endless."""
+        """Reconcile queued CRDs until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for number in range(WORKERS):
                 tasks.create_task(self._work(), name=f"definitions-{number}")
@@ -81,7 +81,7 @@ class Definitions:
             try:
                 await self._settle(name)
             except (Conflict, NotFound):
-                pass  # it has changed: the cache will say so
+                pass  # the CRD changed: the cache will queue it again
             except ApiError as error:
                 log.warning("reconcile failed", definition=name, why=error.message)
                 self.queue.retry(name, error)
@@ -93,12 +93,12 @@ class Definitions:
     def _put(self, name: str, raw: bytes, revision: int) -> None:
         before = self._catalogue.definitions.get(name)
         if before is not None and before.revision == revision:
-            before.raw = raw  # the cache's own bytes: there need be no others
+            before.raw = raw  # share the cache's bytes to save memory
         elif before is None or before.revision < revision:
             self._catalogue.put(Definition(raw, revision, before))
 
     def _heard(self, before: Definition | None, after: Definition | None) -> None:
-        """Note the names that are taken and free; look at whom that may concern."""
+        """Update the names in use, and queue the CRDs that the change may affect."""
         for definition, by in ((before, -1), (after, 1)):
             if definition is not None:
                 self._names.change(definition.group, definition.accepted, by)
@@ -144,14 +144,14 @@ class Definitions:
         if status == tree.get("status"):
             return
         promised = Names.of(status["acceptedNames"])
-        self._names.change(definition.group, promised, 1)  # others are judged meanwhile
+        self._names.change(definition.group, promised, 1)  # reserve them during the write
         try:
             await self._write({**tree, "status": status})
         finally:
             self._names.change(definition.group, promised, -1)
 
     async def _end(self, definition: Definition) -> None:
-        """Delete the objects of a definition; once they are gone, let it go."""
+        """Delete a CRD's custom resources, then remove its finalizer."""
         stored = stored_by(definition)
         if self._resources.is_built_in(definition.group, definition.names.plural):
             return await self._release(definition, crd_finalizer.OVERLAPS)
@@ -186,7 +186,7 @@ class Definitions:
         await self._update(tree)
 
     async def _write(self, tree: Json) -> None:
-        """Write a status, and know it at once: the next decision may depend on it."""
+        """Write a status and apply it locally at once: the next decision may depend on it."""
         raw = await self._update(tree)
         revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
         if revision > self._caches.revision:
@@ -200,18 +200,18 @@ class Definitions:
 
 
 class _Emptying:
-    """Waits until a resource has no objects any more."""
+    """A cache listener that calls back when a resource has no objects left."""
 
     def __init__(self, objects: WatchCache, when_empty: Callable[[], None]) -> None:
         self._objects = objects
         self._when_empty = when_empty
 
     def refilled(self, entries: Iterable[Entry]) -> None:
-        """Look at what there is."""
+        """Call back if the refilled cache is empty."""
         if next(iter(entries), None) is None:
             self._when_empty()
 
     def changed(self, key: str, entry: Entry | None) -> None:
-        """Notice that the last one goes."""
+        """Call back when the last object is deleted."""
         if entry is None and len(self._objects) <= 1:
             self._when_empty()

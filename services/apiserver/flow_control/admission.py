@@ -20,11 +20,11 @@ from ..core.flow_control.levels import Level, levels_of, may_take
 from ..core.flow_control.schemas import Schema, schemas_of
 
 WAIT_S: Final = 15.0
-"""A quarter of what Kubernetes gives a request in all."""
+"""Maximum queueing time: a quarter of Kubernetes' request timeout."""
 OBJECTS_OF_A_SEAT: Final = 100
 WIDTH_MAX: Final = 10
 REMEMBERED_MAX: Final = 10_000
-"""Of which flow a user's request is, for so many of them."""
+"""Size of the cache of flows by user and access."""
 REMEMBERED_CHARS_MAX: Final = 1_000
 WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
 
@@ -32,7 +32,7 @@ Waiting = asyncio.Future[None]
 
 
 class Flow:
-    """A schema and its level, and what became of their requests."""
+    """A FlowSchema, its priority level and their request metrics."""
 
     __slots__ = ("dispatched", "headers", "level", "rejected", "schema", "waits")
 
@@ -49,7 +49,7 @@ class Flow:
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """What was found for a user and what they want: both are the same objects again and again."""
+    """A cached flow, keyed by identity: the same user and access objects recur."""
 
     user: User
     access: Access
@@ -57,12 +57,12 @@ class _Known:
 
 
 class FlowControl:
-    """Knows every flow, and the seats that are taken."""
+    """Tracks all flows and the seats in use."""
 
     def __init__(self, seats: int, count_of: Callable[[str, str], int]) -> None:
-        """`seats` are the requests that may be under way at once, those of all levels together.
+        """`seats` is the total concurrency limit of all priority levels.
 
-        `count_of` says how many objects there are of a resource, by its group and plural.
+        `count_of` returns the number of objects of a resource, by group and plural.
         """
         self._seats = seats
         self._count_of = count_of
@@ -73,7 +73,7 @@ class FlowControl:
         self.use(SCHEMAS, LEVELS)
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
-        """Go by these objects from now on. Whoever waits goes on by the old ones."""
+        """Apply a new configuration. Requests already queued keep using the old one."""
         self.levels = levels_of(levels, self._seats)
         fallback = self.levels["catch-all"]
         self._schemas = schemas_of(schemas)
@@ -102,14 +102,14 @@ class FlowControl:
         return flow
 
     def width(self, access: Access) -> int:
-        """Return how many seats a request takes: a list of many objects is more work."""
+        """Return how many seats a request takes; large lists take more."""
         if access.verb != "list":
             return 1
         count = self._count_of(access.group, access.resource)
         return max(1, min(WIDTH_MAX, -(-count // OBJECTS_OF_A_SEAT)))
 
     async def begin(self, flow: Flow, user: User, access: Access, width: int = 1) -> None:
-        """Take seats for a request, once there are some; `end` gives them back.
+        """Acquire seats for a request, queueing if needed; `end` releases them.
 
         Raises TooManyRequests.
         """
@@ -134,17 +134,17 @@ class FlowControl:
                 raise self._refused(flow, "time-out") from None
         except asyncio.CancelledError:
             if waiting.done() and not waiting.cancelled():
-                self.end(flow, width)  # a seat was given to somebody who has left
+                self.end(flow, width)  # seats were granted to a cancelled request
             level.remove(waiting)
             raise
         flow.dispatched += 1
         flow.waits.observe(loop.time() - began_s)
 
     def end(self, flow: Flow, width: int = 1) -> None:
-        """Give back the seats of a request, to whoever waits."""
+        """Release a request's seats and dispatch queued requests."""
         level = flow.level
         level.used -= width
-        for each in (level, *self.levels.values()):  # others may have waited for seats to borrow
+        for each in (level, *self.levels.values()):  # other levels may be able to borrow the seats
             while each.waiting and self._may_take(each, needed := each.head()):
                 waiting = each.dequeue()
                 if not waiting.done():

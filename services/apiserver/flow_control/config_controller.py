@@ -31,15 +31,15 @@ from .admission import FlowControl
 GROUP: Final = "flowcontrol.apiserver.k8s.io"
 MANAGER: Final = "api-priority-and-fairness-config-producer-v1"
 LATER_S: Final = 1.0
-"""A cluster starts with us, and needs the machine more. We go by the same rules all the while."""
+"""Startup delay, to leave CPU to the starting cluster; the built-in defaults apply meanwhile."""
 REST_S: Final = 60.0
-"""Servers of different versions may differ in their defaults: each restores its own this often."""
+"""Minimum interval between restores of a default, which may differ between server versions."""
 
 log = get_logger("flow-control")
 
 
 class ConfigController:
-    """Puts right what is missing or wrong, whenever something of it changes."""
+    """Reconciles FlowSchemas and PriorityLevelConfigurations whenever one changes."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class ConfigController:
         self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
 
     async def run(self) -> None:
-        """Keep them until cancelled."""
+        """Reconcile until cancelled."""
         await asyncio.sleep(LATER_S)
         async with asyncio.TaskGroup() as tasks:
             for served in (self._levels, self._schemas):
@@ -70,7 +70,7 @@ class ConfigController:
             await reconcile_on_wake("flow-control", self._changed, self.settle)
 
     async def settle(self) -> None:
-        """Bring everything up to date once. Raises ApiError."""
+        """Reconcile all objects once. Raises ApiError."""
         levels = await self._kept(self._levels, LEVELS)
         schemas = await self._kept(self._schemas, SCHEMAS)
         if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
@@ -92,7 +92,7 @@ class ConfigController:
             await asyncio.sleep(AGAIN_S)
 
     async def _kept(self, served: ResourceType, defaults: Sequence[Json]) -> Mapping[str, Json]:
-        """Return what there is, with all that has to be."""
+        """Create or restore the default objects; return the cached objects by name."""
         cache = self._caches.of(served.resource)
         found = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
         options = Options(manager=MANAGER)
@@ -104,7 +104,7 @@ class ConfigController:
                         served, "", complete_object(served, default), options
                     )
                 except AlreadyExists:
-                    continue  # the cache will say so
+                    continue  # the watch will trigger another reconcile
                 log.info("created", resource=served.resource.plural, name=name)
             elif (better := revised(found[name], default)) is not None:
                 key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
@@ -117,13 +117,13 @@ class ConfigController:
         return found
 
     def _postpone(self, key: tuple[str, str], wait_s: float) -> None:
-        """Look at a default again when it may be restored."""
+        """Schedule a reconcile for when a default may be restored again."""
         if key in self._postponed:
             self._postponed[key].cancel()
         self._postponed[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
 
     async def _tell(self, name: str, schema: Json, *, is_dangling: bool) -> None:
-        """Write into a schema's status whether its level exists."""
+        """Set a FlowSchema's Dangling condition."""
         level = _level_of(schema)
         said = "but there is no such object" if is_dangling else "and it exists"
         wanted = {

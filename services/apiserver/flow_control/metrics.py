@@ -15,7 +15,6 @@ _FLOW = ("flow_schema", "priority_level")
 
 
 def collect(control: FlowControl) -> "Iterator[Metric]":
-    """Yield every metric."""
     flows = [((each.schema.name, each.level.name), each) for each in control.flows.values()]
     levels = [((name,), level) for name, level in control.levels.items()]
     yield labelled(

@@ -26,5 +26,5 @@ class FlowControlOptions(AuditOptions):
 
     @property
     def seats(self) -> int:
-        """How many requests are served at once."""
+        """The total limit of concurrent requests."""
         return self.max_requests_inflight + self.max_mutating_requests_inflight

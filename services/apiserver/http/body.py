@@ -12,7 +12,7 @@ from ..core.watching.segments import Segment
 
 @dataclass(frozen=True, slots=True)
 class ListBody:
-    """What a client is sent of a list, put together as it is sent."""
+    """A list response body, assembled as it is sent."""
 
     head: bytes
     segments: Sequence[Segment]
@@ -21,7 +21,7 @@ class ListBody:
 
     @property
     def size(self) -> int:
-        """How many bytes it has."""
+        """The size in bytes."""
         size = len(self.head) + len(self.tail)
         if self.segments:
             size += sum([segment.size(self.encoding) for segment in self.segments])
@@ -29,7 +29,7 @@ class ListBody:
         return size
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield it; a segment is joined when its turn comes."""
+        """Yield the body in chunks, joining each segment lazily."""
         lead = self.head
         for segment in self.segments:
             yield lead + segment.joined(self.encoding)
@@ -37,11 +37,11 @@ class ListBody:
         yield self.tail if self.segments else lead + self.tail
 
     def whole(self) -> bytes:
-        """Return it in one."""
+        """Return the whole body."""
         return b"".join(self.pieces())
 
     async def gzipped(self) -> list[bytes]:
-        """Return the parts of it as gzip; what was not deflated before is, aside of the loop."""
+        """Return the body as gzip chunks; uncompressed segments are deflated in a thread."""
         encoding = self.encoding
         pieces = [deflate.piece(self.head)]
         separator = deflate.piece(encoding.separator) if encoding.separator else None

@@ -1,7 +1,7 @@
 """Fans watch events out to clients; one event can go to a thousand of them.
 
-Nobody is woken for an event but the fan-out, which writes it to one client after the other, some in
-each turn of the loop, so that a change that everybody watches does not hold up everybody else.
+An event wakes only the fan-out, which writes to a limited number of clients per event loop
+iteration, so that a widely watched change does not block other requests.
 """
 
 import asyncio
@@ -15,18 +15,18 @@ from ..reading.watching import BOOKMARK_S
 from .messages import Events
 
 SLICE: Final = 64
-"""Clients served in one turn of the loop: about a millisecond with TLS."""
+"""Clients served per event loop iteration: about a millisecond with TLS."""
 
 
 class FanOut:
-    """Those to whom something is to be sent, each of them once."""
+    """The queue of watches with pending events; each is queued at most once."""
 
     def __init__(self) -> None:
         self._waiting: deque[Broadcast] = deque()
         self._is_due = False
 
     def add(self, broadcast: "Broadcast") -> None:
-        """Let one send what it has, soon."""
+        """Queue a watch for sending."""
         self._waiting.append(broadcast)
         if not self._is_due:
             self._go_on()
@@ -38,7 +38,7 @@ class FanOut:
             for _ in range(min(SLICE, len(waiting))):
                 waiting.popleft().send()
         finally:
-            self._go_on()  # whatever is wrong with one of them
+            self._go_on()  # even if one send raised
 
     def _go_on(self) -> None:
         if self._waiting and not self._is_due:
@@ -47,7 +47,7 @@ class FanOut:
 
 
 class Broadcast:
-    """One watch and the client that it is told to."""
+    """Streams one watch to its client."""
 
     __slots__ = (
         "_event",
@@ -70,12 +70,12 @@ class Broadcast:
         self._is_queued = False
         self._is_over = False
         self._has_failed = False
-        """An event could not be told: the client has to begin anew."""
+        """An event could not be sent, so the client must restart the watch."""
         self._looked_for = asyncio.Event()
-        """The client is slow, or the watch was cut: `run` sees to it."""
+        """Wakes `run` when the client is slow or the watch was terminated."""
 
     async def run(self) -> None:
-        """Tell it all, until the watch ends or the client leaves."""
+        """Stream events until the watch ends or the client disconnects."""
         reply, watch = self._reply, self._watch
         loop = asyncio.get_running_loop()
         try:
@@ -104,7 +104,7 @@ class Broadcast:
             watch.close()
 
     def send(self) -> None:
-        """Send what has happened, unless the client is slow: then that waits in the watch."""
+        """Send the pending events. For a slow client they stay buffered in the watch."""
         self._is_queued = False
         if self._is_over:
             return

@@ -1,6 +1,6 @@
 """The non-resource endpoints: discovery, OpenAPI, version, health, metrics and z-pages.
 
-OpenAPI is loaded when it is first asked for.
+OpenAPI is loaded on the first request for it.
 """
 
 import os
@@ -49,7 +49,7 @@ VERSION: Json = {
 
 
 class Documents:
-    """Answers to everything that is not a resource."""
+    """Serves the non-resource paths."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class Documents:
         targets: Callable[[], bytes],
         config: Config,
     ) -> None:
-        """Take what makes the text of `/metrics` and of `/metrics/targets`."""
+        """`metrics` and `targets` render `/metrics` and `/metrics/targets`."""
         self.health = health
         self._served = resources
         self._discovery = Discovery(
@@ -76,11 +76,11 @@ class Documents:
         self._targets = targets
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
-        """Asks other servers for their OpenAPI v2."""
+        """Fetches the OpenAPI v2 documents of extension API servers."""
         resources.custom.listeners.append(self._heard)
 
     def _heard(self, before: Definition | None, after: Definition | None) -> None:
-        """Tell of a definition as it is now."""
+        """Update discovery after a CRD change."""
         for definition in (before, after):
             if definition is not None and self._served.adds(definition):
                 self._discovery.remove(definition.group, definition.names.plural)
@@ -89,10 +89,10 @@ class Documents:
         self._cache.clear()
 
     def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
-        """Tell of what the server behind an APIService has; None: no more."""
+        """Update discovery for an APIService; None removes it."""
         self._discovery.describe(name, described)
         self._cache.clear()
-        if "_openapi" in vars(self):  # else nobody has asked for it yet
+        if "_openapi" in vars(self):  # skip if OpenAPI is not loaded yet
             self._openapi.forget_index()
 
     async def answer(self, request: Request) -> Response | None:
@@ -168,7 +168,7 @@ class Documents:
         return self._legacy(f"/apis/{group}/{version}", lambda: found, request)
 
     def _legacy(self, path: str, make: Callable[[], Json], request: Request) -> Response:
-        """Return an elder document of discovery, in the form asked for."""
+        """Return a legacy (unaggregated) discovery document in the negotiated format."""
         wanted = form(request.header("accept"), AGGREGATED)
         document = self._cache.get(
             f"{path} {wanted}",
@@ -178,7 +178,7 @@ class Documents:
         return document.answer(request, Vary="Accept")
 
     def _plain(self, path: str, make: Callable[[], Json], request: Request) -> Response:
-        """Return a document that is JSON, whatever was asked for."""
+        """Return a JSON document, ignoring the Accept header."""
         return self._cache.get(path, lambda: orjson.dumps(make()), JSON_TYPE).answer(request)
 
     def _roots(self) -> Json:
@@ -202,7 +202,7 @@ async def _no_swaggers() -> Mapping[str, Json]:
 
 
 def _written(document: Json, wanted: Form) -> bytes:
-    """Return a document as bytes. APIVersions names no apiVersion in JSON; an envelope must."""
+    """Encode a document. APIVersions has no apiVersion in JSON, but protobuf needs one."""
     if wanted.media_type == PROTOBUF_TYPE:
         document = {"apiVersion": "v1", **document}
     answer = response(orjson.dumps(document), wanted)

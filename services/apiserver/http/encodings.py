@@ -7,7 +7,7 @@ _REMEMBERED = 1_000
 
 @lru_cache(maxsize=_REMEMBERED)
 def accepts_gzip(accept_encoding: str) -> bool:
-    """Return whether a header `Accept-Encoding` allows gzip: `gzip;q=0` does not."""
+    """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
     wildcard = False
     for part in accept_encoding.lower().split(","):
         coding, *parameters = [piece.strip() for piece in part.split(";")]

@@ -1,6 +1,7 @@
 """Proxies requests for aggregated API groups to the extension API servers of APIServices.
 
-They know who asks from headers, and believe these because of our certificate.
+The user is passed in request headers, which they trust because of our client certificate.
+
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go.
 """
 
@@ -34,11 +35,11 @@ from .upstreams import Upstreams
 ASK_S = 10.0
 HTTPS_PORT = 443
 HEADER_SAFE = "!#$&'*+^`|"
-"""What names of headers may have beside letters and digits; keys of users may have more."""
+"""Punctuation allowed in header names; other characters in extra keys are percent-encoded."""
 
 
 class Extensions:
-    """Finds the servers."""
+    """Resolves API groups to extension API servers."""
 
     def __init__(
         self, operations: Operations, nodes: Nodes, rng: random.Random, tls: TlsFiles | None
@@ -49,9 +50,9 @@ class Extensions:
         self._tls = tls
 
     async def find(self, group: str, version: str, user: User) -> "Extension | None":
-        """Return who answers for a group, in somebody's name; None: nobody does.
+        """Return a proxy to a group's extension API server for a user; None if there is none.
 
-        Raises Unavailable when there should be somebody.
+        Raises Unavailable if its APIService is registered but not available.
         """
         resources = self._operations.resources
         registered = resources.find("apiregistration.k8s.io", "v1", "apiservices")
@@ -77,7 +78,7 @@ class Extensions:
 
 
 class Extension(Proxying):
-    """One server, asked in somebody's name."""
+    """A proxy to one extension API server on behalf of a user."""
 
     def __init__(
         self, upstream: Upstream, nodes: Nodes, user: User, context: ssl.SSLContext, host: str
@@ -88,22 +89,22 @@ class Extension(Proxying):
         self._host = host
 
     def split(self, target: str) -> tuple[str, str, str]:
-        """Return the whole path: it is the same there."""
+        """Keep the whole path, which is the same on the upstream server."""
         path, mark, query = target.partition("?")
         return "", path, mark + query
 
     def identity(self) -> Fields:
-        """Return who asks."""
+        """Return the headers that identify the user."""
         return identity_of(self._user)
 
     async def wrapped(self, pipe: Pipe) -> Pipe:
-        """Speak TLS, and show our certificate."""
+        """Start TLS with our client certificate."""
         return await tls_pipe.wrap(pipe, self._context, self._host)
 
     async def ask(self, path: str, method: str = "GET") -> bytes:
-        """Return the JSON at a path, or what else a method without a body brings.
+        """Send a request without a body and return the response body.
 
-        Raises the ApiError that the server answers with.
+        Raises the ApiError in an error response.
         """
         fields = [("Host", self._host), ("Accept", "application/json"), ("Connection", "close")]
         try:
@@ -136,7 +137,7 @@ def identity_of(user: User) -> Fields:
 
 
 def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
-    """Return whom we believe, and who we are."""
+    """Build the TLS context from the APIService's CA bundle and our client certificate."""
     bundle = spec.get("caBundle")
     if spec.get("insecureSkipTLSVerify"):
         context = tls_pipe.trusting()
@@ -148,7 +149,7 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
 
 
 def _status(code: int, body: bytes) -> Json:
-    """Return the Status that a refusal is, or one that says what came instead."""
+    """Return the Status in an error response, or build one from its body."""
     try:
         found = orjson.loads(body)
     except orjson.JSONDecodeError:

@@ -62,32 +62,32 @@ _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _PEOPLES_TOOLS = ("curl", "Wget", "Mozilla/5.0")
 _SCALES = Scales()
 REPLACED = frozenset({RESOURCE_METRICS})
-"""Groups that we answer only while nobody else is registered for them, and available."""
+"""Groups served built-in only while no available APIService is registered for them."""
 
 
 REMEMBERED_PATHS_MAX = 1_000
 ROUTES_MAX = 4_000
-"""Routes remembered; the oldest is forgotten for one more."""
+"""Size of the route cache; the oldest entry is evicted when it is full."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Route:
-    """Where a verb on a path goes."""
+    """The resolved target of a verb and path."""
 
     access: Access
     served: ResourceType | None
-    """None: there is no such thing."""
+    """None if no such resource is served."""
     warning: str = ""
-    """What every answer comes with."""
+    """A deprecation warning, added to every response."""
 
 
 @dataclass(frozen=True, slots=True)
 class _ResponseOptions:
-    """What headers say about the answer."""
+    """Response options derived from the request headers."""
 
     impersonates: bool
     is_for_people: bool
-    """Their user reads it with no program between."""
+    """The client is an interactive tool, such as curl or a browser."""
 
 
 def _wishes(headers: Headers) -> _ResponseOptions:
@@ -106,7 +106,7 @@ def _wanted_stream(headers: Headers) -> Form:
 
 
 class Handler:
-    """Answers requests; knows nothing of sockets."""
+    """Handles REST requests, independently of the transport."""
 
     def __init__(
         self,
@@ -143,7 +143,7 @@ class Handler:
         }
 
     async def handle(self, request: Request) -> Answer:
-        """Return the answer to a request. Raises the ApiError that is the answer otherwise."""
+        """Return the response to a request. Raises ApiError for an error response."""
         path = parse(request.path)
         if path is None:
             access, version, verb = _path_access(request.method.lower(), request.path), "", ""
@@ -182,7 +182,7 @@ class Handler:
                 access = with_selectors(access, wanted.labels, wanted.fields)
         await self._filters.authorize(user, access)
         if path.group in REPLACED:
-            with suppress(Unavailable):  # until theirs is, ours answers
+            with suppress(Unavailable):  # fall back to the built-in API
                 other = await self._streams.extension(path.group, path.version, user)
                 if other is not None:
                     return Upgrade(other.run)
@@ -208,7 +208,7 @@ class Handler:
         return await self._verbs[verb](target, request)
 
     async def _extension(self, group: str, version: str, user: User) -> Answer | None:
-        """Return what another server answers, None if there is none for the group."""
+        """Return a response proxied to the group's extension API server, or None without one."""
         try:
             extension = await self._streams.extension(group, version, user) if group else None
         except Unavailable:
@@ -216,7 +216,7 @@ class Handler:
         return None if extension is None else Upgrade(extension.run)
 
     async def _user_of(self, request: Request, access: Access, version: str) -> User:
-        """Return in whose name a request comes. Raises Unauthorized, or Forbidden."""
+        """Return the authenticated or impersonated user. Raises Unauthorized or Forbidden."""
         headers = request.headers
         peer, token = request.peer, ""
         if sockets.is_wanted(request) and peer.certificate is None:
@@ -234,7 +234,7 @@ class Handler:
         return user
 
     def _route(self, verb: str, requested: str, path: ResourcePath) -> "_Route":
-        """Return where a request goes; clients ask for the same again and again."""
+        """Resolve and cache a request's route; clients repeat the same paths."""
         access = access_to(
             verb,
             path.group,
@@ -294,7 +294,7 @@ class Handler:
             continue_=query.text("continue"),
             send_initial_events=query.optional_flag("sendInitialEvents"),
         )
-        query.number("timeoutSeconds")  # of watches only, but no nonsense here either
+        query.number("timeoutSeconds")  # only used by watches, but still validated
         listed = await self._operations.list(target, request_options.selectors(query), options)
         return _plain(await renderer.many(listed))
 
@@ -402,12 +402,12 @@ class Handler:
 
 @lru_cache(maxsize=REMEMBERED_PATHS_MAX)
 def _path_access(verb: str, path: str) -> Access:
-    """Return what asking for a path means that is no resource."""
+    """Return the access for a non-resource path."""
     return Access(verb=verb, path=path)
 
 
 def _check_timeout(query: Query) -> None:
-    """Refuse a time limit that is none: clients keep to it themselves. Raises BadRequest."""
+    """Validate `timeout`, which clients enforce themselves. Raises BadRequest."""
     if limit := query.text("timeout"):
         try:
             durations.parse(limit)
@@ -416,7 +416,7 @@ def _check_timeout(query: Query) -> None:
 
 
 def _is_pretty(request: Request) -> bool:
-    """Return whether the answer is for people: they say so, or use a tool for people."""
+    """Return whether to pretty-print: by `?pretty`, or else by the user agent."""
     if "pretty" in request.query:
         return request.query.text("pretty") in _TRUE
     return request.headers.once(_wishes).is_for_people
@@ -434,7 +434,7 @@ def _plain(answer: Response) -> Response:
 
 
 def _has_columns(target: Target) -> bool:
-    """Whether answers can be tables: what is only ever created, such as a review, cannot."""
+    """Whether responses can be Tables; create-only resources such as reviews cannot."""
     if target.subresource:
         return target.subresource not in ("binding", "eviction", "token")
     return "get" in target.served.verbs

@@ -16,7 +16,7 @@ from ..storage.cache import Caches
 from .messages import TEXT_TYPE, Request, Response
 
 CHECK_S = 2.0
-"""A store that does not answer for so long is not well."""
+"""The store is unhealthy if it does not respond within this time."""
 
 _HEADERS = (("Cache-Control", "no-cache, private"), ("X-Content-Type-Options", "nosniff"))
 _STORE_CHECKS = ("etcd", "etcd-readiness")
@@ -39,16 +39,16 @@ CHECKS: Mapping[str, tuple[str, ...]] = {
     "healthz": ("ping", "log", "etcd", *_STARTUP),
     "readyz": ("ping", "log", "etcd", "etcd-readiness", "informer-sync", *_STARTUP, "shutdown"),
 }
-"""What each endpoint looks at, in this order."""
+"""The checks of each endpoint, in order."""
 
 log = get_logger("health")
 
 
 class Health:
-    """The checks, and how their outcome is told."""
+    """Runs the health checks and formats their results."""
 
     def __init__(self, fresh: Callable[[], Awaitable[object]]) -> None:
-        """Take what returns once the caches have all that the store had when it was called."""
+        """`fresh` returns once the caches have caught up with the store."""
         self._fresh = fresh
         self._is_stopping = False
         self._results: Counter[tuple[str, str, str]] = Counter()
@@ -59,11 +59,11 @@ class Health:
         return cls(caches.fresh)
 
     def stop(self) -> None:
-        """Tell load balancers that no more requests should come."""
+        """Fail readiness, so that load balancers stop sending requests."""
         self._is_stopping = True
 
     async def answer(self, path: str, request: Request) -> Response | None:
-        """Answer `livez`, `readyz/etcd` and the like; None if there is no such check."""
+        """Serve `livez`, `readyz/etcd` and so on; None if there is no such check."""
         name, _, check = path.strip("/").partition("/")
         known = CHECKS[name]
         if check:
@@ -100,7 +100,7 @@ class Health:
         return _text(*format_check(problems.get(check, "")))
 
     async def _problems(self, checks: list[str]) -> dict[str, str]:
-        """Return what is wrong, by check."""
+        """Return the failure messages by check name."""
         found: dict[str, str] = {}
         if any(one in _STORE_CHECKS or one == "informer-sync" for one in checks):
             found = await self._store_problems()

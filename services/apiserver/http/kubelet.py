@@ -18,7 +18,7 @@ from .upstream import Pipe
 
 
 class KubeletProxying(Proxying):
-    """One request, asked in our own name: the caller's rights are judged here."""
+    """Proxies one request with the API server's credentials; the caller is authorized here."""
 
     def __init__(self, upstream: Upstream, nodes: Nodes, context: ssl.SSLContext) -> None:
         super().__init__(upstream, nodes)
@@ -26,7 +26,7 @@ class KubeletProxying(Proxying):
 
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
-        """Connect to the node, which shows that it is the one, and show who we are."""
+        """Connect to the node with mutual TLS."""
         host, port = self._upstream.host, self._upstream.port
         async with AsyncExitStack() as held:
             try:

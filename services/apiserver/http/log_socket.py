@@ -1,7 +1,8 @@
 """Container logs over WebSocket, for browsers, which cannot read endless responses.
 
-Differs: who offers nothing but the channels of exec, such as the `stream` of the official Python
-client, gets the log on the channel of standard output, where Kubernetes refuses.
+Differs: a client that offers only the exec subprotocols, such as `stream` in the official Python
+client, gets the log on the stdout channel; Kubernetes rejects it.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/httpstream/wsstream/stream.go.
 """
 
@@ -19,11 +20,11 @@ from .messages import Request, Upgrade
 
 BINARY, BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)
-"""What is spoken; without any, it is BINARY."""
+"""The supported subprotocols; the default is BINARY."""
 
 
 def answer(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
-    """Return the conversation that is a log; it ends with it, or when the client leaves."""
+    """Return an upgrade that streams a log until it ends or the client disconnects."""
     offered = [each for each in sockets.protocols(request) if each in PROTOCOLS]
 
     async def run(opening: Opening) -> None:
@@ -35,7 +36,7 @@ def answer(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
 
 
 async def _tell(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
-    await socket.send(_message(socket.protocol, b""))  # so that a client knows that it is heard
+    await socket.send(_message(socket.protocol, b""))  # tells the client that the stream is open
     async for chunk in log:
         for piece in channels.pieces(chunk) if chunk else ():
             await socket.send(_message(socket.protocol, piece))

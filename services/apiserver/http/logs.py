@@ -22,7 +22,7 @@ from . import log_socket
 from .messages import TEXT_TYPE, Answer, Request, Response, Stream
 
 STREAM_S = 4 * 3600.0
-"""No log is followed for longer. As the kubelet."""
+"""Maximum duration of a followed log, as in the kubelet."""
 
 _OPTIONS = Resource("", "v1", "PodLogOptions", "podlogoptions", namespaced=True)
 _STREAMS = ("All", "Stderr", "Stdout")
@@ -58,18 +58,18 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
         limit_bytes=query.number("limitBytes"),
         stream=query.text("stream"),
     )
-    query.flag("insecureSkipTLSVerifyBackend")  # accepted: our agents' certificates are known
+    query.flag("insecureSkipTLSVerifyBackend")  # ignored: node agents' certificates are trusted
     node = trees.text(pod, "spec.nodeName")
     if not node:
         return None
     chunks = _chunks(nodes, node, wanted)
-    # Wait for the first piece, so that a refusal is an answer and not a broken stream.
+    # Wait for the first chunk, so that an error becomes a response and not a broken stream.
     first = await anext(chunks, b"")
     return _after(first, chunks)
 
 
 def _faults(query: Query) -> list[Cause]:
-    """Return what is wrong with the options."""
+    """Return the validation errors of the PodLogOptions."""
     found: list[Cause] = []
     least = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
     for name, smallest in least.items():
@@ -95,7 +95,7 @@ async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGene
         call = agent.Logs(request, timeout=STREAM_S)
         try:
             if request.follow:
-                # A log may be silent for long: the answer's head must not wait for it.
+                # A log may stay silent for long; send the response headers without waiting.
                 await call.wait_for_connection()
                 yield b""
             async for chunk in call:

@@ -21,33 +21,33 @@ NOBODY = Peer("", None)
 
 @dataclass(slots=True)
 class Request:
-    """One request; its body comes when it is asked for."""
+    """An HTTP request; its body is read on demand."""
 
     method: str
     path: str
     query: Query
     headers: http.Headers
-    """Names in any case."""
+    """Names are case-insensitive."""
     read: Callable[[], Awaitable[bytes]]
-    """Return the body, once: nothing of it is read before its sender is known to be allowed to."""
+    """Reads the body, once. It is not read until the request has been authorized."""
     peer: Peer = NOBODY
-    """Who is at the other end."""
+    """The remote end of the connection."""
     target: str = ""
-    """Path and query as they came."""
+    """The raw path and query."""
     audit_id: str = ""
     notes: "Headers" = field(default_factory=list)
-    """Headers of the answer, whatever it is."""
+    """Headers to add to the response, including an error response."""
     upgrade: str = ""
-    """What the client wants to speak instead, in lower case: `websocket`, `spdy/3.1`."""
+    """The Upgrade header in lower case: `websocket`, `spdy/3.1`."""
 
     def header(self, name: str) -> str:
-        """Return a header, "" without it."""
+        """Return a header's value, or "" if it is missing."""
         return self.headers.get(name, "")
 
 
 @dataclass(slots=True)
 class Response:
-    """A whole answer."""
+    """A complete, non-streaming response."""
 
     status: int
     body: bytes | ListBody
@@ -57,7 +57,7 @@ class Response:
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """An answer that comes piece by piece; it ends when `chunks` does."""
+    """A streaming response, which ends when `chunks` does."""
 
     chunks: AsyncGenerator[bytes, None]
     content_type: str = JSON_TYPE
@@ -66,16 +66,16 @@ class Stream:
 
 
 class WatchEncoder(Protocol):
-    """Turns what a watch tells into bytes."""
+    """Encodes watch events."""
 
     def event(self, told: WatchItem) -> bytes:
-        """Return one event as it goes over the wire."""
+        """Return one event in its wire format."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Events:
-    """An answer that is a watch: each event is sent as it happens."""
+    """A watch response: each event is sent as it happens."""
 
     watch: Watch
     teller: WatchEncoder
@@ -85,10 +85,10 @@ class Events:
 
 @dataclass(frozen=True, slots=True)
 class Upgrade:
-    """The answer is a conversation, mostly in another protocol."""
+    """A response that takes over the connection, usually with another protocol."""
 
     run: Callable[[Opening], Awaitable[None]]
-    """Grants the upgrade and converses; an ApiError before that is the answer instead."""
+    """Accepts the upgrade and runs the session; an earlier ApiError becomes the response."""
 
 
 Answer = Response | Stream | Events | Upgrade
@@ -96,10 +96,10 @@ Headers = list[tuple[str, str]]
 
 
 WARNING_CHARS_MAX = 256
-"""Of one warning, once there are many."""
+"""Length to which a warning is truncated when the total limit is exceeded."""
 
 WARNINGS_CHARS_MAX = 4 << 10
-"""Of all warnings together: clients bound the headers that they read."""
+"""Total length of all warnings, because clients limit header sizes."""
 
 
 def limited_warnings(texts: Iterable[str], overhead: int = 0) -> Iterator[str]:

@@ -22,36 +22,36 @@ _META = "meta.k8s.io"
 _DISCOVERY = "apidiscovery.k8s.io"
 
 MEDIA_TYPES = (JSON_TYPE, YAML_TYPE, PROTOBUF_TYPE)
-"""What answers come in, the usual one first."""
+"""Media types of responses, the default first."""
 
 STREAM_TYPES = (JSON_TYPE, PROTOBUF_TYPE)
-"""What watches come in: YAML does not say where an event ends."""
+"""Media types of watches; YAML has no event framing."""
 
 _TEXT_ONLY = (TABLE, AGGREGATED)
 _VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
 _META_VERSIONS = (_META, ("v1", "v1beta1"))
 
 REMEMBERED_CHARS_MAX = 256
-"""Clients send the same few headers again and again; longer ones are not worth the memory."""
+"""Longest Accept header that is cached; clients repeat the same few short ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How an answer is to look."""
+    """The negotiated format of a response."""
 
     media_type: str = JSON_TYPE
     convert: str = ""
-    """Table, PartialObjectMetadata …; empty: the object as it is."""
+    """Table, PartialObjectMetadata and so on; empty for the object itself."""
     version: str = ""
-    """Of what it is converted to."""
+    """The API version of the `convert` kind."""
     is_pretty: bool = False
 
 
 def form(accept: str, *conversions: str, streams: bool = False, has_message: bool = True) -> Form:
-    """Return the first form that the client accepts and we have. Raises NotAcceptable.
+    """Return the first supported format that the client accepts. Raises NotAcceptable.
 
-    `conversions` are those that make sense for the answer; `streams`: it is a watch. What has no
-    message goes in protobuf only as what it is converted to.
+    `conversions` are the allowed `as=` kinds; `streams` is true for a watch. A kind without a
+    protobuf message (`has_message`) can use protobuf only when converted.
     """
     if len(accept) <= REMEMBERED_CHARS_MAX:
         return _remembered(accept, conversions, streams, has_message)
@@ -77,7 +77,7 @@ _remembered = lru_cache(maxsize=1_000)(_chosen)
 
 
 def error_form(accept: str) -> Form:
-    """Return the form of a refusal: an error is not hidden behind a media type that we lack."""
+    """Return the format of an error response; JSON if no accepted type is supported."""
     try:
         return form(accept)
     except NotAcceptable:
@@ -85,7 +85,7 @@ def error_form(accept: str) -> Form:
 
 
 def body_type(content_type: str) -> str:
-    """Return the media type of a body: JSON without one."""
+    """Return a body's media type; JSON by default."""
     return content_type.partition(";")[0].strip().lower() or JSON_TYPE
 
 
@@ -114,7 +114,7 @@ def _form(
 
 
 def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
-    """Yield what a client accepts, best first; of equals, ranges come last."""
+    """Yield the accepted media ranges by descending quality, with wildcards last on ties."""
     found: list[tuple[float, int, str, dict[str, str]]] = []
     for part in accept.split(","):
         media_range, *texts = [piece.strip() for piece in part.split(";")]
