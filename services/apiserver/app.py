@@ -347,9 +347,9 @@ async def _create_system_objects(
     """Create the objects that every cluster has; outdated ones are updated in the background."""
     await addresses()
     async with asyncio.TaskGroup() as creating:
-        creating.create_task(roles.make())
+        creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
-    _start_background(tasks, "default-roles", roles.mend)
+    _start_background(tasks, "default-roles", roles.reconcile)
     _start_background(tasks, "essentials", SystemObjects(served, caches, bootstrap).run)
 
 

@@ -25,7 +25,7 @@ from .writing.ownership import Ownership, settle
 from .writing.registry import Options, Registry
 from .writing.transact import Transactor
 
-TOGETHER = 60
+BATCH_SIZE = 60
 """Objects created per transaction; etcd allows at most 128 operations."""
 TRIES = 5
 """Attempts, because another API server may create the same objects concurrently."""
@@ -54,69 +54,69 @@ class DefaultRoles:
         self._ownership = Ownership(clock)
         self._entries: dict[tuple[str, ...], list[Json]] = {}
         """The managedFields of objects with the same fields."""
-        self._wanted = tuple(default_roles.default_objects())
+        self._defaults = tuple(default_roles.default_objects())
 
-    async def make(self) -> None:
+    async def create_missing(self) -> None:
         """Create the missing objects; return once the caches contain them."""
         for _ in range(TRIES):
-            missing = [each for each in self._wanted if self._is_missing(each)]
+            missing = [each for each in self._defaults if self._is_missing(each)]
             if not missing:
                 return
             async with asyncio.TaskGroup() as writing:
-                for first in range(0, len(missing), TOGETHER):
-                    some = [self._new(each) for each in missing[first : first + TOGETHER]]
-                    writing.create_task(self._transactor.add(some))
+                for first in range(0, len(missing), BATCH_SIZE):
+                    batch = [self._new(each) for each in missing[first : first + BATCH_SIZE]]
+                    writing.create_task(self._transactor.add(batch))
             log.info("created", count=len(missing))
             await self._caches.fresh()
 
-    async def mend(self) -> None:
+    async def reconcile(self) -> None:
         """Restore missing rules and subjects in the existing objects."""
-        for each in self._wanted:
-            found = self._found(each)
+        for each in self._defaults:
+            found = self._cached(each)
             if found is None:
                 continue
-            mended = default_roles.reconciled(found.tree(), each.tree)
-            if mended is None:
+            reconciled = default_roles.reconciled(found.tree(), each.tree)
+            if reconciled is None:
                 continue
-            served, namespace, name = self._place(each)
+            served, namespace, name = self._locate(each)
             try:
-                if trees.text(mended, "metadata.uid"):
-                    await self._registry.update(served, namespace, name, mended, Options())
+                if trees.text(reconciled, "metadata.uid"):
+                    await self._registry.update(served, namespace, name, reconciled, Options())
                 else:  # roleRef is immutable: recreate the binding
                     await self._registry.delete(served, namespace, name, {})
                     await self._registry.create(
-                        served, namespace, complete_object(served, mended), Options()
+                        served, namespace, complete_object(served, reconciled), Options()
                     )
             except ApiError as error:
                 log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
             else:
                 log.info("reconciled a default RBAC object", name=name)
 
-    def _new(self, wanted: DefaultObject) -> tuple[Resource, Json]:
+    def _new(self, default: DefaultObject) -> tuple[Resource, Json]:
         """Return an object in its stored form; the defaults are already complete and canonical."""
-        served, namespace, _ = self._place(wanted)
+        served, namespace, _ = self._locate(default)
         resource = served.resource
-        tree = {"kind": resource.kind, "apiVersion": resource.api_version, **wanted.tree}
+        tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
         tree["metadata"] = {**tree["metadata"]}
-        fields = (wanted.plural, *tree, *tree["metadata"]["labels"])
+        fields = (default.plural, *tree, *tree["metadata"]["labels"])
         if fields not in self._entries:
             self._entries[fields] = self._ownership.created(served, tree, Options().manager)
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
         settle(tree, self._entries[fields])
         return resource, tree
 
-    def _is_missing(self, wanted: DefaultObject) -> bool:
-        served, namespace, name = self._place(wanted)
+    def _is_missing(self, default: DefaultObject) -> bool:
+        served, namespace, name = self._locate(default)
         key = paths.key(served.resource, namespace, name)
-        return self._found(wanted) is None and key not in self._caches.unreadable.of(
+        return self._cached(default) is None and key not in self._caches.unreadable.of(
             served.resource
         )
 
-    def _found(self, wanted: DefaultObject) -> Entry | None:
-        served, namespace, name = self._place(wanted)
+    def _cached(self, default: DefaultObject) -> Entry | None:
+        served, namespace, name = self._locate(default)
         resource = served.resource
         return self._caches.of(resource).get(paths.key(resource, namespace, name))
 
-    def _place(self, wanted: DefaultObject) -> tuple[ResourceType, str, str]:
-        served = self._resources.find(GROUP, "v1", wanted.plural)
-        return served, trees.namespace_of(wanted.tree), trees.name_of(wanted.tree)
+    def _locate(self, default: DefaultObject) -> tuple[ResourceType, str, str]:
+        served = self._resources.find(GROUP, "v1", default.plural)
+        return served, trees.namespace_of(default.tree), trees.name_of(default.tree)

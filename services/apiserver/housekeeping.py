@@ -8,7 +8,7 @@ from typing import Final
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 """Retry delay after a conflict or while the store is unavailable."""
 
 RESTART_S: Final = 10.0
@@ -41,16 +41,16 @@ async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> N
 
 
 async def reconcile_on_wake(
-    what: str, woken: asyncio.Event, settle: Callable[[], Awaitable[None]]
+    what: str, wake: asyncio.Event, reconcile: Callable[[], Awaitable[None]]
 ) -> None:
     """Reconcile whenever the event is set, and retry after errors, until cancelled."""
     log = get_logger(what)
     while True:
-        await woken.wait()
-        woken.clear()
+        await wake.wait()
+        wake.clear()
         try:
-            await settle()
+            await reconcile()
         except ApiError as error:
             log.info("reconcile failed", why=error.message)
-            woken.set()
-            await asyncio.sleep(AGAIN_S)
+            wake.set()
+            await asyncio.sleep(RETRY_S)

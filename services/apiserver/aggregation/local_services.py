@@ -56,9 +56,9 @@ class LocalServices:
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
-        await reconcile_on_wake("apiservices", self._wake, self.settle)
+        await reconcile_on_wake("apiservices", self._wake, self.reconcile)
 
-    async def settle(self) -> None:
+    async def reconcile(self) -> None:
         """Create, mark as available and delete APIServices. Raises ApiError, e.g. Conflict."""
         found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         existing = {entry.name: entry.tree() for entry in found}

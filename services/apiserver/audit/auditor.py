@@ -47,11 +47,13 @@ class Auditor:
 
     def begin(self, request: Request, user: User, access: Access, version: str) -> None:
         """Start auditing an HTTP request, if the policy selects it."""
-        event = self.follow(_request_info(request), user, access, version)
+        event = self.begin_event(_request_info(request), user, access, version)
         if event is not None and request.method in _WRITE_METHODS:
             request.read = _recording_reader(request, event)
 
-    def follow(self, info: RequestInfo, user: User, access: Access, version: str) -> Event | None:
+    def begin_event(
+        self, info: RequestInfo, user: User, access: Access, version: str
+    ) -> Event | None:
         """Start and return a request's audit event; None if the policy does not select it."""
         event = self._event(info, user, access, version)
         if event is not None:
@@ -72,7 +74,7 @@ class Auditor:
         if not verdict.allowed:
             raise denied(user, access, verdict.reason)
 
-    def sent(self, body: bytes, *, is_patch: bool) -> None:
+    def record_rpc_body(self, body: bytes, *, is_patch: bool) -> None:
         """Record the body of an authorized gRPC call."""
         event = CURRENT.get()
         if event is not None and body and (not is_patch or event.level >= REQUEST):
@@ -95,7 +97,7 @@ class Auditor:
             event.annotations.setdefault(f"{AUTHORIZATION}/decision", decision)
             event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
 
-    def refuse(self, request: Request, access: Access, version: str) -> None:
+    def authentication_failed(self, request: Request, access: Access, version: str) -> None:
         """Record an HTTP request that failed authentication."""
         self.unauthenticated(_request_info(request), access, version, _failure_message(request))
 
@@ -106,7 +108,7 @@ class Auditor:
             event.record_response(401, message=why)
             self._write(event, STARTED)
 
-    def answered(self, response: Answer, notes: RequestNotes | None) -> None:
+    def record_response(self, response: Answer, notes: RequestNotes | None) -> None:
         """Record the current request's response and audit annotations."""
         event = CURRENT.get()
         if event is None:

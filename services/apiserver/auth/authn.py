@@ -126,7 +126,7 @@ class CertificateIdentity:
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
-def named_by(certificate: bytes) -> CertificateIdentity:
+def certificate_identity(certificate: bytes) -> CertificateIdentity:
     """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:
         names, validity = names_of(certificate), validity_of(certificate)

@@ -13,7 +13,7 @@ from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http.request import Headers
 from pybernetes.transport.peer import Peer
 
-from .authn import ANONYMOUS, UNSECURED, Authenticators, User, bearer, named_by
+from .authn import ANONYMOUS, UNSECURED, Authenticators, User, bearer, certificate_identity
 from .authz import PUBLIC_PATHS
 from .front_proxy import FrontProxy
 
@@ -106,7 +106,7 @@ class Callers:
         if peer.certificate is None:
             return None, peer.refusal
         try:
-            identity = named_by(peer.certificate)
+            identity = certificate_identity(peer.certificate)
         except Unauthorized as error:
             return None, error.message
         now = self._clock.now()

@@ -62,7 +62,7 @@ class ClusterTrust:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow_config_map(changed), name="cluster-trust")
-                await reconcile_on_wake("trust", changed, self.settle)
+                await reconcile_on_wake("trust", changed, self.reconcile)
         finally:
             unfollow()
 
@@ -78,7 +78,7 @@ class ClusterTrust:
                 log.info("watch ended", why=error.message)
             await asyncio.sleep(REWATCH_DELAY_S)
 
-    async def settle(self) -> None:
+    async def reconcile(self) -> None:
         """Create or update the ConfigMap. Raises ApiError, e.g. Conflict on a concurrent write."""
         try:
             existing = (await self._reader.entry(self._served, NAMESPACE, NAME)).tree()

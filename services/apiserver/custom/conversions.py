@@ -22,7 +22,7 @@ from ..core.watching.entry import Entry
 from ..core.watching.unreadable import KEYS_SHOWN_MAX
 from ..core.writing import versions
 
-CALL_S: Final = 30.0
+TIMEOUT_S: Final = 30.0
 """Webhook timeout, as in Kubernetes."""
 
 REVIEW_BYTES: Final = 8 << 20
@@ -58,40 +58,42 @@ class Conversions:
 
     async def ask(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
-        objects, wanted = missing[0].versions, missing[0].wanted
+        objects, target = missing[0].versions, missing[0].wanted
         first, webhook = missing[0].obj, trees.members(objects.conversion, "webhook")
         subject = f"{first['apiVersion']}, Kind={first['kind']}"
         if is_list:
-            subject = f"{wanted}, Kind={objects.list_kind}"
-        question = conversion.review(
+            subject = f"{target}, Kind={objects.list_kind}"
+        review = conversion.review(
             [each.obj for each in missing],
-            wanted,
+            target,
             self._ids.uid(),
             trees.items(webhook, "conversionReviewVersions"),
         )
         try:
-            answer = await self._webhooks.call(webhook["clientConfig"], question, CALL_S)
+            response = await self._webhooks.call(webhook["clientConfig"], review, TIMEOUT_S)
         except ApiError as error:
             raise conversion.failed(subject, error.message) from None
-        found = conversion.converted(question, answer, subject, is_list=is_list)
-        for each, made in zip(missing, found, strict=True):
-            objects.learn(each.obj, wanted, made)
+        found = conversion.converted(review, response, subject, is_list=is_list)
+        for each, converted in zip(missing, found, strict=True):
+            objects.learn(each.obj, target, converted)
 
 
-async def at_hand(entries: Iterable[Entry], served: ResourceType, *, is_list: bool = True) -> None:
+async def ensure_converted(
+    entries: Iterable[Entry], served: ResourceType, *, is_list: bool = True
+) -> None:
     """Ensure that cache entries have been converted to the served version."""
     if not isinstance(served, CustomResource) or not served.definition.asks_webhook:
         return
     waiting = list(entries)
     while missing := _missing(waiting, served):
-        asker = missing[0][1].asker
-        free = [each for each in missing if (each[0], served.form) not in asker.under_way]
-        if not free:
-            await asker.under_way[missing[0][0], served.form].wait()
+        converter = missing[0][1].asker
+        idle = [each for each in missing if (each[0], served.form) not in converter.under_way]
+        if not idle:
+            await converter.under_way[missing[0][0], served.form].wait()
             continue
-        sizes = accumulate(len(entry.raw) for entry, _ in free[:ANSWERS_MAX])
+        sizes = accumulate(len(entry.raw) for entry, _ in idle[:ANSWERS_MAX])
         count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
-        await _convert(free[:count], served, is_list=is_list)
+        await _convert(idle[:count], served, is_list=is_list)
         waiting = [entry for entry, _ in missing]
 
 
@@ -109,22 +111,22 @@ async def _convert(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
     """Convert entries that have no conversion in flight yet."""
-    asker, done = missing[0][1].asker, asyncio.Event()
-    places = [(entry, served.form) for entry, _ in missing]
-    asker.under_way.update(dict.fromkeys(places, done))
+    converter, done = missing[0][1].asker, asyncio.Event()
+    pending = [(entry, served.form) for entry, _ in missing]
+    converter.under_way.update(dict.fromkeys(pending, done))
     try:
-        await asker.ask([found for _, found in missing], is_list=is_list)
+        await converter.ask([found for _, found in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # caches the result
     except ApiError as error:
         keys = [entry.key for entry, _ in missing]
-        asker.report(served.resource, keys, error.message)
+        converter.report(served.resource, keys, error.message)
         error.details["causes"] = [
             {"reason": "UnexpectedServerResponse", "field": key, "message": "conversion failed"}
             for key in keys[:KEYS_SHOWN_MAX]
         ]
         raise
     finally:
-        for place in places:
-            del asker.under_way[place]
+        for place in pending:
+            del converter.under_way[place]
         done.set()

@@ -51,7 +51,7 @@ class Definitions:
         self._served = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
         self._names = naming.NamesInUse()
         self.queue: WorkQueue[str] = WorkQueue()
-        self._catalogue.listeners.append(self._heard)
+        self._catalogue.listeners.append(self._on_crd_change)
         caches.listen(DEFINITIONS, self)
 
     def refilled(self, entries: Iterable[Entry]) -> None:
@@ -79,7 +79,7 @@ class Definitions:
         while True:
             name = await self.queue.get()
             try:
-                await self._settle(name)
+                await self._reconcile(name)
             except (Conflict, NotFound):
                 pass  # the CRD changed: the cache will queue it again
             except ApiError as error:
@@ -97,11 +97,11 @@ class Definitions:
         elif before is None or before.revision < revision:
             self._catalogue.put(Definition(raw, revision, before))
 
-    def _heard(self, before: Definition | None, after: Definition | None) -> None:
+    def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Update the names in use, and queue the CRDs that the change may affect."""
-        for definition, by in ((before, -1), (after, 1)):
+        for definition, delta in ((before, -1), (after, 1)):
             if definition is not None:
-                self._names.change(definition.group, definition.accepted, by)
+                self._names.change(definition.group, definition.accepted, delta)
         if after is not None:
             self._use_versions(after)
             is_settled = naming.is_settled(after)
@@ -128,13 +128,13 @@ class Definitions:
                 versions = StoredVersions(stored.kind, names)
                 self._caches.use_versions(stored, versions, definition.revision)
 
-    async def _settle(self, name: str) -> None:
+    async def _reconcile(self, name: str) -> None:
         definition = self._catalogue.definitions.get(name)
         if definition is None:
             return
         if definition.is_deleted:
             if FINALIZER in definition.finalizers:
-                await self._end(definition)
+                await self._finalize(definition)
             return
         if naming.is_settled(definition):
             return
@@ -143,46 +143,52 @@ class Definitions:
         status = naming.decided(tree, used, self._clock.now())
         if status == tree.get("status"):
             return
-        promised = Names.of(status["acceptedNames"])
-        self._names.change(definition.group, promised, 1)  # reserve them during the write
+        reserved = Names.of(status["acceptedNames"])
+        self._names.change(definition.group, reserved, 1)  # reserve them during the write
         try:
             await self._write({**tree, "status": status})
         finally:
-            self._names.change(definition.group, promised, -1)
+            self._names.change(definition.group, reserved, -1)
 
-    async def _end(self, definition: Definition) -> None:
+    async def _finalize(self, definition: Definition) -> None:
         """Delete a CRD's custom resources, then remove its finalizer."""
         stored = stored_by(definition)
         if self._resources.is_built_in(definition.group, definition.names.plural):
-            return await self._release(definition, crd_finalizer.OVERLAPS)
+            return await self._remove_finalizer(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
-            return await self._release(definition, crd_finalizer.NEVER_ESTABLISHED)
+            return await self._remove_finalizer(definition, crd_finalizer.NEVER_ESTABLISHED)
         await self._caches.fresh()
         objects = self._caches.of(stored.resource)
         unreadable = self._caches.unreadable.of(stored.resource)
         if not len(objects) and not unreadable:
-            return await self._release(definition, crd_finalizer.DONE)
-        await self._say(
+            return await self._remove_finalizer(definition, crd_finalizer.DONE)
+        await self._set_condition(
             definition,
             crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.IN_PROGRESS,
         )
         self._caches.listen(
-            stored.resource, _Emptying(objects, partial(self.queue.add, definition.name))
+            stored.resource, _EmptyListener(objects, partial(self.queue.add, definition.name))
         )
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
                 await self._registry.delete_if_there(stored, entry.namespace, entry.name, {})
         self._caches.unreadable.check(stored.resource, "")  # retried until they are repaired
 
-    async def _say(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
+    async def _set_condition(
+        self, definition: Definition, condition: crd_finalizer.ConditionText
+    ) -> None:
         tree = definition.tree()
-        status = crd_finalizer.with_terminating(tree["status"], said, self._clock.now())
+        status = crd_finalizer.with_terminating(tree["status"], condition, self._clock.now())
         if status != tree["status"]:
             await self._write({**tree, "status": status})
 
-    async def _release(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
+    async def _remove_finalizer(
+        self, definition: Definition, condition: crd_finalizer.ConditionText
+    ) -> None:
         tree = crd_finalizer.without_finalizer(definition.tree())
-        tree["status"] = crd_finalizer.with_terminating(tree["status"], said, self._clock.now())
+        tree["status"] = crd_finalizer.with_terminating(
+            tree["status"], condition, self._clock.now()
+        )
         await self._update(tree)
 
     async def _write(self, tree: Json) -> None:
@@ -199,7 +205,7 @@ class Definitions:
         return written.raw
 
 
-class _Emptying:
+class _EmptyListener:
     """A cache listener that calls back when a resource has no objects left."""
 
     def __init__(self, objects: WatchCache, when_empty: Callable[[], None]) -> None:

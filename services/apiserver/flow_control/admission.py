@@ -21,11 +21,11 @@ from ..core.flow_control.schemas import Schema, schemas_of
 
 WAIT_S: Final = 15.0
 """Maximum queueing time: a quarter of Kubernetes' request timeout."""
-OBJECTS_OF_A_SEAT: Final = 100
+OBJECTS_PER_SEAT: Final = 100
 WIDTH_MAX: Final = 10
-REMEMBERED_MAX: Final = 10_000
+CACHE_SIZE_MAX: Final = 10_000
 """Size of the cache of flows by user and access."""
-REMEMBERED_CHARS_MAX: Final = 1_000
+CACHE_KEY_CHARS_MAX: Final = 1_000
 WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
 
 Waiting = asyncio.Future[None]
@@ -48,7 +48,7 @@ class Flow:
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedFlow:
     """A cached flow, keyed by identity: the same user and access objects recur."""
 
     user: User
@@ -69,7 +69,7 @@ class FlowControl:
         self.flows: dict[str, Flow] = {}
         self.levels: dict[str, Level[Waiting]] = {}
         self._schemas: list[Schema] = []
-        self._known: dict[tuple[int, int], _Known] = {}
+        self._cache: dict[tuple[int, int], _CachedFlow] = {}
         self.use(SCHEMAS, LEVELS)
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
@@ -77,28 +77,28 @@ class FlowControl:
         self.levels = levels_of(levels, self._seats)
         fallback = self.levels["catch-all"]
         self._schemas = schemas_of(schemas)
-        known, self.flows = self.flows, {}
+        previous, self.flows = self.flows, {}
         for schema in self._schemas:
             flow = Flow(schema, self.levels.get(schema.level, fallback))
-            if (before := known.get(schema.name)) is not None:
+            if (before := previous.get(schema.name)) is not None:
                 flow.dispatched, flow.rejected = before.dispatched, before.rejected
                 flow.waits = before.waits
             self.flows[schema.name] = flow
-        self._known = {}
+        self._cache = {}
 
     def flow_of(self, user: User, access: Access) -> Flow:
         """Return the flow of a request."""
         key = id(user), id(access)
-        known = self._known.get(key)
-        if known is not None and known.user is user and known.access is access:
-            return known.flow
+        cached = self._cache.get(key)
+        if cached is not None and cached.user is user and cached.access is access:
+            return cached.flow
         found = next((each for each in self._schemas if each.covers(user, access)), None)
         flow = self.flows[found.name if found is not None else "catch-all"]
-        if len(self._known) >= REMEMBERED_MAX:
-            self._known.clear()
+        if len(self._cache) >= CACHE_SIZE_MAX:
+            self._cache.clear()
         names = (access.path, access.group, access.version, access.resource, access.subresource)
-        if sum(map(len, (*names, access.namespace, access.name))) <= REMEMBERED_CHARS_MAX:
-            self._known[key] = _Known(user, access, flow)
+        if sum(map(len, (*names, access.namespace, access.name))) <= CACHE_KEY_CHARS_MAX:
+            self._cache[key] = _CachedFlow(user, access, flow)
         return flow
 
     def width(self, access: Access) -> int:
@@ -106,7 +106,7 @@ class FlowControl:
         if access.verb != "list":
             return 1
         count = self._count_of(access.group, access.resource)
-        return max(1, min(WIDTH_MAX, -(-count // OBJECTS_OF_A_SEAT)))
+        return max(1, min(WIDTH_MAX, -(-count // OBJECTS_PER_SEAT)))
 
     async def begin(self, flow: Flow, user: User, access: Access, width: int = 1) -> None:
         """Acquire seats for a request, queueing if needed; `end` releases them.
@@ -119,11 +119,11 @@ class FlowControl:
             flow.dispatched += 1
             return
         loop = asyncio.get_running_loop()
-        began_s, waiting = loop.time(), loop.create_future()
+        started_s, waiting = loop.time(), loop.create_future()
         if not level.enqueue(
             waiting, width, f"{flow.schema.name}/{flow.schema.flow(user, access)}"
         ):
-            raise self._refused(flow, "queue-full" if level.queues else "concurrency-limit")
+            raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
         try:
             with request_notes.waiting():
                 async with asyncio.timeout(WAIT_S):
@@ -131,14 +131,14 @@ class FlowControl:
         except TimeoutError:
             if not waiting.done() or waiting.cancelled():
                 level.remove(waiting)
-                raise self._refused(flow, "time-out") from None
+                raise self._reject(flow, "time-out") from None
         except asyncio.CancelledError:
             if waiting.done() and not waiting.cancelled():
                 self.end(flow, width)  # seats were granted to a cancelled request
             level.remove(waiting)
             raise
         flow.dispatched += 1
-        flow.waits.observe(loop.time() - began_s)
+        flow.waits.observe(loop.time() - started_s)
 
     def end(self, flow: Flow, width: int = 1) -> None:
         """Release a request's seats and dispatch queued requests."""
@@ -156,7 +156,7 @@ class FlowControl:
             return True
         return may_take(level, width, self.levels.values())
 
-    def _refused(self, flow: Flow, why: str) -> TooManyRequests:
+    def _reject(self, flow: Flow, why: str) -> TooManyRequests:
         flow.rejected[why] = flow.rejected.get(why, 0) + 1
         request_notes.throttled()
         return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

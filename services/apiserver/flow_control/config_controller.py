@@ -21,7 +21,7 @@ from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, revised
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
-from ..housekeeping import AGAIN_S, reconcile_on_wake
+from ..housekeeping import RETRY_S, reconcile_on_wake
 from ..reading.watching import Watches, WatchOptions
 from ..served_resources import ServedResources
 from ..storage.cache import Caches
@@ -30,9 +30,9 @@ from .admission import FlowControl
 
 GROUP: Final = "flowcontrol.apiserver.k8s.io"
 MANAGER: Final = "api-priority-and-fairness-config-producer-v1"
-LATER_S: Final = 1.0
+START_DELAY_S: Final = 1.0
 """Startup delay, to leave CPU to the starting cluster; the built-in defaults apply meanwhile."""
-REST_S: Final = 60.0
+RESTORE_INTERVAL_S: Final = 60.0
 """Minimum interval between restores of a default, which may differ between server versions."""
 
 log = get_logger("flow-control")
@@ -58,26 +58,26 @@ class ConfigController:
         self._watches = watches
         self._clock = clock
         self._changed = asyncio.Event()
-        self._rests_until_s: dict[tuple[str, str], float] = {}
+        self._next_restore_s: dict[tuple[str, str], float] = {}
         self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
-        await asyncio.sleep(LATER_S)
+        await asyncio.sleep(START_DELAY_S)
         async with asyncio.TaskGroup() as tasks:
             for served in (self._levels, self._schemas):
                 tasks.create_task(self._follow(served), name="flow-control")
-            await reconcile_on_wake("flow-control", self._changed, self.settle)
+            await reconcile_on_wake("flow-control", self._changed, self.reconcile)
 
-    async def settle(self) -> None:
+    async def reconcile(self) -> None:
         """Reconcile all objects once. Raises ApiError."""
-        levels = await self._kept(self._levels, LEVELS)
-        schemas = await self._kept(self._schemas, SCHEMAS)
+        levels = await self._ensure_defaults(self._levels, LEVELS)
+        schemas = await self._ensure_defaults(self._schemas, SCHEMAS)
         if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
-            sound = [each for each in schemas.values() if _level_of(each) in levels]
-            self._control.use(sound, levels.values())
+            valid = [each for each in schemas.values() if _level_of(each) in levels]
+            self._control.use(valid, levels.values())
         for name, schema in schemas.items():
-            await self._tell(name, schema, is_dangling=_level_of(schema) not in levels)
+            await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
 
     async def _follow(self, served: ResourceType) -> None:
         while True:
@@ -89,9 +89,11 @@ class ConfigController:
                         self._changed.set()
             except ApiError as error:
                 log.info("watch ended", why=error.message)
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
 
-    async def _kept(self, served: ResourceType, defaults: Sequence[Json]) -> Mapping[str, Json]:
+    async def _ensure_defaults(
+        self, served: ResourceType, defaults: Sequence[Json]
+    ) -> Mapping[str, Json]:
         """Create or restore the default objects; return the cached objects by name."""
         cache = self._caches.of(served.resource)
         found = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
@@ -106,13 +108,13 @@ class ConfigController:
                 except AlreadyExists:
                     continue  # the watch will trigger another reconcile
                 log.info("created", resource=served.resource.plural, name=name)
-            elif (better := revised(found[name], default)) is not None:
+            elif (updated := revised(found[name], default)) is not None:
                 key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
-                if _is_from_a_server(found[name]) and now_s < self._rests_until_s.get(key, 0.0):
-                    self._postpone(key, self._rests_until_s[key] - now_s)
+                if _is_from_a_server(found[name]) and now_s < self._next_restore_s.get(key, 0.0):
+                    self._postpone(key, self._next_restore_s[key] - now_s)
                     continue
-                await self._registry.update(served, "", name, better, options)
-                self._rests_until_s[key] = now_s + REST_S
+                await self._registry.update(served, "", name, updated, options)
+                self._next_restore_s[key] = now_s + RESTORE_INTERVAL_S
                 log.info("updated", resource=served.resource.plural, name=name)
         return found
 
@@ -122,29 +124,29 @@ class ConfigController:
             self._postponed[key].cancel()
         self._postponed[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
 
-    async def _tell(self, name: str, schema: Json, *, is_dangling: bool) -> None:
+    async def _set_dangling(self, name: str, schema: Json, *, is_dangling: bool) -> None:
         """Set a FlowSchema's Dangling condition."""
         level = _level_of(schema)
-        said = "but there is no such object" if is_dangling else "and it exists"
-        wanted = {
+        suffix = "but there is no such object" if is_dangling else "and it exists"
+        condition = {
             "type": "Dangling",
             "status": "True" if is_dangling else "False",
             "reason": "NotFound" if is_dangling else "Found",
             "message": (
                 "This FlowSchema references the PriorityLevelConfiguration object named "
-                f'"{level}" {said}'
+                f'"{level}" {suffix}'
             ),
         }
         conditions = trees.items(schema, "status.conditions")
-        if any(wanted.items() <= each.items() for each in conditions):
+        if any(condition.items() <= each.items() for each in conditions):
             return
-        wanted["lastTransitionTime"] = timestamps.format(self._clock.now())
+        condition["lastTransitionTime"] = timestamps.format(self._clock.now())
         rest = [each for each in conditions if each.get("type") != "Dangling"]
 
-        def told(now: Json) -> Json:
-            return {**now, "status": {"conditions": [*rest, wanted]}}
+        def with_condition(current: Json) -> Json:
+            return {**current, "status": {"conditions": [*rest, condition]}}
 
-        await self._registry.modify(self._schemas, "", name, told)
+        await self._registry.modify(self._schemas, "", name, with_condition)
 
 
 def _tree(entry: Entry) -> Json:
@@ -154,7 +156,11 @@ def _tree(entry: Entry) -> Json:
 def _is_from_a_server(tree: Json) -> bool:
     """Return whether only API servers have written an object's spec."""
     entries = trees.items(tree, "metadata.managedFields")
-    return all(it.get("manager") == MANAGER for it in entries if "f:spec" in it.get("fieldsV1", ()))
+    return all(
+        entry.get("manager") == MANAGER
+        for entry in entries
+        if "f:spec" in entry.get("fieldsV1", ())
+    )
 
 
 def _level_of(schema: Json) -> str:

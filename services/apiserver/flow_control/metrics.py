@@ -35,7 +35,7 @@ def collect(control: FlowControl) -> "Iterator[Metric]":
         _FLOW,
         [(key, flow.waits) for key, flow in flows if flow.waits.count],
     )
-    for name, text, figures in (
+    for name, text, samples in (
         (
             "current_inqueue_requests",
             "Requests in queues.",
@@ -52,4 +52,4 @@ def collect(control: FlowControl) -> "Iterator[Metric]":
             [(key, level.seats) for key, level in levels],
         ),
     ):
-        yield labelled(f"{_PREFIX}{name}", text, ("priority_level",), figures)
+        yield labelled(f"{_PREFIX}{name}", text, ("priority_level",), samples)

@@ -14,7 +14,7 @@ from pybernetes.transport.http.reply import Reply
 from ..reading.watching import BOOKMARK_S
 from .messages import Events
 
-SLICE: Final = 64
+BATCH_SIZE: Final = 64
 """Clients served per event loop iteration: about a millisecond with TLS."""
 
 
@@ -23,26 +23,26 @@ class FanOut:
 
     def __init__(self) -> None:
         self._waiting: deque[Broadcast] = deque()
-        self._is_due = False
+        self._is_scheduled = False
 
     def add(self, broadcast: "Broadcast") -> None:
         """Queue a watch for sending."""
         self._waiting.append(broadcast)
-        if not self._is_due:
-            self._go_on()
+        if not self._is_scheduled:
+            self._schedule()
 
     def _serve(self) -> None:
-        self._is_due = False
+        self._is_scheduled = False
         waiting = self._waiting
         try:
-            for _ in range(min(SLICE, len(waiting))):
+            for _ in range(min(BATCH_SIZE, len(waiting))):
                 waiting.popleft().send()
         finally:
-            self._go_on()  # even if one send raised
+            self._schedule()  # even if one send raised
 
-    def _go_on(self) -> None:
-        if self._waiting and not self._is_due:
-            self._is_due = True
+    def _schedule(self) -> None:
+        if self._waiting and not self._is_scheduled:
+            self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._serve)
 
 
@@ -56,7 +56,7 @@ class Broadcast:
         "_headers",
         "_is_over",
         "_is_queued",
-        "_looked_for",
+        "_needs_attention",
         "_reply",
         "_watch",
     )
@@ -64,14 +64,14 @@ class Broadcast:
     def __init__(self, reply: Reply, events: Events, fan_out: FanOut) -> None:
         self._reply = reply
         self._watch = events.watch
-        self._event = events.teller.event
+        self._event = events.encoder.event
         self._headers = [*events.headers, ("Content-Type", events.content_type)]
         self._fan_out = fan_out
         self._is_queued = False
         self._is_over = False
         self._has_failed = False
         """An event could not be sent, so the client must restart the watch."""
-        self._looked_for = asyncio.Event()
+        self._needs_attention = asyncio.Event()
         """Wakes `run` when the client is slow or the watch was terminated."""
 
     async def run(self) -> None:
@@ -81,23 +81,23 @@ class Broadcast:
         try:
             reply.start(200, self._headers)
             for batch in watch.beginning():
-                await reply.write(b"".join([self._event(told) for told in batch]))
-            watch.listen(self._woken)
+                await reply.write(b"".join([self._event(item) for item in batch]))
+            watch.listen(self._enqueue)
             while not watch.is_cut:
                 try:
                     async with asyncio.timeout_at(min(watch.deadline, loop.time() + BOOKMARK_S)):
-                        await self._looked_for.wait()
+                        await self._needs_attention.wait()
                 except TimeoutError:
-                    told = watch.bookmark()
-                    await reply.write(b"".join([self._event(each) for each in told]))
+                    bookmarks = watch.bookmark()
+                    await reply.write(b"".join([self._event(each) for each in bookmarks]))
                     if loop.time() >= watch.deadline:
                         break
                 else:
                     if self._has_failed:
                         raise Internal("a watch event could not be sent")
                     await reply.until_writable()
-                    self._looked_for.clear()
-                    self._woken()
+                    self._needs_attention.clear()
+                    self._enqueue()
             reply.end()
         finally:
             self._is_over = True
@@ -109,24 +109,24 @@ class Broadcast:
         if self._is_over:
             return
         if self._watch.is_cut or not self._reply.is_writable:
-            self._looked_for.set()
+            self._needs_attention.set()
             return
-        told = self._watch.take()
-        if not told:
+        items = self._watch.take()
+        if not items:
             return
         event = self._event
-        is_told = False
+        is_sent = False
         try:
             self._reply.write_now(
-                event(told[0]) if len(told) == 1 else b"".join([event(each) for each in told])
+                event(items[0]) if len(items) == 1 else b"".join([event(each) for each in items])
             )
-            is_told = True
+            is_sent = True
         finally:
-            if not is_told:
+            if not is_sent:
                 self._has_failed = True
-                self._looked_for.set()
+                self._needs_attention.set()
 
-    def _woken(self) -> None:
+    def _enqueue(self) -> None:
         if not self._is_queued:
             self._is_queued = True
             self._fan_out.add(self)

@@ -77,9 +77,9 @@ class Documents:
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
         """Fetches the OpenAPI v2 documents of extension API servers."""
-        resources.custom.listeners.append(self._heard)
+        resources.custom.listeners.append(self._on_crd_change)
 
-    def _heard(self, before: Definition | None, after: Definition | None) -> None:
+    def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Update discovery after a CRD change."""
         for definition in (before, after):
             if definition is not None and self._served.adds(definition):
@@ -88,9 +88,9 @@ class Documents:
             self._discovery.add(self._served.custom.discoverable(after))
         self._cache.clear()
 
-    def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
+    def describe(self, name: str, discovery: GroupVersionDiscovery | None) -> None:
         """Update discovery for an APIService; None removes it."""
-        self._discovery.describe(name, described)
+        self._discovery.describe(name, discovery)
         self._cache.clear()
         if "_openapi" in vars(self):  # skip if OpenAPI is not loaded yet
             self._openapi.forget_index()
@@ -140,13 +140,15 @@ class Documents:
         return zpages.statusz(accept, VERSION, self._started, self._clock.now(), self._paths())
 
     def _discover(self, top: str, request: Request) -> Response:
-        wanted = form(request.header("accept"), AGGREGATED)
-        if wanted.convert:
-            version = wanted.version
-            make = self._discovery.aggregated_legacy if top == "api" else self._discovery.aggregated
-            kind = f"{wanted.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
+        negotiated = form(request.header("accept"), AGGREGATED)
+        if negotiated.convert:
+            version = negotiated.version
+            build = (
+                self._discovery.aggregated_legacy if top == "api" else self._discovery.aggregated
+            )
+            kind = f"{negotiated.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
             document = self._cache.get(
-                f"{top} {kind}", lambda: _written(make(version), wanted), kind
+                f"{top} {kind}", lambda: _encode(build(version), negotiated), kind
             )
             return document.answer(request, Vary="Accept", Cache_Control="public")
         if top == "api":
@@ -167,19 +169,19 @@ class Documents:
             return None
         return self._legacy(f"/apis/{group}/{version}", lambda: found, request)
 
-    def _legacy(self, path: str, make: Callable[[], Json], request: Request) -> Response:
+    def _legacy(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a legacy (unaggregated) discovery document in the negotiated format."""
-        wanted = form(request.header("accept"), AGGREGATED)
+        negotiated = form(request.header("accept"), AGGREGATED)
         document = self._cache.get(
-            f"{path} {wanted}",
-            lambda: _written(make(), wanted),
-            wanted.media_type,
+            f"{path} {negotiated}",
+            lambda: _encode(build(), negotiated),
+            negotiated.media_type,
         )
         return document.answer(request, Vary="Accept")
 
-    def _plain(self, path: str, make: Callable[[], Json], request: Request) -> Response:
+    def _plain(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a JSON document, ignoring the Accept header."""
-        return self._cache.get(path, lambda: orjson.dumps(make()), JSON_TYPE).answer(request)
+        return self._cache.get(path, lambda: orjson.dumps(build()), JSON_TYPE).answer(request)
 
     def _roots(self) -> Json:
         return {"paths": sorted(set(self._paths()))}
@@ -201,11 +203,11 @@ async def _no_swaggers() -> Mapping[str, Json]:
     return {}
 
 
-def _written(document: Json, wanted: Form) -> bytes:
+def _encode(document: Json, negotiated: Form) -> bytes:
     """Encode a document. APIVersions has no apiVersion in JSON, but protobuf needs one."""
-    if wanted.media_type == PROTOBUF_TYPE:
+    if negotiated.media_type == PROTOBUF_TYPE:
         document = {"apiVersion": "v1", **document}
-    answer = response(orjson.dumps(document), wanted)
-    assert isinstance(answer.body, bytes)
-    assert answer.content_type == wanted.media_type
-    return answer.body
+    encoded = response(orjson.dumps(document), negotiated)
+    assert isinstance(encoded.body, bytes)
+    assert encoded.content_type == negotiated.media_type
+    return encoded.body

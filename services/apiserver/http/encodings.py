@@ -2,10 +2,10 @@
 
 from functools import lru_cache
 
-_REMEMBERED = 1_000
+_CACHE_SIZE = 1_000
 
 
-@lru_cache(maxsize=_REMEMBERED)
+@lru_cache(maxsize=_CACHE_SIZE)
 def accepts_gzip(accept_encoding: str) -> bool:
     """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
     wildcard = False

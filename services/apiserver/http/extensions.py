@@ -32,7 +32,7 @@ from .proxy import Proxying
 from .upstream import Exchange, Pipe
 from .upstreams import Upstreams
 
-ASK_S = 10.0
+TIMEOUT_S = 10.0
 HTTPS_PORT = 443
 HEADER_SAFE = "!#$&'*+^`|"
 """Punctuation allowed in header names; other characters in extra keys are percent-encoded."""
@@ -108,7 +108,7 @@ class Extension(Proxying):
         """
         fields = [("Host", self._host), ("Accept", "application/json"), ("Connection", "close")]
         try:
-            async with asyncio.timeout(ASK_S), self.connected() as pipe:
+            async with asyncio.timeout(TIMEOUT_S), self.connected() as pipe:
                 exchange = Exchange(pipe, method)
                 await exchange.ask(path, [*fields, *self.identity()])
                 head = await exchange.head()

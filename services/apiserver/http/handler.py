@@ -54,18 +54,18 @@ if TYPE_CHECKING:
     from ..audit.auditor import Auditor
 
 _NO_CACHE = ("Cache-Control", "no-cache, private")
-_MISFITS = {
+_CONVERSION_ERRORS = {
     PARTIAL: f"you requested {PARTIAL}, but the requested object is a list",
     PARTIAL_LIST: f"you requested {PARTIAL_LIST}, but the requested object is not a list",
 }
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
-_PEOPLES_TOOLS = ("curl", "Wget", "Mozilla/5.0")
+_INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 _SCALES = Scales()
-REPLACED = frozenset({RESOURCE_METRICS})
+REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS})
 """Groups served built-in only while no available APIService is registered for them."""
 
 
-REMEMBERED_PATHS_MAX = 1_000
+PATH_CACHE_MAX = 1_000
 ROUTES_MAX = 4_000
 """Size of the route cache; the oldest entry is evicted when it is full."""
 
@@ -86,22 +86,22 @@ class _ResponseOptions:
     """Response options derived from the request headers."""
 
     impersonates: bool
-    is_for_people: bool
+    is_interactive: bool
     """The client is an interactive tool, such as curl or a browser."""
 
 
-def _wishes(headers: Headers) -> _ResponseOptions:
+def _response_options(headers: Headers) -> _ResponseOptions:
     agent = headers.get("user-agent", "")
     return _ResponseOptions(
-        impersonation.is_requested(headers.fields), agent.startswith(_PEOPLES_TOOLS)
+        impersonation.is_requested(headers.fields), agent.startswith(_INTERACTIVE_AGENTS)
     )
 
 
-def _wanted_form(headers: Headers) -> Form:
+def _accepted_form(headers: Headers) -> Form:
     return form(headers.get("accept", ""), TABLE, PARTIAL, PARTIAL_LIST)
 
 
-def _wanted_stream(headers: Headers) -> Form:
+def _accepted_stream_form(headers: Headers) -> Form:
     return form(headers.get("accept", ""), TABLE, PARTIAL, PARTIAL_LIST, streams=True)
 
 
@@ -155,17 +155,17 @@ class Handler:
         user = await self._user_of(request, access, version)
         control = self._flow_control
         if control is None or access.subresource in STREAMED:
-            return await self._answer(request, path, verb, route, user)
+            return await self._dispatch(request, path, verb, route, user)
         flow = control.flow_of(user, access)
         request.notes += flow.headers
         width = control.width(access)
         await control.begin(flow, user, access, width)
         try:
-            return await self._answer(request, path, verb, route, user)
+            return await self._dispatch(request, path, verb, route, user)
         finally:
             control.end(flow, width)
 
-    async def _answer(
+    async def _dispatch(
         self, request: Request, path: ResourcePath | None, verb: str, route: "_Route", user: User
     ) -> Answer:
         if path is None:
@@ -177,11 +177,11 @@ class Handler:
             _check_timeout(request.query)
         access = route.access
         if verb in SELECTOR_VERBS:
-            wanted = request_options.selectors(request.query)
-            if wanted.labels or wanted.fields:
-                access = with_selectors(access, wanted.labels, wanted.fields)
+            selectors = request_options.selectors(request.query)
+            if selectors.labels or selectors.fields:
+                access = with_selectors(access, selectors.labels, selectors.fields)
         await self._filters.authorize(user, access)
-        if path.group in REPLACED:
+        if path.group in REPLACEABLE_GROUPS:
             with suppress(Unavailable):  # fall back to the built-in API
                 other = await self._streams.extension(path.group, path.version, user)
                 if other is not None:
@@ -225,11 +225,11 @@ class Handler:
             user = await self._callers.identify(peer, headers, request.path, token)
         except Unauthorized:
             if self._auditor is not None:
-                self._auditor.refuse(request, access, version)
+                self._auditor.authentication_failed(request, access, version)
             raise
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)
-        if headers.once(_wishes).impersonates:
+        if headers.once(_response_options).impersonates:
             return await self._filters.impersonate(user, headers, access)
         return user
 
@@ -247,10 +247,10 @@ class Handler:
         served = self._operations.resources.at(path.group, path.version, path.resource)
         if served is not None:
             resource = served.resource
-            is_homeless = resource.namespaced and path.name and not path.namespace
+            lacks_namespace = resource.namespaced and path.name and not path.namespace
             is_misplaced = path.namespace and not resource.namespaced
             is_too_long = path.rest and path.subresource != "proxy"
-            if is_too_long or is_homeless or is_misplaced:
+            if is_too_long or lacks_namespace or is_misplaced:
                 served = None
         route = _Route(access, served, "" if served is None else deprecation_warning(served))
         if served is not None and len(requested) <= REMEMBERED_CHARS_MAX:
@@ -264,9 +264,9 @@ class Handler:
         _check_timeout(request.query)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
-        answer = self._openid.answer(request) or await self._documents.answer(request)
-        if answer is not None:
-            return answer
+        response = self._openid.answer(request) or await self._documents.answer(request)
+        if response is not None:
+            return response
         match request.path.strip("/").split("/"):
             case ["apis", group, version] | ["openapi", "v3", "apis", group, version]:
                 extension = await self._extension(group, version, user)
@@ -281,8 +281,8 @@ class Handler:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         version = request.query.text("resourceVersion")
         if renderer.sends_entries and target.subresource != "scale":
-            return _plain(renderer.entry(await self._operations.entry(target, version)))
-        return _plain(renderer.one(await self._operations.get(target, version)))
+            return _no_cache(renderer.entry(await self._operations.entry(target, version)))
+        return _no_cache(renderer.one(await self._operations.get(target, version)))
 
     async def _list(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL_LIST)
@@ -296,7 +296,7 @@ class Handler:
         )
         query.number("timeoutSeconds")  # only used by watches, but still validated
         listed = await self._operations.list(target, request_options.selectors(query), options)
-        return _plain(await renderer.many(listed))
+        return _no_cache(await renderer.many(listed))
 
     async def _watch(self, target: Target, request: Request) -> Answer:
         renderer = self._renderer(target, request, TABLE, PARTIAL, streams=True)
@@ -309,20 +309,24 @@ class Handler:
             send_initial_events=query.optional_flag("sendInitialEvents"),
             timeout_s=query.number("timeoutSeconds") or 0,
         )
-        by_socket = sockets.is_wanted(request)
+        is_websocket = sockets.is_wanted(request)
         try:
             watch = await self._operations.watch(target, request_options.selectors(query), options)
         except (Gone, Timeout) as error:
-            refused = renderer.error(error)
-            return watch_socket.refusal(request, refused) if by_socket else _plain(refused)
-        if by_socket:
+            error_response = renderer.error(error)
+            return (
+                watch_socket.refusal(request, error_response)
+                if is_websocket
+                else _no_cache(error_response)
+            )
+        if is_websocket:
             return watch_socket.answer(request, watch, renderer, renderer.stream_type)
         return Events(watch, renderer, renderer.stream_type, (_NO_CACHE,))
 
     async def _create(self, target: Target, request: Request, user: User) -> Response:
         if target.name and not target.subresource:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
-        _needs_namespace(target)
+        _require_namespace(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         written = await self._operations.create(
             target,
@@ -331,10 +335,10 @@ class Handler:
             user,
             request_options.media_type(request),
         )
-        return _written(renderer, written)
+        return _write_response(renderer, written)
 
     async def _update(self, target: Target, request: Request) -> Response:
-        _needs_name(target)
+        _require_name(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         written = await self._operations.update(
             target,
@@ -343,16 +347,16 @@ class Handler:
             request_options.media_type(request),
             needs_name=True,
         )
-        return _written(renderer, written)
+        return _write_response(renderer, written)
 
     async def _patch(self, target: Target, request: Request) -> Response:
-        _needs_name(target)
+        _require_name(target)
         is_custom = isinstance(target.served, CustomResource)
         kind = patch_type(request_options.media_type(request), is_strategic=not is_custom)
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         patch = PatchRequest(kind, await request.read())
         written = await self._operations.patch(target, patch, request_options.options(request))
-        return _written(renderer, written)
+        return _write_response(renderer, written)
 
     async def _delete(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
@@ -364,10 +368,10 @@ class Handler:
             request_options.deletion(query),
             request_options.media_type(request),
         )
-        return _written(renderer, written)
+        return _write_response(renderer, written)
 
     async def _deletecollection(self, target: Target, request: Request) -> Response:
-        _needs_namespace(target)
+        _require_namespace(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL_LIST)
         query = request.query
         listed = await self._operations.delete_collection(
@@ -378,29 +382,29 @@ class Handler:
             request_options.deletion(query),
             request_options.media_type(request),
         )
-        return _plain(await renderer.many(listed))
+        return _no_cache(await renderer.many(listed))
 
     def _renderer(
         self, target: Target, request: Request, *conversions: str, streams: bool = False
     ) -> Renderer:
-        wanted = request.headers.once(_wanted_stream if streams else _wanted_form)
-        if wanted.convert == TABLE and not _has_columns(target):
-            wanted = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
-        if wanted.convert and wanted.convert not in conversions:
-            raise NotAcceptable(_MISFITS[wanted.convert])
-        if wanted.media_type == PROTOBUF_TYPE and not target.has_protobuf:
-            wanted = form(
+        negotiated = request.headers.once(_accepted_stream_form if streams else _accepted_form)
+        if negotiated.convert == TABLE and not _has_columns(target):
+            negotiated = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
+        if negotiated.convert and negotiated.convert not in conversions:
+            raise NotAcceptable(_CONVERSION_ERRORS[negotiated.convert])
+        if negotiated.media_type == PROTOBUF_TYPE and not target.has_protobuf:
+            negotiated = form(
                 request.header("accept"), *conversions, streams=streams, has_message=False
             )
         if _is_pretty(request):
-            wanted = replace(wanted, is_pretty=True)
+            negotiated = replace(negotiated, is_pretty=True)
         include = request.query.text("includeObject")
         check_include(include)
         columns = _SCALES if target.subresource == "scale" else None
-        return Renderer(target.served, wanted, include, self._clock.now, columns)
+        return Renderer(target.served, negotiated, include, self._clock.now, columns)
 
 
-@lru_cache(maxsize=REMEMBERED_PATHS_MAX)
+@lru_cache(maxsize=PATH_CACHE_MAX)
 def _path_access(verb: str, path: str) -> Access:
     """Return the access for a non-resource path."""
     return Access(verb=verb, path=path)
@@ -419,18 +423,18 @@ def _is_pretty(request: Request) -> bool:
     """Return whether to pretty-print: by `?pretty`, or else by the user agent."""
     if "pretty" in request.query:
         return request.query.text("pretty") in _TRUE
-    return request.headers.once(_wishes).is_for_people
+    return request.headers.once(_response_options).is_interactive
 
 
-def _written(renderer: Renderer, written: Written) -> Response:
-    answer = renderer.one(written.raw, 201 if written.is_new else 200)
-    answer.headers = (_NO_CACHE, *warning_headers(written.warnings))
-    return answer
+def _write_response(renderer: Renderer, written: Written) -> Response:
+    response = renderer.one(written.raw, 201 if written.is_new else 200)
+    response.headers = (_NO_CACHE, *warning_headers(written.warnings))
+    return response
 
 
-def _plain(answer: Response) -> Response:
-    answer.headers = (_NO_CACHE,)
-    return answer
+def _no_cache(response: Response) -> Response:
+    response.headers = (_NO_CACHE,)
+    return response
 
 
 def _has_columns(target: Target) -> bool:
@@ -440,13 +444,13 @@ def _has_columns(target: Target) -> bool:
     return "get" in target.served.verbs
 
 
-def _needs_namespace(target: Target) -> None:
+def _require_namespace(target: Target) -> None:
     if target.served.resource.namespaced and not target.namespace:
         if isinstance(target.served, CustomResource):
             raise NotFound(NOT_FOUND_TEXT)
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)
 
 
-def _needs_name(target: Target) -> None:
+def _require_name(target: Target) -> None:
     if not target.name:
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)

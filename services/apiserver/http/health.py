@@ -65,14 +65,14 @@ class Health:
     async def answer(self, path: str, request: Request) -> Response | None:
         """Serve `livez`, `readyz/etcd` and so on; None if there is no such check."""
         name, _, check = path.strip("/").partition("/")
-        known = CHECKS[name]
+        names = CHECKS[name]
         if check:
-            return await self._single(check) if check in known else None
+            return await self._single(check) if check in names else None
         excluded = [one for one in request.query.all("exclude") if one]
-        problems = await self._problems([one for one in known if one not in excluded])
+        problems = await self._problems([one for one in names if one not in excluded])
         if problems:
             log.warning("health check failed", endpoint=name, **problems)
-        checks = {one: problems.get(one, "") for one in known}
+        checks = {one: problems.get(one, "") for one in names}
         return _text(*format_checks(name, checks, excluded, verbose="verbose" in request.query))
 
     async def slis(self) -> bytes:

@@ -28,9 +28,9 @@ class KubeletProxying(Proxying):
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect to the node with mutual TLS."""
         host, port = self._upstream.host, self._upstream.port
-        async with AsyncExitStack() as held:
+        async with AsyncExitStack() as stack:
             try:
-                pipe = await held.enter_async_context(dialled(host, port))
+                pipe = await stack.enter_async_context(dialled(host, port))
             except OSError as error:
                 raise Unavailable(f"error trying to reach service: {error}") from None
             yield await tls_pipe.wrap(pipe, self._context, host)

@@ -23,27 +23,27 @@ PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)
 """The supported subprotocols; the default is BINARY."""
 
 
-def answer(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
+def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
     """Return an upgrade that streams a log until it ends or the client disconnects."""
     offered = [each for each in sockets.protocols(request) if each in PROTOCOLS]
 
     async def run(opening: Opening) -> None:
         async with aclosing(log):
             socket = opening.websocket(offered or PROTOCOLS)
-            await sockets.speak(socket, _tell(socket, log))
+            await sockets.speak(socket, _send_log(socket, log))
 
     return Upgrade(run)
 
 
-async def _tell(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
+async def _send_log(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
     await socket.send(_message(socket.protocol, b""))  # tells the client that the stream is open
     async for chunk in log:
         for piece in channels.pieces(chunk) if chunk else ():
             await socket.send(_message(socket.protocol, piece))
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)
-        if said := framing.outcome(channels.exit_status((), 0, "")):
-            await socket.send(framing.encode(OUTCOME, said))
+        if outcome := framing.outcome(channels.exit_status((), 0, "")):
+            await socket.send(framing.encode(OUTCOME, outcome))
 
 
 def _message(protocol: str, data: bytes) -> str | bytes:

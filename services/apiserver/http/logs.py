@@ -28,21 +28,23 @@ _OPTIONS = Resource("", "v1", "PodLogOptions", "podlogoptions", namespaced=True)
 _STREAMS = ("All", "Stderr", "Stdout")
 
 
-async def answer(pod: Json, request: Request, nodes: Nodes) -> Answer:
+async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
     """Return a container's log as a REST response."""
     if request.method != "GET":
         raise MethodNotAllowed("the server does not allow this method on the requested resource")
     log = await open_log(pod, request.query, nodes)
     if log is None:
         return Response(204, b"", TEXT_TYPE)
-    return log_socket.answer(request, log) if sockets.is_wanted(request) else Stream(log, TEXT_TYPE)
+    return (
+        log_socket.upgrade(request, log) if sockets.is_wanted(request) else Stream(log, TEXT_TYPE)
+    )
 
 
 async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[bytes, None] | None:
     """Return the log that PodLogOptions select; None if the pod has no node yet."""
-    if wrong := list(_faults(query)):
-        raise errors.invalid(_OPTIONS, trees.name_of(pod), wrong)
-    wanted = pb.LogsRequest(
+    if causes := list(_validate_options(query)):
+        raise errors.invalid(_OPTIONS, trees.name_of(pod), causes)
+    request = pb.LogsRequest(
         container=pb.ContainerRef(
             namespace=trees.namespace_of(pod),
             pod=trees.name_of(pod),
@@ -62,20 +64,20 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
     node = trees.text(pod, "spec.nodeName")
     if not node:
         return None
-    chunks = _chunks(nodes, node, wanted)
+    chunks = _chunks(nodes, node, request)
     # Wait for the first chunk, so that an error becomes a response and not a broken stream.
     first = await anext(chunks, b"")
-    return _after(first, chunks)
+    return _prepend(first, chunks)
 
 
-def _faults(query: Query) -> list[Cause]:
+def _validate_options(query: Query) -> list[Cause]:
     """Return the validation errors of the PodLogOptions."""
     found: list[Cause] = []
-    least = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
-    for name, smallest in least.items():
+    minimums = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
+    for name, minimum in minimums.items():
         value = query.number(name)
-        if value is not None and value < smallest:
-            text = f"must be greater than or equal to {smallest}" if smallest == 0 else ""
+        if value is not None and value < minimum:
+            text = f"must be greater than or equal to {minimum}" if minimum == 0 else ""
             found.append(checks.invalid(name, value, text or "must be greater than 0"))
     if query.text("sinceSeconds") and query.text("sinceTime"):
         found.append(
@@ -104,7 +106,7 @@ async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGene
             call.cancel()
 
 
-async def _after(first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _prepend(first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     try:
         yield first
         async for chunk in rest:

@@ -16,7 +16,7 @@ from .body import ListBody
 JSON_TYPE = "application/json"
 TEXT_TYPE = "text/plain; charset=utf-8"
 
-NOBODY = Peer("", None)
+UNKNOWN_PEER = Peer("", None)
 
 
 @dataclass(slots=True)
@@ -30,7 +30,7 @@ class Request:
     """Names are case-insensitive."""
     read: Callable[[], Awaitable[bytes]]
     """Reads the body, once. It is not read until the request has been authorized."""
-    peer: Peer = NOBODY
+    peer: Peer = UNKNOWN_PEER
     """The remote end of the connection."""
     target: str = ""
     """The raw path and query."""
@@ -68,7 +68,7 @@ class Stream:
 class WatchEncoder(Protocol):
     """Encodes watch events."""
 
-    def event(self, told: WatchItem) -> bytes:
+    def event(self, item: WatchItem) -> bytes:
         """Return one event in its wire format."""
         ...
 
@@ -78,7 +78,7 @@ class Events:
     """A watch response: each event is sent as it happens."""
 
     watch: Watch
-    teller: WatchEncoder
+    encoder: WatchEncoder
     content_type: str = JSON_TYPE
     headers: Sequence[tuple[str, str]] = ()
 
@@ -108,8 +108,8 @@ def limited_warnings(texts: Iterable[str], overhead: int = 0) -> Iterator[str]:
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/warning.go.
     """
     room = WARNINGS_CHARS_MAX
-    for whole in texts:
-        text = whole if len(whole) + overhead <= room else whole[:WARNING_CHARS_MAX]
+    for full_text in texts:
+        text = full_text if len(full_text) + overhead <= room else full_text[:WARNING_CHARS_MAX]
         if len(text) + overhead <= room:
             room -= len(text) + overhead
             yield text
@@ -127,8 +127,8 @@ def warning_headers(texts: Iterable[str]) -> Iterator[tuple[str, str]]:
         yield "Warning", f'299 - "{escaped}"'
 
 
-def warned(answer: Answer, texts: Iterable[str]) -> Answer:
+def with_warnings(response: Answer, texts: Iterable[str]) -> Answer:
     """Return a response with warnings added."""
-    if isinstance(answer, Upgrade):
-        return answer
-    return replace(answer, headers=[*answer.headers, *warning_headers(texts)])
+    if isinstance(response, Upgrade):
+        return response
+    return replace(response, headers=[*response.headers, *warning_headers(texts)])

@@ -31,7 +31,7 @@ _TEXT_ONLY = (TABLE, AGGREGATED)
 _VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
 _META_VERSIONS = (_META, ("v1", "v1beta1"))
 
-REMEMBERED_CHARS_MAX = 256
+CACHE_KEY_CHARS_MAX = 256
 """Longest Accept header that is cached; clients repeat the same few short ones."""
 
 
@@ -53,12 +53,12 @@ def form(accept: str, *conversions: str, streams: bool = False, has_message: boo
     `conversions` are the allowed `as=` kinds; `streams` is true for a watch. A kind without a
     protobuf message (`has_message`) can use protobuf only when converted.
     """
-    if len(accept) <= REMEMBERED_CHARS_MAX:
-        return _remembered(accept, conversions, streams, has_message)
-    return _chosen(accept, conversions, streams, has_message)
+    if len(accept) <= CACHE_KEY_CHARS_MAX:
+        return _negotiate_cached(accept, conversions, streams, has_message)
+    return _negotiate(accept, conversions, streams, has_message)
 
 
-def _chosen(accept: str, conversions: tuple[str, ...], streams: bool, has_message: bool) -> Form:
+def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_message: bool) -> Form:
     offered = STREAM_TYPES if streams else MEDIA_TYPES
     if not accept.strip():
         return Form()
@@ -73,7 +73,7 @@ def _chosen(accept: str, conversions: tuple[str, ...], streams: bool, has_messag
     raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
 
 
-_remembered = lru_cache(maxsize=1_000)(_chosen)
+_negotiate_cached = lru_cache(maxsize=1_000)(_negotiate)
 
 
 def error_form(accept: str) -> Form:

@@ -33,7 +33,7 @@ from .messages import (
     Response,
     Stream,
     Upgrade,
-    warned,
+    with_warnings,
 )
 from .negotiate import error_form
 from .recording import Recorder
@@ -115,10 +115,10 @@ class HttpServer:
         try:
             answer = await self._answer(request, notes)
             if said is not None and said.warnings:
-                answer = warned(answer, said.warnings)
+                answer = with_warnings(answer, said.warnings)
             recording.answered(answer)
             if self._auditor is not None:
-                self._auditor.answered(answer, said)
+                self._auditor.record_response(answer, said)
             await self._send(request, reply, answer, notes)
         finally:
             recording.end()

@@ -72,7 +72,7 @@ class Streams:
             return await self._proxy(target, request)
         pod = await self.pod(target, request.query)
         if target.subresource == "log":
-            return await logs.answer(pod, request, self._nodes)
+            return await logs.respond(pod, request, self._nodes)
         if request.method not in ("GET", "POST"):
             raise MethodNotAllowed(
                 "the server does not allow this method on the requested resource"

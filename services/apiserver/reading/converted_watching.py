@@ -10,7 +10,7 @@ from ..core.custom.versions import Unconverted
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
-from ..custom.conversions import at_hand
+from ..custom.conversions import ensure_converted
 from ..storage.cache import Caches
 from .converted_fields import split
 from .watching import Tally, Watch, WatchItem, WatchOptions
@@ -57,7 +57,7 @@ class ConvertedWatch(Watch):
         self._served = served
         self._pending = []
         try:
-            await at_hand(self._initial, served)
+            await ensure_converted(self._initial, served)
         except ApiError:
             self.close()
             raise
@@ -106,7 +106,7 @@ class ConvertedWatch(Watch):
         if self._fields is not None:
             entries += [told.previous for told in changes if told.previous is not None]
         try:
-            await at_hand(entries, self._served)
+            await ensure_converted(entries, self._served)
         except ApiError as error:
             log.warning("watch ended", resource=self.resource.plural, why=error.message)
             self._is_broken = True

@@ -19,7 +19,7 @@ from ..core.watching.list_rules import EXACT, check_list
 from ..core.watching.segments import Segment, cut
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..custom.conversions import at_hand
+from ..custom.conversions import ensure_converted
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
@@ -106,7 +106,7 @@ class Reader:
         entry = self._caches.of(stored).get(paths.key(stored, namespace, name))
         if entry is None:
             raise errors.not_found(served.resource, name)
-        await at_hand((entry,), served, is_list=False)
+        await ensure_converted((entry,), served, is_list=False)
         return entry
 
     async def list(
@@ -119,7 +119,7 @@ class Reader:
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         if options.limit <= 0 and options.message_bytes < inf:
             _check_size(listed, options.message_bytes)
-        await at_hand(listed.items, served)
+        await ensure_converted(listed.items, served)
         if fields is None:
             return listed
         found = [entry for entry in listed.items if fields.match(entry)]

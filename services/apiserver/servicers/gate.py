@@ -58,7 +58,7 @@ class Call:
     def received(self, body: bytes, *, is_patch: bool) -> None:
         """Record the request body in the audit event."""
         if self._auditor is not None:
-            self._auditor.sent(body, is_patch=is_patch)
+            self._auditor.record_rpc_body(body, is_patch=is_patch)
 
     def responded(self, code: int, body: bytes = b"") -> None:
         """Record the response, with the status code that REST would have."""
@@ -148,7 +148,7 @@ class Gate:
         try:
             if auditor is not None:
                 asked = self._asked(peer, headers, uri())
-                call.event = auditor.follow(asked, user, access, access.version)
+                call.event = auditor.begin_event(asked, user, access, access.version)
                 call.headers.append(("audit-id", _printable(asked.audit_id)))
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
             call.user = user

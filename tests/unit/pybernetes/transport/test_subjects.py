@@ -176,13 +176,13 @@ def test_callers_are_known_without_a_library_that_takes_long_to_load() -> None:
     program = f"""
 import sys
 from pybernetes.component.rpc_server import _identity_of_certificate
-from pybernetes.services.apiserver.auth.authn import named_by
+from pybernetes.services.apiserver.auth.authn import certificate_identity
 from pybernetes.transport.http2 import Peer
 from pybernetes.transport.identity import auth_context
 der = bytes.fromhex({der(jane).hex()!r})
 context = auth_context(Peer("1.2.3.4:5", der))
 print(context["x509_common_name"], _identity_of_certificate(context["x509_pem_cert"][0]))
-print(named_by(der).user.name, "cryptography" in sys.modules)
+print(certificate_identity(der).user.name, "cryptography" in sys.modules)
 """
     said = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert said.stdout.splitlines() == [
@@ -192,15 +192,15 @@ print(named_by(der).user.name, "cryptography" in sys.modules)
 
 
 def test_a_certificate_without_a_common_name_names_nobody() -> None:
-    assert authn.named_by(der(named((NameOID.ORGANIZATION_NAME, "dev")))).user is None
+    assert authn.certificate_identity(der(named((NameOID.ORGANIZATION_NAME, "dev")))).user is None
 
 
 def test_a_certificate_may_say_the_uid_of_its_user() -> None:
     uid = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
     jane = named((NameOID.COMMON_NAME, "jane"), (uid, "u-1"))
-    user = authn.named_by(der(jane)).user
+    user = authn.certificate_identity(der(jane)).user
     assert user is not None
     assert user.uid == "u-1"
     two = named((NameOID.COMMON_NAME, "jane"), (uid, "u-1"), (uid, "u-2"))
     with pytest.raises(Unauthorized, match="expected 1 UID"):
-        authn.named_by(der(two))
+        authn.certificate_identity(der(two))

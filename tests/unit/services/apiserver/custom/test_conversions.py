@@ -19,7 +19,7 @@ from pybernetes.services.apiserver.core.watching.watch_cache import Delivery
 from pybernetes.services.apiserver.core.writing import versions
 from pybernetes.services.apiserver.custom.conversions import (
     Conversions,
-    at_hand,
+    ensure_converted,
 )
 from pybernetes.services.apiserver.decision_runner import run_decision
 from pybernetes.services.apiserver.reading.converted_fields import split
@@ -92,8 +92,8 @@ def test_a_list_is_converted_at_once_and_its_objects_only_once() -> None:
     things, found = served(webhook), [entry("a"), entry("b")]
 
     async def run() -> None:
-        await at_hand(found, things)
-        await at_hand([*found, entry("c")], things)
+        await ensure_converted(found, things)
+        await ensure_converted([*found, entry("c")], things)
 
     asyncio.run(run())
     assert webhook.asked == [2, 1]
@@ -134,7 +134,7 @@ def test_fields_are_selected_as_the_callers_version_calls_them() -> None:
     assert wide == Selection()
     assert chosen is not None
     small, same, large = entry("a"), entry("a"), entry("a", size=4)
-    asyncio.run(at_hand([small, same, large], things))
+    asyncio.run(ensure_converted([small, same, large], things))
 
     def told(type_: str, now: Entry, before: Entry | None = None) -> str:
         seen = chosen.seen(Delivery(type_, now, before))

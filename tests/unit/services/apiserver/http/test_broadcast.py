@@ -3,9 +3,9 @@
 import asyncio
 from typing import Any
 
-from pybernetes.services.apiserver.http.broadcast import SLICE, FanOut
+from pybernetes.services.apiserver.http.broadcast import BATCH_SIZE, FanOut
 
-LAST = 2 * SLICE - 1
+LAST = 2 * BATCH_SIZE - 1
 
 
 class Client:
