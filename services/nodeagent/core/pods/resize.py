@@ -1,8 +1,9 @@
 """In-place pod resize: feasibility on the node, actions and status. Pure.
 
-What a pod has been given is in its status; its spec is what it wants. While the node has too
-little, it keeps what it has. Where the runtime limits nothing, requests may change, for they only
-matter to the scheduler; a changed limit is infeasible.
+The spec holds a pod's desired resources, and the status its allocated ones. While the node lacks
+capacity, the pod keeps its allocation. If the runtime enforces no limits, requests may still
+change, since only the scheduler uses them; a changed limit is infeasible.
+
 Source: KEP-1287, and kubelet, pkg/kubelet/allocation.
 """
 
@@ -35,29 +36,29 @@ DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """New limits for a container that runs."""
+    """New limits for a running container."""
 
     name: str
     limits: Limits
     restarts: bool
-    """Its resizePolicy wants it restarted instead."""
+    """The resizePolicy requires a restart instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class Resize:
-    """What is to be changed, and why it cannot be."""
+    """The changes of a resize, or the reason why it is pending."""
 
     changes: tuple[Change, ...] = ()
     pending: tuple[str, str] | None = None
-    """Reason and message, when the pod does not get what it wants."""
+    """Reason and message of a deferred or infeasible resize."""
     resources: Mapping[str, ResourceRequirements] = field(default_factory=dict)
-    """What each running container has now."""
+    """The actual resources of each running container."""
     allocated: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """What has been set aside for containers for which that is not what they want."""
+    """The allocated requests of containers whose resize is deferred."""
 
 
 def limits_of(pod: Pod, container: Container) -> Limits:
-    """Return what a container may use: without limits of its own, what its pod may."""
+    """Return a container's limits, falling back to the pod-level limits."""
     common = pod.spec.resources.limits if pod.spec.resources else {}
     limits = {**common, **container.resources.limits}
     cpu = quantity.milli(limits.get("cpu", "0"))
@@ -70,7 +71,7 @@ def limits_of(pod: Pod, container: Container) -> Limits:
 
 
 def given(pod: Pod) -> Pod:
-    """Return a pod as it would have to be written for what its status says that it has."""
+    """Return the pod with the allocated resources from its status copied into its spec."""
     told = _told(pod)
 
     def has(container: Container) -> Container:
@@ -95,17 +96,17 @@ def given(pod: Pod) -> Pod:
 
 
 def held(pod: Pod) -> Pod:
-    """Return a pod with the resources that it may use: while a resize is pending, the old ones."""
+    """Return the pod with its effective resources: the old ones while a resize is pending."""
     return given(pod) if is_pending(pod) else pod
 
 
 def is_pending(pod: Pod) -> bool:
-    """Whether the pod wants something that it did not get so far."""
+    """Return whether the pod has the PodResizePending condition."""
     return any(each.type == PENDING and each.status == "True" for each in pod.status.conditions)
 
 
 def wants_more(pod: Pod) -> bool:
-    """Whether the node has to have something left for what the pod wants now."""
+    """Return whether the pod requests more CPU or memory than it is allocated."""
     before = given(pod)
     if before is pod:
         return False
@@ -114,7 +115,7 @@ def wants_more(pod: Pod) -> bool:
 
 
 def resize(pod: Pod, observed: Observed, lack: str = "") -> Resize:
-    """Compare what the spec wants with what is; `lack` is what the node has too little of."""
+    """Compare desired and actual resources; `shortage` describes any lack of capacity."""
     told = _told(pod)
     running = _running(pod, observed)
     before = {each.name: _before(each, run, told.get(each.name)) for each, run in running}
@@ -143,7 +144,7 @@ def resize(pod: Pod, observed: Observed, lack: str = "") -> Resize:
 
 
 def too_small(name: str, now: Limits | None, wanted: Limits, used_bytes: int) -> str:
-    """Return why a container cannot have less memory: it uses more already; empty if it can."""
+    """Return an error if a decreased memory limit is below current usage, otherwise ""."""
     before, limit = now.memory_bytes if now else 0, wanted.memory_bytes
     if not limit or (before and limit >= before) or used_bytes < limit:
         return ""
@@ -152,14 +153,14 @@ def too_small(name: str, now: Limits | None, wanted: Limits, used_bytes: int) ->
 
 
 def over(wanted: Sequence[PodCondition], now: Sequence[PodCondition]) -> list[Json]:
-    """Return what a patch says of the conditions that are no more: lists in patches only add."""
+    """Return `$patch: delete` entries for the resize conditions that no longer apply."""
     left = {each.type for each in now if each.type in CONDITIONS}
     left -= {each.type for each in wanted}
     return [{"type": name, "$patch": "delete"} for name in sorted(left)]
 
 
 def news(pod: Pod, wanted: PodStatus) -> Iterator[tuple[str, str, str]]:
-    """Yield the events that a new status is worth: type, reason, message."""
+    """Yield (type, reason, message) of the resize events for a status change."""
     before = {each.type: each for each in pod.status.conditions}
     now = {each.type: each for each in wanted.conditions}
     pending, was_pending = now.get(PENDING), before.get(PENDING)
@@ -183,7 +184,7 @@ def news(pod: Pod, wanted: PodStatus) -> Iterator[tuple[str, str, str]]:
 
 
 def _summary(pod: Pod, what: str, error: str = "") -> str:
-    """Return a message as the kubelet writes it, with what the pod wants."""
+    """Format an event message with the desired resources, as the kubelet does."""
     lists = {"initContainers": pod.spec.init_containers, "containers": pod.spec.containers}
     tree: Json = {
         name: [
@@ -212,7 +213,7 @@ def _running(pod: Pod, observed: Observed) -> list[tuple[Container, ContainerRun
 def _before(
     container: Container, run: ContainerRun, told: ContainerStatus | None
 ) -> ResourceRequirements:
-    """Return what we said that this run has; what its spec says, if we never did."""
+    """Return the resources last reported for this run, or else those in the spec."""
     if told is None or told.container_id != run.id or told.resources is None:
         return container.resources
     return told.resources

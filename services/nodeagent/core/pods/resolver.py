@@ -13,7 +13,7 @@ SERVERS_MAX: Final = 3
 SEARCHES_MAX: Final = 32
 SEARCH_CHARS_MAX: Final = 2048
 DOMAIN_CHARS_MAX: Final = 253
-"""Longer ones abort some C libraries."""
+"""Longer domains crash some C libraries."""
 CLUSTER_OPTIONS: Final = ("ndots:5",)
 
 
@@ -26,7 +26,7 @@ class Resolver(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The file itself."""
+        """The contents of the file."""
         lines = [f"nameserver {server}" for server in self.servers]
         lines += [f"search {' '.join(self.searches)}"] if self.searches else []
         lines += [f"options {' '.join(self.options)}"] if self.options else []
@@ -34,14 +34,14 @@ class Resolver(NamedTuple):
 
 
 class Fitted(NamedTuple):
-    """What a pod gets, and what had to be left out of it."""
+    """A pod's resolver settings, and warnings about entries dropped to fit the limits."""
 
     resolver: Resolver
     warnings: tuple[str, ...] = ()
 
 
 def parse(text: str) -> Resolver:
-    """Read a resolv.conf: of search lines the last one counts, of options the last of a name."""
+    """Parse a resolv.conf; the last search line and the last option of each name win."""
     servers: list[str] = []
     searches: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
@@ -57,7 +57,7 @@ def parse(text: str) -> Resolver:
 
 
 def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str) -> Fitted:
-    """Return a pod's settings; `node` are those of its machine."""
+    """Return a pod's resolver settings; `node` holds those of the host."""
     policy = pod.spec.dns_policy or "ClusterFirst"
     if policy == "None":
         base = Resolver()
@@ -88,7 +88,7 @@ def _reachable(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
     if not dns_address or not any(map(_is_loopback, servers)):
         return servers
     replaced = [dns_address if _is_loopback(each) else each for each in servers]
-    if _is_loopback(dns_address):  # rootless pods may share the host's network, and lack our DNS
+    if _is_loopback(dns_address):  # rootless pods may use the host's network, without cluster DNS
         return _once((*replaced, *servers))[:SERVERS_MAX]
     return _once(replaced)
 
@@ -98,7 +98,7 @@ def _is_loopback(server: str) -> bool:
 
 
 def _fit(wanted: Resolver) -> Fitted:
-    """Leave out what C libraries would not take."""
+    """Drop the nameservers and search domains that exceed the limits of C libraries."""
     warnings = []
     servers = wanted.servers[:SERVERS_MAX]
     if servers != wanted.servers:
@@ -126,5 +126,5 @@ def _once(given: Iterable[str]) -> tuple[str, ...]:
 
 
 def _merged(options: Iterable[str]) -> tuple[str, ...]:
-    """Let a later option replace an earlier one of its name."""
+    """Merge options; the last one of each name wins."""
     return tuple({each.partition(":")[0]: each for each in options}.values())

@@ -15,8 +15,10 @@ from .observed import ContainerRun, Observed, Phase
 BACKOFF_INITIAL_S = 10
 BACKOFF_MAX_S = 300
 RESET_AFTER_S = 600
-"""A container that ran for so long is restarted at once, and begins with the shortest wait again.
-Source: kubelet's HasExpiredFunc."""
+"""After running this long, a container restarts immediately and its backoff is reset.
+
+Source: kubelet's HasExpiredFunc.
+"""
 RETRY_INITIAL_S, RETRY_MAX_S = 1, 60
 RESTART_ALL = "RestartAllContainers"
 PULL_FAILED, PULL_HELD = "ErrImagePull", "ImagePullBackOff"
@@ -24,26 +26,26 @@ PULL_FAILED, PULL_HELD = "ErrImagePull", "ImagePullBackOff"
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """How long the next restart of a container has to wait after its end."""
+    """The delay between a container's exit and its next restart."""
 
     delay_s: int = 0
     max_s: int = BACKOFF_MAX_S
 
     def after(self, run: ContainerRun, image: str = "") -> "Backoff":
-        """Return the wait that applies once `run` has been restarted, with `image`."""
+        """Return the backoff that applies after `run` is restarted with `image`."""
         is_first = self.delay_s == 0 or _ran_for_long(run) or run.is_outdated(image)
         delay_s = BACKOFF_INITIAL_S if is_first else self.delay_s * 2
         return Backoff(min(delay_s, self.max_s), self.max_s)
 
     def until(self, run: ContainerRun) -> datetime:
-        """Return when `run`, which has ended, may be restarted."""
+        """Return the earliest time at which the exited `run` may be restarted."""
         ended = run.finished_at or run.started_at
         return ended if _ran_for_long(run) else ended + timedelta(seconds=self.delay_s)
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why something of a pod could not be started, and when that is tried again."""
+    """A failure to start a container or sandbox, and when to retry."""
 
     reason: str
     message: str
@@ -53,7 +55,7 @@ class Failure:
 
     @property
     def shown(self) -> tuple[str, str]:
-        """Reason and message as they stand in the pod's status."""
+        """The waiting reason and message for the container status."""
         if self.reason == PULL_FAILED and self.count > 1:
             what = f'Back-off pulling image "{self.image}"'
             return PULL_HELD, f"{what}: {PULL_FAILED}: {self.message}"
@@ -63,16 +65,16 @@ class Failure:
 def failed(
     before: Failure | None, reason: str, message: str, now: datetime, image: str = ""
 ) -> Failure:
-    """Return what to make of one more failure."""
+    """Return the state after one more failure, with exponential backoff."""
     count = before.count if before else 0
     delay_s = doubled_s(count, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
     return Failure(reason, message, now + timedelta(seconds=delay_s), count + 1, image)
 
 
 def restarts(container: Container, policy: str, exit_code: int) -> bool:
-    """Say whether an ended container is wanted again.
+    """Return whether an exited container should be restarted.
 
-    Its own rules come first, then its own policy, then that of the pod.
+    Precedence: its restartPolicyRules, its restartPolicy, then the pod's restartPolicy.
     """
     if _rule(container, exit_code) is not None:
         return True
@@ -82,19 +84,19 @@ def restarts(container: Container, policy: str, exit_code: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """A container's end that wants the whole pod to begin anew."""
+    """A container exit that triggered RestartAllContainers."""
 
     at: datetime
     late: frozenset[str] = frozenset()
-    """Containers that were just being started: their newest run is of the life before."""
+    """Containers that were starting at the time, so their newest run must be restarted too."""
 
     def is_earlier(self, run: ContainerRun) -> bool:
-        """Whether a container's newest run belongs to the life before."""
+        """Return whether a container's newest run predates this restart."""
         return run.name in self.late or run.started_before(self.at)
 
 
 def reset_of(pod: Pod, observed: Observed) -> Reset | None:
-    """Return the last end of a container after which all of a pod was to begin anew."""
+    """Return the last container exit that triggered RestartAllContainers, if any."""
     ends = []
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for run in observed.runs.get(container.name, ()):
@@ -113,7 +115,7 @@ def reset_of(pod: Pod, observed: Observed) -> Reset | None:
 
 
 def _is_late(observed: Observed, name: str, at: datetime) -> bool:
-    """Whether a container has begun since, but was not ended for it: each one that ran is."""
+    """Return whether a container started after `at` without first being stopped for the restart."""
     *before, newest = observed.runs.get(name) or (None,)
     if newest is None or newest.started_before(at):
         return False

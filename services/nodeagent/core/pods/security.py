@@ -11,27 +11,27 @@ UNCONFINED, RUNTIME_DEFAULT = "Unconfined", "RuntimeDefault"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Security:
-    """What the programs of a container may do beyond what their user may."""
+    """A container's privileges and restrictions."""
 
     privileged: bool = False
     add: tuple[str, ...] = ()
-    """Capabilities beside the runtime's usual ones, as `NET_ADMIN`; `ALL`: every one."""
+    """Capabilities added to the runtime's default set, such as `NET_ADMIN` or `ALL`."""
     drop: tuple[str, ...] = ()
     no_new_privileges: bool = False
-    """No program gets more rights by its file's bits or capabilities."""
+    """Sets no_new_privs: setuid bits and file capabilities grant no privileges."""
     read_only_root: bool = False
     masked_proc: bool = True
-    """Hide what of /proc tells of the machine, or changes it."""
+    """Mask the parts of /proc that expose or modify the host."""
     must_not_be_root: bool = False
-    """Refuse to start as user 0, whoever says that: the pod or its image."""
+    """runAsNonRoot: refuse to start as UID 0, whether the pod or the image sets it."""
     seccomp: str = UNCONFINED
-    """Unconfined, RuntimeDefault, or a profile's path below the node's profiles."""
+    """Unconfined, RuntimeDefault, or a path relative to the node's seccomp directory."""
     apparmor: str = ""
-    """The same, or the name of a loaded profile; empty: the runtime's default, if there is one."""
+    """Unconfined, RuntimeDefault, or a loaded profile's name; empty uses the runtime's default."""
 
 
 def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False) -> Security:
-    """Return what a container may do: what it says itself goes before what its pod says."""
+    """Return the effective security context; the container's overrides the pod's."""
     own, common = container.security_context, pod.spec.security_context
     given = [each for each in (own, common) if each is not None]
     seccomp = next((each.seccomp_profile for each in given if each.seccomp_profile), None)
@@ -59,9 +59,9 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
 
 
 def root_refused(user: int | None, image_user: str) -> str:
-    """Return why a container that must not be root may not start; empty: it is not.
+    """Return why a runAsNonRoot container may not start; empty if it may.
 
-    `user` is the one that its pod names, if it does. Source: kubelet, verifyRunAsNonRoot.
+    `user` is the runAsUser, if set. Source: kubelet, verifyRunAsNonRoot.
     """
     if user is not None:
         return "" if user else "container's runAsUser breaks non-root policy"

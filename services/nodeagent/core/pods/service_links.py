@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Service
 
 
 def service_variables(services: Iterable[Service], namespace: str) -> dict[str, str]:
-    """Return what a pod learns of the services of its namespace, and of `kubernetes`."""
+    """Return the variables for the namespace's Services and the `kubernetes` Service."""
     found: dict[str, str] = {}
     for service in services:
         meta, ip = service.metadata, service.spec.cluster_ip

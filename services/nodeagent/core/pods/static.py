@@ -21,7 +21,7 @@ UID_DIGITS = 32
 
 
 def static_pod(tree: Json, file: str, node_name: str) -> Pod:
-    """Return the pod that a file describes. Raises ValueError, which says what is wrong."""
+    """Build a static pod from its manifest. Raises ValueError if the manifest is invalid."""
     if (tree.get("apiVersion"), tree.get("kind")) != ("v1", "Pod"):
         raise ValueError("couldn't parse as pod: apiVersion must be v1, and kind Pod")
     if problems := normalise(scheme.load().types["core.v1.Pod"], tree):
@@ -48,7 +48,7 @@ def static_pod(tree: Json, file: str, node_name: str) -> Pod:
 
 
 def _references(pod: Pod) -> Iterator[str]:
-    """Yield what a pod wants of the API, without which a static pod has to live."""
+    """Yield the API resources that a pod references; static pods may not have any."""
     maps, secrets = referenced_names(pod)
     if pod.spec.service_account_name:
         yield "serviceaccounts"

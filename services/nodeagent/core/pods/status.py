@@ -28,11 +28,11 @@ from .qos import qos_class
 from .resize import over
 
 _EMPTY: Json = {"reason": None, "message": None}
-"""A patch says of a condition what it has no more."""
+"""Clears a condition's old reason and message in a strategic merge patch."""
 
 
 def status(report: Report) -> PodStatus:
-    """Return the whole status of the pod."""
+    """Compute the pod's complete status."""
     seen, plan = report.seen, report.plan
     pod = seen.pod
     inits = tuple(container_status(report, each, init=True) for each in pod.spec.init_containers)
@@ -69,7 +69,7 @@ def status(report: Report) -> PodStatus:
 
 
 def _allocated(pod: Pod) -> dict[str, str]:
-    """Return the requests of a whole pod: its own, or those of its containers together."""
+    """Return the pod-level requests, or else the sum of the containers' requests."""
     if pod.spec.resources and pod.spec.resources.requests:
         return pod.spec.resources.requests
     every = (*pod.spec.init_containers, *pod.spec.containers)
@@ -82,7 +82,7 @@ def _allocated(pod: Pod) -> dict[str, str]:
 
 
 def _phase(pod: Pod, mains: Sequence[ContainerStatus]) -> str:
-    """Return the phase of a pod that is not over; one that is being deleted keeps its own."""
+    """Return the phase of a non-terminal pod; a terminating pod keeps its phase."""
     if pod.metadata.deletion_timestamp is not None:
         return pod.status.phase or "Pending"
     never_ran = any(not each.container_id for each in mains)
@@ -90,7 +90,7 @@ def _phase(pod: Pod, mains: Sequence[ContainerStatus]) -> str:
 
 
 def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:
-    """Yield type, exit code and reason of each run whose end only `after` shows."""
+    """Yield (container type, exit code, reason) for each termination that is new in `after`."""
     for kind, old, new in (
         ("init_container", before.init_container_statuses, after.init_container_statuses),
         ("container", before.container_statuses, after.container_statuses),
@@ -112,13 +112,13 @@ def _ended(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTermi
 
 
 def difference(pod: Pod, wanted: PodStatus) -> Json | None:
-    """Return the strategic merge patch that gives a pod another status; None: it has it."""
+    """Return the strategic merge patch from a pod's status to `desired`; None if equal."""
     if wanted == _comparable(pod.status, wanted):
         return None
     tree = msgspec.to_builtins(wanted)
     gone = over(wanted.conditions, pod.status.conditions)
     tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + gone
-    if wanted.pod_ips:  # a pod that is started again may have got another one
+    if wanted.pod_ips:  # a new sandbox may have a different IP
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]
     return {"metadata": {"uid": pod.metadata.uid}, "status": tree}
 
@@ -136,7 +136,7 @@ def guard_phase(pod: Pod, patch: Json) -> Json:
 
 
 def _comparable(now: PodStatus, wanted: PodStatus) -> PodStatus:
-    """Return the status in the API, with what others own taken from `wanted`."""
+    """Return the current status, with the fields of other owners copied from `desired`."""
     order = {each.type: i for i, each in enumerate(wanted.conditions)}
     conditions = sorted(now.conditions, key=lambda each: order.get(each.type, len(order)))
     return msgspec.structs.replace(

@@ -17,32 +17,32 @@ DEADLINE_EXCEEDED = PodFailure(
 
 
 def is_sidecar(container: Container) -> bool:
-    """Whether an init container keeps running beside the others."""
+    """Return whether an init container is a sidecar (`restartPolicy: Always`)."""
     return container.restart_policy == "Always"
 
 
 def grace_s(pod: Pod) -> int:
-    """Return how long the containers of a pod that ends may take to stop."""
+    """Return the grace period of a terminating pod."""
     given = pod.metadata.deletion_grace_period_seconds
     return own_grace_s(pod) if given is None else given
 
 
 def own_grace_s(pod: Pod) -> int:
-    """Return how long a container may take to stop while its pod goes on."""
+    """Return the pod's terminationGracePeriodSeconds, or the default."""
     given = pod.spec.termination_grace_period_seconds
     return DEFAULT_GRACE_S if given is None else given
 
 
 def probe_grace_s(pod: Pod, container: Container, failed: Kind) -> int:
-    """Return how long a container may take that a probe condemns: the probe may say so itself."""
+    """Return the grace period after a failed probe; the probe's own setting takes precedence."""
     given = of(container)[failed].termination_grace_period_seconds
     return own_grace_s(pod) if given is None else given
 
 
 def end(seen: Inputs, terminal: str) -> Plan:
-    """Stop what runs, then let go of what a pod holds that is over, or remove all of it."""
+    """Plan a pod's termination: stop its containers, then release its network or remove it."""
     pod = seen.pod
-    if not pod.spec.containers:  # of a pod that the API has forgotten, only the uid is known
+    if not pod.spec.containers:  # an orphaned pod, of which only the UID is known
         return Plan(finished=True)
     most_s = seen.ending.grace_s if seen.ending else None
     if steps := stops(pod, seen.observed, most_s):
@@ -56,9 +56,9 @@ def end(seen: Inputs, terminal: str) -> Plan:
 
 
 def stops(pod: Pod, observed: Observed, most_s: int | None = None) -> tuple[StopContainer, ...]:
-    """End every run: ordinary containers first, then sidecars, the last one first.
+    """Stop all containers: regular ones first, then sidecars in reverse order.
 
-    They share one grace, and begin their pre-stop hooks together.
+    They share one grace period, and their preStop hooks start together.
     """
     running, grace = [run.name for run in observed.running()], grace_s(pod)
     grace = grace if most_s is None else min(grace, most_s)
@@ -76,9 +76,9 @@ def stops(pod: Pod, observed: Observed, most_s: int | None = None) -> tuple[Stop
 
 
 def _outcome(seen: Inputs) -> str:
-    """Return what a deleted pod came to: only one whose containers all did their work succeeded.
+    """Return a deleted pod's terminal phase: Succeeded only if all containers exited with 0.
 
-    Whoever replaces pods once they have ended waits for this.
+    Controllers that replace only terminal pods wait for this phase.
     """
     if seen.pod.status.phase in ("Succeeded", "Failed"):
         return seen.pod.status.phase

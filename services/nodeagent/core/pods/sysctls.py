@@ -18,20 +18,20 @@ SAFE: Final = frozenset(
         *(f"net.ipv4.tcp_{each}" for each in ("fin_timeout", "rmem", "syncookies", "wmem")),
     )
 )
-"""What has no influence on any other pod."""
+"""Sysctls that cannot affect other pods."""
 IPC: Final = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
-"""How the names of settings begin that each IPC namespace has for itself."""
+"""Prefixes of the sysctls that belong to an IPC namespace."""
 NETWORK: Final = ("net.",)
-"""The same of network namespaces."""
+"""Prefixes of the sysctls that belong to a network namespace."""
 
 
 def namespace_of(name: str) -> str:
-    """Return the kind of namespace that has a setting for itself, `ipc` or `net`; else nothing."""
+    """Return a sysctl's namespace, `ipc` or `net`; empty if it is not namespaced."""
     return "ipc" if name.startswith(IPC) else "net" if name.startswith(NETWORK) else ""
 
 
 def forbidden(pod: Pod, allowed: Iterable[str]) -> str:
-    """Return why a node does not take a pod; `allowed`: names, or beginnings of names with `*`."""
+    """Return why a pod's sysctls are forbidden; `allowed` holds names or `prefix*` patterns."""
     context = pod.spec.security_context
     shared = {"ipc": pod.spec.host_ipc, "net": pod.spec.host_network}
     allowed = tuple(allowed)
@@ -45,7 +45,7 @@ def forbidden(pod: Pod, allowed: Iterable[str]) -> str:
 
 
 def normal(name: str) -> str:
-    """Spell a name with dots between its parts, as sysctl(8) does: then slashes stand for dots."""
+    """Normalize a sysctl name to dot separators as sysctl(8) does, swapping dots and slashes."""
     first = next((each for each in name if each in "./"), ".")
     return name if first == "." else name.translate({ord("."): "/", ord("/"): "."})
 

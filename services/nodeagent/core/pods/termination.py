@@ -13,16 +13,16 @@ LOG_LINES_MAX = 80
 
 
 def falls_back_to_log(container: Container, run: ContainerRun, written: bytes) -> bool:
-    """Whether a run's log stands in for the message that it did not write."""
+    """Return whether FallbackToLogsOnError applies to a run."""
     is_wanted = container.termination_message_policy == "FallbackToLogsOnError"
     return is_wanted and not written and run.exit_code != 0 and run.reason != START_ERROR
 
 
 def from_log(pieces: list[bytes]) -> str:
-    """Return the end of a log."""
+    """Return the termination message from the tail of a log."""
     return b"".join(pieces)[-LOG_BYTES_MAX:].decode(errors="replace")
 
 
 def from_file(data: bytes) -> str:
-    """Return the end of the file for it."""
+    """Return the termination message from the tail of its file."""
     return data[-FILE_BYTES_MAX:].decode(errors="replace")

@@ -13,11 +13,11 @@ from ..node.settings import Settings
 from . import thresholds as signals
 
 _KEPT_FREE: Final = {"memory": signals.MEMORY, "ephemeral-storage": signals.NODE_DISK}
-"""Of these so much stays free that no pod has to go."""
+"""The eviction signals whose hard thresholds are subtracted from allocatable."""
 
 
 def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, str]:
-    """Return what pods may request of what there is."""
+    """Return the capacity minus reservations and hard eviction thresholds."""
     found = {}
     for name, amount in capacity.items():
         there = quantity.parse(amount)
@@ -28,7 +28,7 @@ def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, st
 
 
 def reserved(name: str, settings: Settings) -> Decimal:
-    """Return how much of a resource is kept for the node's own programs."""
+    """Return the sum of kubeReserved and systemReserved for a resource."""
     both = (settings.kube_reserved, settings.system_reserved)
     return sum((quantity.parse(each.get(name, "0")) for each in both), Decimal(0))
 

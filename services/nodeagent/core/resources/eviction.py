@@ -31,22 +31,22 @@ RESOURCES: Final[Mapping[str, str]] = {
     signals.IMAGE_INODES: INODES,
     signals.CONTAINER_INODES: INODES,
 }
-"""What there is too little of when a signal is low; otherwise it is storage."""
+"""The resource of each eviction signal; other signals refer to ephemeral storage."""
 _OF_IMAGES: Final = (signals.IMAGE_DISK, signals.IMAGE_INODES, signals.CONTAINER_DISK)
 
 
 @dataclass(frozen=True, slots=True)
 class Eviction:
-    """A pod that has to go."""
+    """The decision to evict one pod."""
 
     pod: Pod
     message: str
     signal: str
-    """The threshold or the limit that it exceeds, as the metric `kubelet_evictions` names it."""
+    """The exceeded threshold or limit, as labelled in the `kubelet_evictions` metric."""
     grace_s: int = IMMEDIATE_GRACE_S
-    """How long it may take to end, at most."""
+    """Upper bound on the pod's grace period."""
     is_disruption: bool = False
-    """The node is to blame, not the pod."""
+    """True for node pressure, False if the pod exceeded its own limit."""
 
 
 def for_pressure(
@@ -58,14 +58,14 @@ def for_pressure(
     *,
     own_image_disk: bool = False,
 ) -> Eviction | None:
-    """Return who goes first for the first threshold; `stats` are by uid."""
+    """Select the pod to evict for the first due threshold; `stats` is keyed by pod UID."""
     if not due:
         return None
     first = due[0]
     resource = RESOURCES.get(first.signal, STORAGE)
 
     def rank(pod: Pod) -> tuple[bool, bool, int, int]:
-        """Return who is not measured first, then who takes more than requested, then priority."""
+        """Order by missing stats, usage above requests, priority, then size of the excess."""
         seen, priority = stats.get(pod.metadata.uid), pod.spec.priority or 0
         if seen is None:
             return False, False, priority, 0
@@ -84,7 +84,7 @@ def for_pressure(
 
 
 def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Eviction | None:
-    """Return the eviction of a pod that keeps more on disk than it may, if it does."""
+    """Return an eviction if the pod exceeds an ephemeral storage limit."""
     if is_critical(pod):
         return None
     volumes = {each.name: each.used_bytes or 0 for each in seen.volumes}
@@ -109,7 +109,7 @@ def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Evi
 
 
 def limits_storage(pod: Pod) -> bool:
-    """Whether it needs looking at what a pod keeps on disk."""
+    """Return whether a pod has ephemeral storage limits to enforce."""
     containers = (*pod.spec.containers, *pod.spec.init_containers)
     return any(STORAGE in each.resources.limits for each in containers) or any(
         each.empty_dir and each.empty_dir.size_limit for each in pod.spec.volumes
@@ -117,7 +117,7 @@ def limits_storage(pod: Pod) -> bool:
 
 
 def _used(seen: PodStats, signal: str, *, own_image_disk: bool) -> int:
-    """Return how much a pod takes of what a signal is about."""
+    """Return a pod's usage of the resource that a signal measures."""
     resource = RESOURCES.get(signal, STORAGE)
     if resource == MEMORY:
         return (seen.memory.working_set_bytes or 0) if seen.memory else 0
@@ -153,7 +153,7 @@ def _message(
 
 
 def _larger(pod: Pod, resource: str, seen: PodStats) -> Iterator[str]:
-    """Yield who of a pod took more than requested."""
+    """Yield messages about the pod and containers whose usage exceeds their requests."""
     common = pod.spec.resources.requests if pod.spec.resources else {}
     if resource == MEMORY and MEMORY in common:
         used = (seen.memory.working_set_bytes or 0) if seen.memory else 0

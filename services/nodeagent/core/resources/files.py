@@ -16,12 +16,12 @@ from .groups import SHARES_MAX, SHARES_MIN, Values
 WEIGHT_MIN, WEIGHT_MAX = 1, 10_000
 NONE_V1, NONE_V2 = "-1", "max"
 UNLIMITED: Final = 1 << 60
-"""A limit above this is none: version 1 spells it as the largest number of whole pages."""
+"""Larger limits mean unlimited: cgroup v1 reports that as the largest page-aligned value."""
 _MICRO: Final = 1000
 
 
 class Setting(NamedTuple):
-    """A text for a file of a control group."""
+    """A value to write to a cgroup interface file."""
 
     controller: str
     file: str
@@ -29,7 +29,7 @@ class Setting(NamedTuple):
 
 
 class DiskIo(NamedTuple):
-    """What a cgroup has read from and written to one block device."""
+    """The I/O counters of a cgroup for one block device."""
 
     device: str
     """MAJOR:MINOR."""
@@ -41,7 +41,7 @@ class DiskIo(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Usage:
-    """Counters of a control group, and what it holds now."""
+    """A cgroup's cumulative counters and current usage."""
 
     cpu_ns: int = 0
     user_ns: int = 0
@@ -52,9 +52,9 @@ class Usage:
     memory_bytes: int = 0
     memory_peak_bytes: int = 0
     memory_limit_bytes: int = 0
-    """0: none."""
+    """0 means unlimited."""
     working_set_bytes: int = 0
-    """What the kernel cannot have back without harm: all but file pages not lately used."""
+    """Memory usage minus inactive file pages."""
     rss_bytes: int = 0
     cache_bytes: int = 0
     mapped_bytes: int = 0
@@ -68,7 +68,7 @@ class Usage:
 
 
 def total(usages: Iterable[Usage]) -> Usage:
-    """Return what several use together, without disk I/O and without a limit."""
+    """Sum several usages, excluding disk I/O and the memory limit."""
     every = list(usages)
     names = {each.name for each in fields(Usage)} - {"disks", "memory_limit_bytes"}
     sums: dict[str, Any] = {name: sum(getattr(each, name) for each in every) for name in names}
@@ -76,7 +76,7 @@ def total(usages: Iterable[Usage]) -> Usage:
 
 
 def weight_of(shares: int) -> int:
-    """Return the weight of version 2 for the shares of version 1: 100 for 1024."""
+    """Convert cgroup v1 CPU shares to a v2 weight; 1024 becomes 100."""
     if shares <= SHARES_MIN:
         return WEIGHT_MIN
     if shares >= SHARES_MAX:
@@ -86,7 +86,7 @@ def weight_of(shares: int) -> int:
 
 
 def settings_v1(values: Values) -> Iterator[Setting]:
-    """Yield what to write, in an order that the kernel takes."""
+    """Yield the cgroup v1 writes, in an order that the kernel accepts."""
     if values.shares is not None:
         yield Setting("cpu", "cpu.shares", str(values.shares))
     if values.quota_us is not None:
@@ -101,7 +101,7 @@ def settings_v1(values: Values) -> Iterator[Setting]:
 
 
 def settings_v2(values: Values) -> Iterator[Setting]:
-    """Yield what to write, in an order that the kernel takes."""
+    """Yield the cgroup v2 writes, in an order that the kernel accepts."""
     if values.shares is not None:
         yield Setting("cpu", "cpu.weight", str(weight_of(values.shares)))
     if values.quota_us is not None:
@@ -133,7 +133,7 @@ READ_V2: Final = (
 
 
 def usage_v1(told: Mapping[str, str], ticks_per_s: int) -> Usage:
-    """Read the files of `READ_V1`, by name; one that is not there tells nothing."""
+    """Parse the contents of the `READ_V1` files; missing ones count as zero."""
     times, throttled = numbers(told.get("cpuacct.stat", "")), numbers(told.get("cpu.stat", ""))
     memory = numbers(told.get("memory.stat", ""))
     used = _number(told.get("memory.usage_in_bytes"))
@@ -163,7 +163,7 @@ def usage_v1(told: Mapping[str, str], ticks_per_s: int) -> Usage:
 
 
 def usage_v2(told: Mapping[str, str]) -> Usage:
-    """Read the files of `READ_V2`, by name; one that is not there tells nothing."""
+    """Parse the contents of the `READ_V2` files; missing ones count as zero."""
     cpu, memory = numbers(told.get("cpu.stat", "")), numbers(told.get("memory.stat", ""))
     used, events = _number(told.get("memory.current")), numbers(told.get("memory.events", ""))
     return Usage(
@@ -213,7 +213,7 @@ def _disks_v2(text: str) -> Iterator[DiskIo]:
 
 
 def numbers(text: str) -> dict[str, int]:
-    """Read lines of a name and a number."""
+    """Parse `name number` lines."""
     pairs = (line.split() for line in text.splitlines())
     return {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].isdigit()}
 

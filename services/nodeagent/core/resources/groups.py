@@ -24,7 +24,7 @@ BURSTABLE, BEST_EFFORT = "burstable", "besteffort"
 SHARES_MIN, SHARES_MAX = 2, 1 << 18
 SHARES_OF_CPU: Final = 1024
 QUOTA_MIN_US: Final = 1000
-"""The kernel takes no less."""
+"""The kernel's minimum."""
 PERIOD_US: Final = 100_000
 MILLI: Final = 1000
 _HUGE: Final = "hugepages-"
@@ -32,41 +32,41 @@ _HUGE: Final = "hugepages-"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Values:
-    """Settings of one control group; None leaves one as it is."""
+    """The settings of one cgroup; None leaves a setting unchanged."""
 
     shares: int | None = None
-    """Of the processors when all are busy, beside its siblings'."""
+    """CPU weight relative to sibling cgroups."""
     quota_us: int | None = None
-    """Processor time in each period; 0: no limit."""
+    """CPU time per period; 0 means unlimited."""
     period_us: int = PERIOD_US
     memory_bytes: int | None = None
     """0: no limit."""
     end_together: bool = False
-    """Who is ended for want of memory takes the others of its group along; version 2 only."""
+    """memory.oom.group: an OOM kill takes all of the cgroup's processes. Cgroup v2 only."""
     pids: int | None = None
     """0: no limit."""
     huge_bytes: Mapping[str, int] = field(default_factory=dict)
-    """Limits of huge pages by their size, as `2MB`."""
+    """Huge page limits by page size, such as `2MB`."""
 
 
 def shares_of(milli: int) -> int:
-    """Return the weight of so many thousandths of a processor."""
+    """Convert millicores to CPU shares."""
     return min(max(milli * SHARES_OF_CPU // MILLI, SHARES_MIN), SHARES_MAX)
 
 
 def quota_of(milli: int, period_us: int = PERIOD_US) -> int:
-    """Return the processor time of a period; more than the machine has is allowed."""
+    """Convert millicores to a CFS quota, which may exceed the host's capacity."""
     return max(milli * period_us // MILLI, QUOTA_MIN_US) if milli else 0
 
 
 def pod_path(pod: Pod) -> str:
-    """Return the group of a pod below the node's root."""
+    """Return a pod's cgroup path relative to the node's root cgroup."""
     parts = {"Burstable": (BURSTABLE,), "BestEffort": (BEST_EFFORT,)}.get(qos_class(pod), ())
     return "/".join((PODS, *parts, f"pod{pod.metadata.uid}"))
 
 
 def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
-    """Return the settings of a pod's group: the sums of its containers, or its own."""
+    """Return a pod's cgroup settings, from pod-level resources or its containers' sums."""
     requests, limits = requested(pod.spec), limited(pod.spec)
     return Values(
         shares=shares_of(requests.get(CPU, 0)),
@@ -79,7 +79,6 @@ def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
 
 
 def container_values(limits: Limits, period_us: int = PERIOD_US) -> Values:
-    """Return the settings of a container's group."""
     return Values(
         shares=shares_of(limits.cpu_request_milli),
         quota_us=quota_of(limits.cpu_milli, period_us),
@@ -90,7 +89,7 @@ def container_values(limits: Limits, period_us: int = PERIOD_US) -> Values:
 
 
 def class_values(pods: Iterable[Pod]) -> Mapping[str, Values]:
-    """Return the settings of the classes that have a group of their own, for the pods there are."""
+    """Return the settings of the Burstable and BestEffort cgroups for these pods."""
     burstable = (each for each in pods if qos_class(each) == "Burstable")
     milli = sum(requested(each.spec).get(CPU, 0) for each in burstable)
     return {

@@ -17,9 +17,9 @@ NODE_CRITICAL: Final = 2_000_001_000
 
 
 def oom_score(pod: Pod, container: Container, memory_bytes: int) -> int:
-    """Return the adjustment of a container's score on a machine with so much memory.
+    """Return a container's oom_score_adj on a host with `memory_bytes` of memory.
 
-    Who requests much of it may use much of it before its turn comes.
+    A larger memory request gives a lower score.
     """
     kind = qos_class(pod)
     if (pod.spec.priority or 0) >= NODE_CRITICAL or kind == "Guaranteed":
@@ -37,7 +37,7 @@ def _request(container: Container) -> int:
 
 
 def _spare(pod: Pod) -> int:
-    """Return what a pod requests as a whole beyond its containers, for each of them."""
+    """Return each container's share of the pod-level memory request beyond their own."""
     if pod.spec.resources is None or MEMORY not in pod.spec.resources.requests:
         return 0
     containers = [*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)]

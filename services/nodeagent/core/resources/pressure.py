@@ -1,8 +1,8 @@
 """Node pressure: which thresholds are met, since when, and whether to evict pods. Pure.
 
-A condition is told as soon as a threshold is met, and for a while after it no longer is. Pods go
-once a threshold has been met for as long as its grace says, until more is available again than the
-threshold wants. Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
+A condition is reported as soon as a threshold is met, and for a transition period afterwards. Pods
+are evicted once a threshold has been met for its grace period, until the minimum reclaim is
+reached. Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,13 +21,13 @@ CONDITIONS: Final[Mapping[str, str]] = {
     signals.PODS_MEMORY: MEMORY,
     signals.PIDS: PIDS,
 }
-"""What a node says of itself when a signal is low; all others are of disks."""
+"""The node condition of each eviction signal; other signals map to DiskPressure."""
 ALL_PODS: Final = "pods"
-"""The system container that is all pods together."""
+"""The system container that aggregates all pods."""
 
 
 class Availability(NamedTuple):
-    """What is available of something, and what there is."""
+    """The available amount and the capacity of a resource."""
 
     available: int
     capacity: int
@@ -35,19 +35,19 @@ class Availability(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Pressure:
-    """What is known from one look at a node to the next."""
+    """The pressure state that carries over between evaluations."""
 
     under: frozenset[str] = frozenset()
-    """The conditions to tell."""
+    """The node conditions to report."""
     due: tuple[Threshold, ...] = ()
-    """For their sake pods have to go, the first one first."""
+    """The thresholds that require eviction, most urgent first."""
     met_since_s: Mapping[Threshold, float] = field(default_factory=dict)
     under_at_s: Mapping[str, float] = field(default_factory=dict)
     """When a condition was last true."""
 
 
 def observe(node: NodeStats) -> Mapping[str, Availability]:
-    """Return what is left of everything that is known, by signal."""
+    """Return the availability of each signal that has statistics."""
     found: dict[str, Availability] = {}
     if node.memory is not None and node.memory.available_bytes is not None:
         available, used = node.memory.available_bytes, node.memory.working_set_bytes or 0
@@ -75,7 +75,7 @@ def look(
     now_s: float,
     transition_s: float,
 ) -> Pressure:
-    """Return how a node is now, after how it was."""
+    """Evaluate the thresholds and return the next pressure state."""
     met = [each for each in thresholds if _is_met(each, left)]
     met += [each for each in before.due if each not in met and _is_met(each, left, reclaim=True)]
     since = {each: before.met_since_s.get(each, now_s) for each in met}
@@ -91,12 +91,12 @@ def look(
 
 
 def is_enough(thresholds: Iterable[Threshold], left: Mapping[str, Availability]) -> bool:
-    """Whether enough is available again for no pod to have to go."""
+    """Return whether no threshold is met, including its minimum reclaim."""
     return not any(_is_met(each, left, reclaim=True) for each in thresholds)
 
 
 def condition_of(threshold: Threshold) -> str:
-    """Return what a node says when a threshold is met."""
+    """Return the node condition for a threshold."""
     return CONDITIONS.get(threshold.signal, DISK)
 
 
@@ -118,5 +118,5 @@ def _disk(fs: FsStats | None, of_bytes: str, of_inodes: str) -> Mapping[str, Ava
 def _parts(fs: FsStats, of_bytes: str, of_inodes: str) -> Iterator[tuple[str, Availability]]:
     if fs.available_bytes is not None and fs.capacity_bytes is not None:
         yield of_bytes, Availability(fs.available_bytes, fs.capacity_bytes)
-    if fs.inodes_free is not None and fs.inodes:  # some file systems make them as needed
+    if fs.inodes_free is not None and fs.inodes:  # some file systems allocate inodes dynamically
         yield of_inodes, Availability(fs.inodes_free, fs.inodes)

@@ -13,11 +13,11 @@ _NANOS_OF_MICRO: Final = 1000
 _NONE: Final = PsiData(total=0, avg10=0.0, avg60=0.0, avg300=0.0)
 
 Stalls = Mapping[str, PsiStats]
-"""By what was waited for; what the kernel does not tell is missing."""
+"""Keyed by resource; resources that the kernel does not report are absent."""
 
 
 def stalls_of(told: Mapping[str, str]) -> Stalls:
-    """Read the kernel's files, by kind; an empty one tells nothing."""
+    """Parse the contents of the pressure files by resource, skipping empty ones."""
     return {kind: _read(text) for kind, text in told.items() if text}
 
 

@@ -4,21 +4,20 @@ from typing import NamedTuple
 
 
 class DiskUsage(NamedTuple):
-    """What somebody keeps on a disk."""
+    """Bytes and inodes in use."""
 
     bytes: int = 0
     inodes: int = 0
 
     def plus(self, other: "DiskUsage") -> "DiskUsage":
-        """Return both together."""
         return DiskUsage(self.bytes + other.bytes, self.inodes + other.inodes)
 
 
 class Storage(NamedTuple):
-    """What a container keeps on the node's disk."""
+    """A container's disk usage."""
 
     layer: DiskUsage = DiskUsage()
-    """What it wrote outside its volumes."""
+    """The writable layer."""
     logs: DiskUsage = DiskUsage()
 
 
@@ -27,6 +26,6 @@ class Disk(NamedTuple):
 
     size_bytes: int
     free_bytes: int
-    """For those who are not root."""
+    """Available to non-root users."""
     inodes: int
     inodes_free: int

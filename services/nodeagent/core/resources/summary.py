@@ -40,7 +40,7 @@ KIB: Final = 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Container:
-    """What a running container takes."""
+    """The measured usage of a running container."""
 
     name: str
     started_at: datetime
@@ -51,35 +51,35 @@ class Container:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measures:
-    """What a pod takes beside what each of its containers does."""
+    """The measured usage of a pod."""
 
     containers: tuple[Container, ...]
     usage: Usage | None = None
-    """Of its control group; None: the sum of its containers."""
+    """From the pod's cgroup; if None, the containers' usage is summed."""
     network: NetworkStats | None = None
     stalls: Stalls = field(default_factory=dict)
     volumes: Mapping[str, DiskUsage] = field(default_factory=dict)
     in_memory: frozenset[str] = frozenset()
-    """Volumes that are on no disk."""
+    """Names of memory-backed volumes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
-    """What the node has, and what is left of it."""
+    """The measured capacity and usage of the node."""
 
     name: str
     booted_at: datetime
     meminfo: Mapping[str, int]
-    """In KiB, as /proc/meminfo has it."""
+    """The values of /proc/meminfo, in KiB."""
     pids: int
     pids_max: int
     disk: Disk
     image_disk: Disk | None = None
-    """None: the same."""
+    """None if images are on `disk`."""
     pods: Usage | None = None
-    """What all pods together take."""
+    """The total usage of all pods."""
     pods_memory_bytes: int = 0
-    """What they may take."""
+    """The memory limit of all pods together."""
 
 
 def node_stats(
@@ -92,7 +92,7 @@ def node_stats(
     network: NetworkStats | None = None,
     stalls: Stalls | None = None,
 ) -> NodeStats:
-    """Return what the node uses as a whole."""
+    """Build the node's part of the Summary."""
     kib, waits = node.meminfo, stalls or {}
     size, free = kib["MemTotal"], kib.get("MemFree", 0)
     available = kib.get("MemAvailable", free)
@@ -129,7 +129,7 @@ def node_stats(
 
 
 def pod_stats(pod: Pod, seen: Measures, disk: Disk, at: datetime) -> PodStats:
-    """Return what a pod uses."""
+    """Build a pod's part of the Summary."""
     meta = pod.metadata
     whole = seen.usage or total(each.usage for each in seen.containers)
     kept = [each for container in seen.containers for each in container.storage]

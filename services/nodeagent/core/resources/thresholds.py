@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 MEMORY: Final = "memory.available"
 PODS_MEMORY: Final = "allocatableMemory.available"
-"""What all pods together may take, less what they take; it has the threshold of `MEMORY`."""
+"""Allocatable memory minus the usage of all pods; it shares the threshold of `MEMORY`."""
 PIDS: Final = "pid.available"
 NODE_DISK: Final = "nodefs.available"
 NODE_INODES: Final = "nodefs.inodesFree"
@@ -37,31 +37,30 @@ _NANOS: Final = 1e9
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """So much, or such a part of all there is."""
+    """An absolute quantity, or a fraction of the capacity."""
 
     units: int = 0
     """Bytes, inodes or processes."""
     share: float = 0.0
 
     def of(self, capacity: int) -> int:
-        """Return how much it is where there is `capacity`."""
+        """Return the absolute amount for a given capacity."""
         return int(capacity * self.share) if self.share else self.units
 
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
-    """Too little is available once a signal is below `least`."""
+    """An eviction threshold, which is met when the signal falls below `minimum`."""
 
     signal: str
     least: Amount
     grace_s: float = 0.0
-    """How long that may last; 0: pods go at once, and get no time to end."""
+    """How long the threshold must be met; 0 evicts at once, without a pod grace period."""
     reclaim: Amount = Amount()
-    """How much more than `least` must be available again before it is enough."""
+    """evictionMinimumReclaim: the margin above `minimum` at which eviction stops."""
 
     @property
     def is_hard(self) -> bool:
-        """Whether pods go at once."""
         return not self.grace_s
 
 
@@ -71,7 +70,7 @@ def thresholds(
     graces: Mapping[str, str],
     reclaims: Mapping[str, str],
 ) -> tuple[Threshold, ...]:
-    """Read thresholds as a KubeletConfiguration has them. Raises ValueError, naming the field."""
+    """Parse the eviction settings of a KubeletConfiguration. ValueError names the field."""
     waits = dict(_graces(graces))
     reclaimed = {
         signal: _amount("evictionMinimumReclaim", signal, text) for signal, text in reclaims.items()

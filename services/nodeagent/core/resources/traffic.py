@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from ..node.stats import InterfaceStats, NetworkStats
 
 IGNORED: Final = ("lo", "veth", "docker", "pyb")
-"""Interfaces whose names begin so lead to pods, or nowhere. Source: cAdvisor, but for ours."""
+"""Prefixes of loopback and pod-side interfaces. Source: cAdvisor, plus `pyb`."""
 
 DEFAULT_INTERFACE: Final = "eth0"
 
@@ -26,7 +26,7 @@ class Traffic(NamedTuple):
 
 
 def traffic_of(text: str) -> list[Traffic]:
-    """Read a /proc/PID/net/dev."""
+    """Parse /proc/PID/net/dev."""
     found = []
     for line in text.splitlines()[2:]:
         name, _, numbers = line.partition(":")
@@ -37,7 +37,7 @@ def traffic_of(text: str) -> list[Traffic]:
 
 
 def network_of(text: str, at: datetime) -> NetworkStats | None:
-    """Return what a /proc/PID/net/dev tells, for a Summary; None if nothing leads out."""
+    """Convert /proc/PID/net/dev to Summary stats; None if all interfaces are ignored."""
     traffic = traffic_of(text)
     if not traffic:
         return None

@@ -1,7 +1,7 @@
 """Addresses of simulated nodes and their pods. Pure.
 
-They are in the loopback network, beside those of rootless clusters: whoever calls one never
-leaves this machine. Each node has a /24, whose first address is its own.
+They are in the loopback range, next to those of rootless clusters, so traffic to them never leaves
+the host. Each node has a /24 and uses its first address.
 """
 
 from ipaddress import IPv4Address, IPv4Network, ip_network
@@ -10,13 +10,13 @@ from typing import Final
 NETWORK: Final = IPv4Network("127.32.0.0/11")
 BLOCK_BITS: Final = 8
 PODS_MAX: Final = (1 << BLOCK_BITS) - 3
-"""Without the first and the last address, and the node's own."""
+"""Excludes the network, broadcast and node addresses."""
 NODES_MAX: Final = NETWORK.num_addresses >> BLOCK_BITS
 _FREE: Final = ((1 << PODS_MAX) - 1) << 2
 
 
 class Block:
-    """The addresses of one node."""
+    """The pod CIDR of one node, and its allocated addresses."""
 
     __slots__ = ("_first", "_last", "_used", "number")
 
@@ -28,20 +28,18 @@ class Block:
 
     @property
     def cidr(self) -> str:
-        """Return all of them."""
         return f"{IPv4Address(self._first)}/{32 - BLOCK_BITS}"
 
     @property
     def node_ip(self) -> str:
-        """Return the node's own."""
         return str(IPv4Address(self._first + 1))
 
     def address(self, offset: int) -> str:
-        """Return the address of a pod by what `take` returned."""
+        """Return the address at an offset returned by `take`."""
         return str(IPv4Address(self._first + offset))
 
     def take(self) -> int:
-        """Return a free address, as its offset: the next one. Raises LookupError."""
+        """Allocate the next free address and return its offset. Raises LookupError."""
         free = _FREE & ~self._used
         if not free:
             raise LookupError(f"no address is left in {self.cidr}")
@@ -51,7 +49,7 @@ class Block:
         return self._last
 
     def keep(self, address: str) -> int | None:
-        """Note that a pod has an address; return its offset, None if it is not one of these."""
+        """Mark an address as used and return its offset; None if it is outside this block."""
         if ":" in address:
             return None
         offset = int(IPv4Address(address)) - self._first
@@ -66,7 +64,7 @@ class Block:
 
 
 class Blocks:
-    """Which nodes have which addresses."""
+    """Allocates address blocks to nodes."""
 
     def __init__(self) -> None:
         self._of: dict[str, Block] = {}
@@ -77,13 +75,13 @@ class Blocks:
         return node in self._of
 
     def get(self, node: str) -> Block | None:
-        """Return those of a node; None: it is not ours."""
+        """Return a node's block; None if this process does not simulate the node."""
         return self._of.get(node)
 
     def take(self, node: str, cidr: str = "") -> Block:
-        """Return those of a new node: those that it says it has, or free ones.
+        """Allocate a block to a new node, preferring `cidr`.
 
-        Raises LookupError when none are left.
+        Raises LookupError when none is left.
         """
         number = _number_of(cidr)
         if number is None or number in self._taken:
@@ -93,7 +91,7 @@ class Blocks:
         return block
 
     def give_back(self, node: str) -> None:
-        """Free those of a node that is gone."""
+        """Free the block of a deleted node."""
         if block := self._of.pop(node, None):
             self._taken.discard(block.number)
 
@@ -106,7 +104,7 @@ class Blocks:
 
 
 def _number_of(cidr: str) -> int | None:
-    """Return which block this is; None: none of ours."""
+    """Return the block number of a CIDR; None if it is not a block of `NETWORK`."""
     network = ip_network(cidr, strict=False) if cidr else None
     if not isinstance(network, IPv4Network) or network.prefixlen != 32 - BLOCK_BITS:
         return None

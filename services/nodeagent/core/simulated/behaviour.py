@@ -1,6 +1,6 @@
 """The behaviour of simulated pods, from a file's matching rules and from pod annotations.
 
-Pure. A value may be a range, `1s..5s`: each pod has its own in it, always the same one.
+Pure. A value may be a range such as `1s..5s`; each pod gets a stable value within it.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -16,7 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
 
 PREFIX: Final = "simulated.pybernetes.io/"
-"""Of annotations; after it come the names of the fields of PodBehaviour."""
+"""The annotation prefix, followed by a field name of PodBehaviour."""
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
 _CACHED_MAX: Final = 4_096
@@ -24,17 +24,16 @@ _CACHED_MAX: Final = 4_096
 
 
 class Span(tuple[float, float]):
-    """A value, or a range from which each pod has one."""
+    """A single value, or a range from which each pod gets one."""
 
     __slots__ = ()
 
     @property
     def is_range(self) -> bool:
-        """Whether pods differ in it."""
         return self[0] != self[1]
 
     def of(self, pod: Pod) -> float:
-        """Return the value that a pod has."""
+        """Return the pod's value, derived from its UID."""
         low, high = self
         if not self.is_range:
             return low
@@ -42,45 +41,45 @@ class Span(tuple[float, float]):
 
 
 class Seconds(Span):
-    """Written as durations: `1m30s`."""
+    """Durations, such as `1m30s`."""
 
 
 class Cores(Span):
-    """Written as a quantity: `250m`."""
+    """CPU quantities, such as `250m`."""
 
 
 class Bytes(Span):
-    """Written as a quantity: `100Mi`."""
+    """Memory quantities, such as `100Mi`."""
 
 
 class PodBehaviour(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the containers of a pod do."""
+    """The configured behaviour of a pod's containers."""
 
     starts: Seconds = Seconds((0, 0))
-    """How long they take to start."""
+    """Time until the containers start."""
     ready: Seconds = Seconds((0, 0))
-    """How long they then take to be ready."""
+    """Time from start until ready."""
     lasts: Seconds | None = None
-    """How long they run; None: until they are stopped."""
+    """Run time; None runs until stopped."""
     stops: Seconds = Seconds((0, 0))
-    """How long they take to stop when the pod is deleted, as far as its grace allows."""
+    """Time to stop when the pod is deleted, capped by the grace period."""
     exits: int = 0
-    """With which code."""
+    """The exit code."""
     fails: str = ""
-    """The reason for which they do not start at all: `ErrImagePull`, say."""
+    """A waiting reason, such as `ErrImagePull`, that prevents the containers from starting."""
     cpu: Cores = Cores((0, 0))
-    """How many processors they take together."""
+    """Total CPU usage of the containers, in cores."""
     memory: Bytes = Bytes((0, 0))
     logs: str = ""
 
 
 class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What pods do that match it."""
+    """The behaviour of the pods that match a namespace and label selector."""
 
     namespace: str = ""
     selector: str = ""
     load: Cores | None = None
-    """How many processors all of them take together, however many they are; in place of `cpu`."""
+    """Total CPU usage shared by all matching pods; replaces `cpu`."""
 
     def __post_init__(self) -> None:
         try:
@@ -91,7 +90,6 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
             raise ValueError("load: must be a single value, the total for all pods")
 
     def matches(self, pod: Pod) -> bool:
-        """Whether it is about a pod."""
         meta = pod.metadata
         is_there = self.namespace in ("", meta.namespace)
         return is_there and _selector(self.selector).matches(meta.labels)
@@ -99,7 +97,7 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Behaviour:
-    """What one pod does."""
+    """The resolved behaviour of one pod."""
 
     starts_after_s: float = 0.0
     ready_after_s: float = 0.0
@@ -112,12 +110,12 @@ class Behaviour:
     cpu: float = 0.0
     memory_bytes: int = 0
     load: int | None = None
-    """Which rule's load it shares, by its index; None: it takes `cpu`."""
+    """Index of the rule whose load the pod shares; None uses `cpu`."""
     logs: str = ""
 
 
 def behaviour_of(pod: Pod, rules: Iterable[Rule]) -> Behaviour:
-    """Return what a pod does: the first rule that matches counts, and annotations before it."""
+    """Resolve a pod's behaviour from the first matching rule, overridden by annotations."""
     index, rule = next((each for each in enumerate(rules) if each[1].matches(pod)), (-1, _USUAL))
     said = pod.metadata.annotations
     own = tuple(sorted((key, said[key]) for key in said if key.startswith(PREFIX)))
@@ -140,7 +138,7 @@ def behaviour_of(pod: Pod, rules: Iterable[Rule]) -> Behaviour:
 
 
 def convert(type_: type, value: Any) -> Any:
-    """Read the types of this file, as msgspec wants it. Raises ValueError."""
+    """The msgspec `dec_hook` for the Span types. Raises ValueError."""
     low, _, high = str(value).partition("..")
     ends = [_PARSERS[type_](end) for end in (low, high or low)]
     if not 0 <= ends[0] <= ends[1]:
@@ -149,7 +147,7 @@ def convert(type_: type, value: Any) -> Any:
 
 
 def named(error: msgspec.ValidationError) -> str:
-    """Return what is wrong, behind the name of the field."""
+    """Format a validation error as `field: message`."""
     text, _, path = str(error).partition(" - at `$")
     path = path.rstrip("`").removeprefix(".")
     return f"{path}: {text}" if path else text
@@ -162,7 +160,7 @@ def _selector(text: str) -> labels.Selector:
 
 @lru_cache(maxsize=_CACHED_MAX)
 def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
-    """Return a rule with what annotations say instead. Raises ValueError."""
+    """Return a rule with the annotations applied. Raises ValueError."""
     if not annotations:
         return rule
     given: Mapping[str, str] = {key.removeprefix(PREFIX): value for key, value in annotations}

@@ -1,7 +1,7 @@
 """The lifecycle of a simulated pod: its current status, and when that next changes. Pure.
 
-A node agent's own decisions, on containers that are only values. All that was is in the pod's
-status: nothing is remembered here, so whoever starts anew goes on where it was.
+It runs the real agent's decisions on in-memory containers. All state is in the pod's status, so a
+restarted process resumes where the previous one stopped.
 """
 
 from collections.abc import Iterator
@@ -35,15 +35,15 @@ from .behaviour import Behaviour
 from .observed import begun, containers_of, observed_of
 
 TERMINATED: Final = 143
-"""The exit code of a program that ends by SIGTERM."""
+"""The exit code after SIGTERM."""
 _READY: Final = ("Ready", "ContainersReady")
-"""Conditions that others change, too."""
+"""Conditions that other components also write."""
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a pod is."""
+    """The IP addresses of a pod and its node."""
 
     ip: str
     node_ip: str
@@ -51,23 +51,23 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Life:
-    """How a pod is, and how it goes on."""
+    """A simulated pod's status, and when it next changes."""
 
     status: PodStatus
     is_gone: bool = False
-    """It is deleted, and nothing of it is left."""
+    """The pod is deleted and fully cleaned up."""
     changes_at: datetime | None = None
-    """None: not by itself."""
+    """None if no change is scheduled."""
 
 
 def is_over(status: PodStatus) -> bool:
-    """Whether a pod has come to its end, and nothing of it runs."""
+    """Return whether a pod is in a terminal phase with no running containers."""
     is_running = any(each.state.running for each in status.container_statuses)
     return status.phase in ("Succeeded", "Failed") and not is_running
 
 
 def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
-    """Whether a pod is ready and runs on, or is over: as most pods are, most of the time."""
+    """Return whether a pod is terminal, or ready with no change ahead: the common case."""
     meta, spec, said = pod.metadata, pod.spec, pod.status
     if meta.deletion_timestamp is not None:
         return False
@@ -84,7 +84,7 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
 
 
 def live(pod: Pod, behaviour: Behaviour, place: Place, now: datetime) -> Life:
-    """Return what has become of a pod by `now`."""
+    """Advance a pod's simulation to `now`."""
     observed = observed_of(pod)
     failures = _failures(pod, behaviour)
     while True:
@@ -106,12 +106,12 @@ def live(pod: Pod, behaviour: Behaviour, place: Place, now: datetime) -> Life:
 
 
 def _steps(plan: Plan) -> list[Step]:
-    """Return what is to be done; addresses are the shell's."""
+    """Return the steps to simulate; the caller releases addresses."""
     return [step for step in plan.steps if not isinstance(step, ReleaseNetwork)]
 
 
 def _due(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
-    """Return when the plan can be carried out: starting takes its time, and so does stopping."""
+    """Return when the plan's steps complete, given the start and stop delays."""
     asked_at = pod.metadata.deletion_timestamp
     if any(isinstance(step, CreateSandbox) for step in plan.steps):
         return (pod.status.start_time or now) + timedelta(seconds=behaviour.starts_after_s)
@@ -123,13 +123,13 @@ def _due(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
 
 
 def _hooks_s(pod: Pod) -> int:
-    """Return how long containers sleep before they are told to stop."""
+    """Return the duration of the longest preStop sleep hook."""
     hooks = [each.lifecycle.pre_stop for each in pod.spec.containers if each.lifecycle]
     return max((hook.sleep.seconds for hook in hooks if hook and hook.sleep), default=0)
 
 
 def _performed(pod: Pod, observed: Observed, step: Step, place: Place, now: datetime) -> Observed:
-    """Return what there is after a step."""
+    """Apply a step to the observed state."""
     match step:
         case CreateSandbox():
             return replace(observed, sandbox=Sandbox(place.ip))
@@ -150,7 +150,7 @@ def _performed(pod: Pod, observed: Observed, step: Step, place: Place, now: date
 
 
 def _aged(pod: Pod, observed: Observed, behaviour: Behaviour, now: datetime) -> Observed:
-    """End the containers whose time has come."""
+    """Exit the containers whose run time has elapsed."""
     for run, ends_at, exit_code in _ends(pod, observed, behaviour):
         if ends_at <= now:
             observed = _with(observed, _ended(run, ends_at, exit_code))
@@ -160,7 +160,7 @@ def _aged(pod: Pod, observed: Observed, behaviour: Behaviour, now: datetime) -> 
 def _ends(
     pod: Pod, observed: Observed, behaviour: Behaviour
 ) -> Iterator[tuple[ContainerRun, datetime, int]]:
-    """Yield the running containers that will end by themselves, when, and with which exit code."""
+    """Yield (run, exit time, exit code) for the running containers that exit on their own."""
     inits = {each.name for each in pod.spec.init_containers if not is_sidecar(each)}
     mains = {each.name for each in pod.spec.containers}
     for run in observed.running():
@@ -172,7 +172,7 @@ def _ends(
 
 
 def _turns(pod: Pod, observed: Observed, behaviour: Behaviour) -> Iterator[datetime]:
-    """Yield when containers become ready, and when they end."""
+    """Yield the times at which containers become ready or exit."""
     for run in observed.running():
         yield run.started_at + timedelta(seconds=behaviour.ready_after_s)
     for _, ends_at, _ in _ends(pod, observed, behaviour):
@@ -184,7 +184,7 @@ def _ended(run: ContainerRun, at: datetime, exit_code: int) -> ContainerRun:
 
 
 def _with(observed: Observed, run: ContainerRun) -> Observed:
-    """Put in a newer form of a run, or a newer run; the last two are kept."""
+    """Add or replace a run, keeping the last two."""
     before = [each for each in observed.runs.get(run.name, ()) if each.attempt != run.attempt]
     return replace(observed, runs={**observed.runs, run.name: (*before[-1:], run)})
 
@@ -195,7 +195,7 @@ def _health(run: ContainerRun, behaviour: Behaviour, now: datetime) -> Health:
 
 
 def _failures(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
-    """Return why containers cannot be started: for ever, unless the pod is told otherwise."""
+    """Return the configured start failures, which last until the behaviour changes."""
     if behaviour.fails is None:
         return {}
     failure = Failure(*behaviour.fails, retry_at=_NEVER)
@@ -203,7 +203,7 @@ def _failures(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
 
 
 def _backoffs(observed: Observed) -> dict[str, Backoff]:
-    """Return how long each container waits before it is started again: that grows every time."""
+    """Return each container's restart backoff, derived from its restart count."""
     return {name: Backoff(_delay_s(runs[-1].attempt)) for name, runs in observed.runs.items()}
 
 
