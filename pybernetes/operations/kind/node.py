@@ -20,7 +20,7 @@ from pybernetes.machinery.host_ports import Claim
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
-from pybernetes.services.nodeagent.core.pods.status import difference
+from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
 
@@ -110,7 +110,7 @@ class KindNode:
             found = pods.get(NAMESPACE, pod.metadata.name)
             mirror = found if found is not None and mirrors(found, pod) else None
             wanted = status_of(mirror or pod, self._processes[name], self._node_ip, now)
-            if mirror is None or difference(mirror, wanted):
+            if mirror is None or status_patch(mirror, wanted):
                 is_current = False
                 await reporter.tell(pod, wanted)
         return is_current

@@ -23,7 +23,7 @@ from ..core.node.report import memory_of
 from ..core.node.settings import Settings
 from ..core.pods.admission import is_terminal
 from ..core.pods.observed import ContainerRun, Limits
-from ..core.pods.resize import held, is_pending
+from ..core.pods.resize import is_pending, with_effective_resources
 from ..core.resources.allocatable import reserved
 from ..core.resources.files import Usage
 from ..core.resources.groups import (
@@ -198,7 +198,7 @@ class PodGroups:
         self._update_qos_shares(pods)
         for pod in pods:
             if self._synced.get(pod.metadata.uid) != versions[pod.metadata.uid]:
-                self.follow(held(pod))
+                self.follow(with_effective_resources(pod))
         self._synced = versions
 
     def _update_qos_shares(self, pods: Iterable[Pod]) -> None:

@@ -39,7 +39,7 @@ class AddressPool:
         self.is_known = True
         self.on_change()
 
-    def give_back(self, uid: str) -> None:
+    def release(self, uid: str) -> None:
         """Free the address of a pod that is gone."""
         if self._by_pod.pop(uid, None) is not None:
             self.on_change()

@@ -124,7 +124,7 @@ class Evictions:
         left = pressure.observe(await self._statistics.node())
         before, now_s = self._pressure, self._clock.monotonic_s()
         transition_s = self._settings.eviction_pressure_transition_period
-        self._pressure = pressure.look(before, self._thresholds, left, now_s, transition_s)
+        self._pressure = pressure.evaluate(before, self._thresholds, left, now_s, transition_s)
         if self._pressure.under != before.under:
             log.warning("node pressure changed", under=" ".join(sorted(self._pressure.under)))
             self.on_change()
@@ -142,7 +142,7 @@ class Evictions:
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
         own_disk = self._statistics.has_image_disk
         found = (
-            eviction.for_limits(pod, seen, own_image_disk=own_disk)
+            eviction.for_limits(pod, seen, has_image_fs=own_disk)
             for pod in pods
             if (seen := stats.get(pod.metadata.uid)) is not None
         )
@@ -161,13 +161,13 @@ class Evictions:
         if resource in (eviction.STORAGE, eviction.INODES):
             await self._images.remove_unused()
             left = pressure.observe(await self._statistics.node())
-            if pressure.is_enough(self._thresholds, left):
+            if pressure.is_relieved(self._thresholds, left):
                 return ()
         pods = [each.pod for each in workers.values()]
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
         grace_s = self._settings.eviction_max_pod_grace_period
         own_disk = self._statistics.has_image_disk
-        found = eviction.for_pressure(due, left, pods, stats, grace_s, own_image_disk=own_disk)
+        found = eviction.for_pressure(due, left, pods, stats, grace_s, has_image_fs=own_disk)
         if found is None:
             log.warning("no pod can be evicted", resource=resource)
             self._reclaim_at_s = self._clock.monotonic_s() + STUCK_S

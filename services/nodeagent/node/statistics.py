@@ -21,7 +21,7 @@ from ..core.node.usage import NANOS, Run
 from ..core.resources.files import Usage, numbers, total
 from ..core.resources.psi import KINDS, stalls_of
 from ..core.resources.storage import Disk, DiskUsage, Storage
-from ..core.resources.summary import Container, Measures, Node, node_stats, pod_stats
+from ..core.resources.summary import Container, Node, PodMeasurements, node_stats, pod_stats
 from ..core.resources.traffic import network_of
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
@@ -145,7 +145,7 @@ class Statistics:
         volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in held.items()}
         in_memory = (each for each in pod.spec.volumes if each.empty_dir and each.empty_dir.medium)
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
-        seen = Measures(
+        seen = PodMeasurements(
             containers=containers,
             usage=self.usage_of_pod(pod),
             network=_network(pid, now) if has_network else None,

@@ -19,11 +19,11 @@ from ..core.pods import environment as env
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
-from ..core.pods.resize import held, limits_of, too_small
+from ..core.pods.resize import limits_of, memory_decrease_error, with_effective_resources
 from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import Backoff
 from ..core.pods.security import security_of
-from ..core.pods.stop_order import own_grace_s
+from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
 from ..core.volumes.ephemeral import every, target_of
 from ..devices.pods import PodDevices
@@ -87,7 +87,7 @@ class PodActions:
             if self.policies is not None:
                 await self.policies.wait(pod, ip)
         try:
-            cgroup = await in_thread(self.groups.make, held(pod))
+            cgroup = await in_thread(self.groups.make, with_effective_resources(pod))
         except OSError as error:
             text = f"unable to ensure pod container exists: {error}"
             raise StartError("FailedCreatePodContainer", text) from error
@@ -157,7 +157,7 @@ class PodActions:
         if after is not None and not await self._hook(pod, container, after, ip):
             text = "PostStartHook failed"
             self.event(pod, container.name, "Warning", "FailedPostStartHook", text)
-            stop = StopContainer(container.name, own_grace_s(pod), "FailedPostStartHook")
+            stop = StopContainer(container.name, spec_grace_s(pod), "FailedPostStartHook")
             await self.stop_containers(pod, [stop], ip)
 
     async def _config_of(
@@ -172,7 +172,7 @@ class PodActions:
         names, edits = await self.devices.edits(pod, container)
         given = [BoundMount(each.source, each.target, each.read_only) for each in edits.mounts]
         command, arguments = env.command(container, variables)
-        identity, kept = identity_of(pod, container), held(pod)
+        identity, kept = identity_of(pod, container), with_effective_resources(pod)
         return ContainerConfig(
             name=container.name,
             attempt=attempt,
@@ -253,7 +253,7 @@ class PodActions:
         run = (await self.runtime.inspect(pod.metadata.uid)).newest(step.name)
         usage = await in_thread(self.groups.usage, run) if run else None
         used = usage.memory_bytes if usage else 0
-        if text := too_small(step.name, run.limits if run else None, step.limits, used):
+        if text := memory_decrease_error(step.name, run.limits if run else None, step.limits, used):
             raise StartError("ResizeError", text, event="ResizeError")
         await in_thread(self.groups.follow, pod)
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
@@ -275,7 +275,7 @@ class PodActions:
             self.recorder.event(pod, "Warning", "FailedMount", error.strerror or str(error))
         await self.release_devices(pod)
         await self.runtime.release_network(pod.metadata.uid)
-        self.addresses.give_back(pod.metadata.uid)
+        self.addresses.release(pod.metadata.uid)
 
     async def release_devices(self, pod: Pod) -> None:
         """Take the devices from a pod that is over, if it has any."""
@@ -300,7 +300,7 @@ class PodActions:
             await self.devices.release(pod.metadata.uid)
         except env.ConfigError as error:
             raise OSError(f"unprepare dynamic resources: {error}") from error
-        self.addresses.give_back(pod.metadata.uid)
+        self.addresses.release(pod.metadata.uid)
         self.references.forget(pod.metadata.uid)
 
     async def _hook(self, pod: Pod, container: Container, hook: LifecycleHandler, ip: str) -> bool:

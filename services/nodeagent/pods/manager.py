@@ -15,7 +15,7 @@ from ..core.pods import admission
 from ..core.pods.deferred import deferral, granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
-from ..core.pods.resize import wants_more
+from ..core.pods.resize import requests_increase
 from ..extension import Extension
 from .actions import PodActions
 from .worker import PodWorker
@@ -240,7 +240,7 @@ class PodManager:
     def _lack(self, pod: Pod) -> str:
         """Say what there is too little of for the resources that a running pod wants now."""
         uid, why = pod.metadata.uid, ""
-        if not wants_more(pod):
+        if not requests_increase(pod):
             self._granted.pop(uid, None)
         elif self._granted.get(uid) != pod.spec:
             others = (each for each in self._admitted() if each.metadata.uid != uid)

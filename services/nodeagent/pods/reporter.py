@@ -12,8 +12,8 @@ from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from ..core.pods.container_status import Report
 from ..core.pods.mirrors import mirror_of, mirrors
 from ..core.pods.plan import Inputs, Plan
-from ..core.pods.resize import news, resize
-from ..core.pods.status import difference, guard_phase, status, terminations
+from ..core.pods.resize import resize, resize_events
+from ..core.pods.status import guard_phase, status, status_patch, terminations
 from . import termination
 from .actions import PodActions
 from .users import users
@@ -49,7 +49,7 @@ class Reporter:
                 self._actions.devices.health(pod),
             )
         )
-        for type_, reason, message in news(pod, wanted):
+        for type_, reason, message in resize_events(pod, wanted):
             self._actions.event(pod, "", type_, reason, message)
         written = await self.tell(pod, wanted)
         self._actions.prober.counts.terminated(terminations(pod.status, written.status))
@@ -57,7 +57,7 @@ class Reporter:
 
     async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
         """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""
-        patch = difference(pod, wanted)
+        patch = status_patch(pod, wanted)
         if patch is None:
             return pod
         meta = pod.metadata

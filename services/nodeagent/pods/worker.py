@@ -36,8 +36,8 @@ from ..core.pods.plan import (
     Step,
     StopContainer,
 )
-from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, failed
-from ..core.pods.stop_order import own_grace_s
+from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
+from ..core.pods.stop_order import spec_grace_s
 from ..core.volumes.ephemeral import every
 from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
@@ -149,7 +149,7 @@ class PodWorker:
             meta,
             resource_version=str(int(meta.resource_version) + 1),
             deletion_timestamp=self._clock.now(),
-            deletion_grace_period_seconds=own_grace_s(self._pod),
+            deletion_grace_period_seconds=spec_grace_s(self._pod),
         )
         self.update(msgspec.structs.replace(self._pod, metadata=meta))
 
@@ -204,7 +204,7 @@ class PodWorker:
         if self._errors:
             return "waiting to retry"
         now = self._clock.now()
-        held = [each.shown for each in self._failures.values() if each.retry_at > now]
+        held = [each.waiting_status for each in self._failures.values() if each.retry_at > now]
         for reason, message in (*plan.waiting.values(), *held):
             return f"{reason}: {message}"
         is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
@@ -388,7 +388,7 @@ class PodWorker:
         self._counts.failed(OPERATIONS[type(step)])
         before, now = self._failures.get(name), self._clock.now()
         image = next((each.image for each in every(self._pod) if each.name == name), "")
-        self._failures[name] = failed(before, error.reason, str(error), now, image)
+        self._failures[name] = next_failure(before, error.reason, str(error), now, image)
         said = error.reason if error.reason == PULL_FAILED else str(error)
         text = f"Error: {said}" if error.event == "Failed" else said
         event = error.event

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ..config import Config
-from ..core.pods.security import RUNTIME_DEFAULT, UNCONFINED, root_refused
+from ..core.pods.security import RUNTIME_DEFAULT, UNCONFINED, non_root_violation
 from .protocol import ContainerConfig, SandboxConfig, StartError
 
 APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
@@ -13,7 +13,7 @@ def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str) ->
     """Raise StartError if a container would be root that must not be."""
     if not config.security.must_not_be_root:
         return
-    if why := root_refused(config.user, image_user):
+    if why := non_root_violation(config.user, image_user):
         where = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
         raise StartError("CreateContainerConfigError", f"{why} {where}")
 

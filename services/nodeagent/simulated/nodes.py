@@ -117,7 +117,7 @@ class Nodes:
     def _changed(self, old: Node | None, new: Node | None) -> None:
         name = (new or old or Node()).metadata.name
         if new is None:
-            self._blocks.give_back(name)
+            self._blocks.release(name)
             self._due_s.pop(name, None)
             self._unreachable.discard(name)
             return

@@ -23,9 +23,9 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Resource
 
-from ..core.pods.status import difference
+from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
-from ..core.simulated.life import Life, Place, is_over, is_steady, live
+from ..core.simulated.life import PodIps, PodState, advance, is_steady, is_terminal
 from ..core.simulated.usage import NOTHING, PodUsage, taken
 from .delaying_queue import DelayingQueue
 from .feed import Feed
@@ -142,7 +142,7 @@ class Pods:
             return
         held = self._held.get(uid)
         if held is None:
-            address = "" if is_over(pod.status) else pod.status.pod_ip
+            address = "" if is_terminal(pod.status) else pod.status.pod_ip
             offset = block.keep(address) if address else None
             held = self._held[uid] = TrackedPod(pod, offset)
         revision = int(pod.metadata.resource_version)
@@ -200,13 +200,13 @@ class Pods:
             self.forget(uid)
             return
         now, behaviour = self._clock.now(), behaviour_of(pod, self.rules)
-        life = live(pod, behaviour, self._place(pod, held), now)
+        life = advance(pod, behaviour, self._place(pod, held), now)
         self._take(held, taken(life.status, behaviour))
-        if not life.is_gone or pod.metadata.finalizers:  # else nobody would see it
+        if not life.is_removed or pod.metadata.finalizers:  # else nobody would see it
             await self._tell(pod, held, life)
-        if is_over(life.status):
+        if is_terminal(life.status):
             self._free_address(held)
-        if life.is_gone:
+        if life.is_removed:
             with suppress(NotFound):
                 await self._client.delete(Pod, held.name, held.namespace, uid=uid, grace_period_s=0)
         elif life.changes_at not in (None, held.changes_at):
@@ -225,26 +225,26 @@ class Pods:
         self.sharers[found.load] += 1
         held.taken = found
 
-    def _place(self, pod: Pod, held: TrackedPod) -> Place:
+    def _place(self, pod: Pod, held: TrackedPod) -> PodIps:
         """Return where a pod is. Raises LookupError when its node has no address left."""
         block = self._nodes.block(held.node)
         if block is None:
             raise LookupError(f"there is no node {held.node}")
         if pod.spec.host_network:
-            return Place(block.node_ip, block.node_ip)
+            return PodIps(block.node_ip, block.node_ip)
         if held.offset is None and not pod.status.pod_ip:
             held.offset = block.take()
         ip = pod.status.pod_ip if held.offset is None else block.address(held.offset)
-        return Place(ip, block.node_ip)
+        return PodIps(ip, block.node_ip)
 
     def _free_address(self, held: TrackedPod) -> None:
         block, offset = self._nodes.block(held.node), held.offset
         held.offset = None
         if block and offset is not None:
-            block.give_back(offset)
+            block.release(offset)
 
-    async def _tell(self, pod: Pod, held: TrackedPod, life: Life) -> None:
-        patch = difference(pod, life.status)
+    async def _tell(self, pod: Pod, held: TrackedPod, life: PodState) -> None:
+        patch = status_patch(pod, life.status)
         if patch is None:
             return
         try:

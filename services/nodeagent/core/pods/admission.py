@@ -18,7 +18,7 @@ from ..resources.pressure import MEMORY
 from .critical import is_critical
 from .identity import is_strict
 from .qos import qos_class
-from .resize import given
+from .resize import with_allocated_resources
 from .stop_order import is_sidecar
 from .sysctls import forbidden
 
@@ -81,7 +81,7 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Refusa
     used_total = {PODS: len(active)}
     if len(requests) > 1:
         for each in active:
-            used_total = plus(used_total, requested(given(each).spec))
+            used_total = plus(used_total, requested(with_allocated_resources(each).spec))
     for name, amount in requests.items():
         if "/" in name:
             continue

@@ -21,7 +21,14 @@ from .plan import (
 )
 from .resize import resize
 from .restarts import Backoff, Reset, reset_of, restarts
-from .stop_order import DEADLINE_EXCEEDED, end, is_sidecar, own_grace_s, probe_grace_s, stops
+from .stop_order import (
+    DEADLINE_EXCEEDED,
+    is_sidecar,
+    probe_grace_s,
+    spec_grace_s,
+    stop_steps,
+    terminate,
+)
 
 RESIZE_RETRY = timedelta(seconds=30)
 """Retry interval for a deferred resize, which is also retried when a pod is removed."""
@@ -30,15 +37,15 @@ RESIZE_RETRY = timedelta(seconds=30)
 def decide(inputs: Inputs) -> Plan:
     """Return the next steps towards the pod's desired state."""
     if inputs.pod.metadata.deletion_timestamp is not None:
-        return end(inputs, "")
+        return terminate(inputs, "")
     if inputs.pod.status.phase in ("Succeeded", "Failed"):
-        return end(inputs, inputs.pod.status.phase)
+        return terminate(inputs, inputs.pod.status.phase)
     deadline = _deadline(inputs)
     failure = inputs.ending
     if failure is None and deadline is not None and deadline <= inputs.now:
         failure = DEADLINE_EXCEEDED
     if failure is not None:
-        return replace(end(inputs, "Failed"), terminal="Failed", ending=failure)
+        return replace(terminate(inputs, "Failed"), terminal="Failed", ending=failure)
     plan = _sync(inputs)
     if deadline is not None:
         plan = replace(plan, recheck_at=min(filter(None, (plan.recheck_at, deadline))))
@@ -153,7 +160,7 @@ def _sync_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
     kind = "Init container" if is_sidecar(container) else "Container"
     if run.is_outdated(container.image):
         message = f"{kind} {container.name} definition changed, will be restarted"
-        stop = StopContainer(container.name, own_grace_s(inputs.pod), message)
+        stop = StopContainer(container.name, spec_grace_s(inputs.pod), message)
         return Plan((stop, StartContainer(container.name, run.attempt + 1)))
     health = inputs.health.get(container.name)
     if health is None or health.failed is None:
@@ -169,7 +176,7 @@ def _start(inputs: Inputs, name: str) -> Plan:
     """Start the next run of a container, unless it is backing off after a failure."""
     failure = inputs.failures.get(name)
     if failure is not None and failure.retry_at > inputs.now:
-        return Plan(recheck_at=failure.retry_at, waiting={name: failure.shown})
+        return Plan(recheck_at=failure.retry_at, waiting={name: failure.waiting_status})
     before = inputs.observed.newest(name)
     return Plan((StartContainer(name, before.attempt + 1 if before else 0),))
 
@@ -189,7 +196,7 @@ def _restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
 
 def _finish(inputs: Inputs, terminal: str) -> Plan:
     """Stop the remaining sidecars; the pod is terminal once they have exited."""
-    return Plan(stops(inputs.pod, inputs.observed), terminal=terminal)
+    return Plan(stop_steps(inputs.pod, inputs.observed), terminal=terminal)
 
 
 def _start_ephemeral(inputs: Inputs) -> Iterator[Plan]:
@@ -217,7 +224,7 @@ def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
             yield Plan(recheck_at=failure.retry_at)
         elif change.restarts:
             text = f"Container {change.name} resize requires restart"
-            yield Plan((StopContainer(change.name, own_grace_s(inputs.pod), text),))
+            yield Plan((StopContainer(change.name, spec_grace_s(inputs.pod), text),))
         else:
             yield Plan((ResizeContainer(change.name, change.limits),))
 

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import Pod, PodStatus
 
 from .admission import Host, insufficient_resource, is_terminal
 from .qos import qos_class
-from .resize import wants_more
+from .resize import requests_increase
 
 
 def granted(pod: Pod) -> Pod:
@@ -32,7 +32,7 @@ def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) 
 
     beside = {each.metadata.uid: each for each in others if not is_terminal(each)}
     waiting = (each for each in beside.values() if not each.metadata.deletion_timestamp)
-    for each in sorted(filter(wants_more, waiting), key=rank):
+    for each in sorted(filter(requests_increase, waiting), key=rank):
         rest = [pod, *(other for other in beside.values() if other is not each)]
         if rank(each) < rank(pod) and insufficient_resource(each, rest, host) is None:
             beside[each.metadata.uid] = granted(each)

@@ -8,7 +8,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..volumes.ephemeral import every
 from .admission import is_terminal
 from .plan import Plan
-from .restarts import PULL_HELD
+from .restarts import PULL_BACKOFF
 from .stop_order import DEADLINE_EXCEEDED
 
 
@@ -38,9 +38,9 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
             pod_ref = f"{meta.name}_{meta.namespace}({meta.uid})"
             text = f"Back-off restarting failed container {name} in pod {pod_ref}"
             yield PodEvent(name, "Warning", "BackOff", text)
-        elif reason == PULL_HELD:
+        elif reason == PULL_BACKOFF:
             text = f'Back-off pulling image "{images[name]}"'
             yield PodEvent(name, "Normal", "BackOff", text)
-            yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_HELD}")
+            yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_BACKOFF}")
     if plan.ending == DEADLINE_EXCEEDED and not is_terminal(pod):
         yield PodEvent("", "Normal", plan.ending.reason, plan.ending.message)

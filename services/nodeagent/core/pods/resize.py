@@ -70,34 +70,39 @@ def limits_of(pod: Pod, container: Container) -> Limits:
     )
 
 
-def given(pod: Pod) -> Pod:
+def with_allocated_resources(pod: Pod) -> Pod:
     """Return the pod with the allocated resources from its status copied into its spec."""
-    told = _told(pod)
+    reported = _statuses(pod)
 
-    def has(container: Container) -> Container:
-        seen = told.get(container.name)
-        if seen is None or seen.resources is None or not seen.container_id:
+    def with_allocated(container: Container) -> Container:
+        status = reported.get(container.name)
+        if status is None or status.resources is None or not status.container_id:
             return container
-        if seen.allocated_resources == container.resources.requests:
+        if status.allocated_resources == container.resources.requests:
             return container
-        resources = msgspec.structs.replace(seen.resources, requests=seen.allocated_resources)
+        resources = msgspec.structs.replace(status.resources, requests=status.allocated_resources)
         return msgspec.structs.replace(container, resources=resources)
 
-    whole, seen = pod.spec.resources, pod.status
-    if whole and whole.requests and seen.resources and seen.allocated_resources != whole.requests:
-        whole = msgspec.structs.replace(seen.resources, requests=seen.allocated_resources)
+    pod_level, status = pod.spec.resources, pod.status
+    if (
+        pod_level
+        and pod_level.requests
+        and status.resources
+        and status.allocated_resources != pod_level.requests
+    ):
+        pod_level = msgspec.structs.replace(status.resources, requests=status.allocated_resources)
     spec = msgspec.structs.replace(
         pod.spec,
-        resources=whole,
-        init_containers=tuple(map(has, pod.spec.init_containers)),
-        containers=tuple(map(has, pod.spec.containers)),
+        resources=pod_level,
+        init_containers=tuple(map(with_allocated, pod.spec.init_containers)),
+        containers=tuple(map(with_allocated, pod.spec.containers)),
     )
     return pod if spec == pod.spec else msgspec.structs.replace(pod, spec=spec)
 
 
-def held(pod: Pod) -> Pod:
+def with_effective_resources(pod: Pod) -> Pod:
     """Return the pod with its effective resources: the old ones while a resize is pending."""
-    return given(pod) if is_pending(pod) else pod
+    return with_allocated_resources(pod) if is_pending(pod) else pod
 
 
 def is_pending(pod: Pod) -> bool:
@@ -105,81 +110,89 @@ def is_pending(pod: Pod) -> bool:
     return any(each.type == PENDING and each.status == "True" for each in pod.status.conditions)
 
 
-def wants_more(pod: Pod) -> bool:
+def requests_increase(pod: Pod) -> bool:
     """Return whether the pod requests more CPU or memory than it is allocated."""
-    before = given(pod)
+    before = with_allocated_resources(pod)
     if before is pod:
         return False
-    now, then = requested(pod.spec), requested(before.spec)
-    return any(now.get(name, 0) > then.get(name, 0) for name in (CPU, MEMORY))
+    current, previous = requested(pod.spec), requested(before.spec)
+    return any(current.get(name, 0) > previous.get(name, 0) for name in (CPU, MEMORY))
 
 
 def resize(pod: Pod, observed: Observed, lack: str = "") -> Resize:
     """Compare desired and actual resources; `shortage` describes any lack of capacity."""
-    told = _told(pod)
+    reported = _statuses(pod)
     running = _running(pod, observed)
-    before = {each.name: _before(each, run, told.get(each.name)) for each, run in running}
+    before = {
+        each.name: _reported_resources(each, run, reported.get(each.name)) for each, run in running
+    }
     if lack:
         return Resize(
             pending=(DEFERRED, lack),
             resources=before,
-            allocated={name: told[name].allocated_resources for name in before if name in told},
+            allocated={
+                name: reported[name].allocated_resources for name in before if name in reported
+            },
         )
     changes: list[Change] = []
     resources: dict[str, ResourceRequirements] = {}
-    stuck: list[str] = []
+    infeasible: list[str] = []
     for container, run in running:
-        name, wanted = container.name, limits_of(pod, container)
+        name, desired = container.name, limits_of(pod, container)
         resources[name] = container.resources
-        if run.limits is not None and container_values(run.limits) != container_values(wanted):
+        if run.limits is not None and container_values(run.limits) != container_values(desired):
             resources[name] = before[name]
-            changes.append(Change(name, wanted, _restarts(container, run.limits, wanted)))
+            changes.append(Change(name, desired, _restarts(container, run.limits, desired)))
         elif run.limits is None and before[name].limits != container.resources.limits:
             resources[name] = before[name]
-            stuck.append(name)
-    if stuck:
-        why = f"this node does not enforce cpu or memory limits (containers: {', '.join(stuck)})"
-        return Resize(pending=(INFEASIBLE, why), resources=resources)
+            infeasible.append(name)
+    if infeasible:
+        message = (
+            f"this node does not enforce cpu or memory limits (containers: {', '.join(infeasible)})"
+        )
+        return Resize(pending=(INFEASIBLE, message), resources=resources)
     return Resize(tuple(changes), resources=resources)
 
 
-def too_small(name: str, now: Limits | None, wanted: Limits, used_bytes: int) -> str:
+def memory_decrease_error(
+    name: str, current: Limits | None, desired: Limits, used_bytes: int
+) -> str:
     """Return an error if a decreased memory limit is below current usage, otherwise ""."""
-    before, limit = now.memory_bytes if now else 0, wanted.memory_bytes
+    before, limit = current.memory_bytes if current else 0, desired.memory_bytes
     if not limit or (before and limit >= before) or used_bytes < limit:
         return ""
     what = f'attempting to set container "{name}" memory limit ({limit})'
     return f"cannot decrease memory limits: {what} below current usage ({used_bytes})"
 
 
-def over(wanted: Sequence[PodCondition], now: Sequence[PodCondition]) -> list[Json]:
+def over(desired: Sequence[PodCondition], current: Sequence[PodCondition]) -> list[Json]:
     """Return `$patch: delete` entries for the resize conditions that no longer apply."""
-    left = {each.type for each in now if each.type in CONDITIONS}
-    left -= {each.type for each in wanted}
-    return [{"type": name, "$patch": "delete"} for name in sorted(left)]
+    stale = {each.type for each in current if each.type in CONDITIONS}
+    stale -= {each.type for each in desired}
+    return [{"type": name, "$patch": "delete"} for name in sorted(stale)]
 
 
-def news(pod: Pod, wanted: PodStatus) -> Iterator[tuple[str, str, str]]:
+def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]]:
     """Yield (type, reason, message) of the resize events for a status change."""
     before = {each.type: each for each in pod.status.conditions}
-    now = {each.type: each for each in wanted.conditions}
-    pending, was_pending = now.get(PENDING), before.get(PENDING)
+    current = {each.type: each for each in desired.conditions}
+    pending, was_pending = current.get(PENDING), before.get(PENDING)
     if pending is not None and (was_pending is None or was_pending.reason != pending.reason):
         text = _summary(pod, f"Pod resize {pending.reason}", pending.message)
         yield "Warning", f"Resize{pending.reason}", text
-    told = _told(pod)
+    reported = _statuses(pod)
     is_new = any(
-        each.name in told
-        and told[each.name].container_id == each.container_id
-        and told[each.name].resources is not None
-        and told[each.name].allocated_resources != each.allocated_resources
-        for each in (*wanted.init_container_statuses, *wanted.container_statuses)
+        each.name in reported
+        and reported[each.name].container_id == each.container_id
+        and reported[each.name].resources is not None
+        and reported[each.name].allocated_resources != each.allocated_resources
+        for each in (*desired.init_container_statuses, *desired.container_statuses)
     )
     if pod.status.resources is not None:
-        is_new = is_new or pod.status.allocated_resources != wanted.allocated_resources
+        is_new = is_new or pod.status.allocated_resources != desired.allocated_resources
     if is_new and pending is None:
         yield "Normal", "ResizeStarted", _summary(pod, "Pod resize started")
-    if IN_PROGRESS not in now and pending is None and (is_new or IN_PROGRESS in before):
+    if IN_PROGRESS not in current and pending is None and (is_new or IN_PROGRESS in before):
         yield "Normal", "ResizeCompleted", _summary(pod, "Pod resize completed")
 
 
@@ -199,32 +212,32 @@ def _summary(pod: Pod, what: str, error: str = "") -> str:
     return f"{what}: {json.dumps(tree, separators=(',', ':'))}"
 
 
-def _told(pod: Pod) -> Mapping[str, ContainerStatus]:
+def _statuses(pod: Pod) -> Mapping[str, ContainerStatus]:
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     return {each.name: each for each in statuses}
 
 
 def _running(pod: Pod, observed: Observed) -> list[tuple[Container, ContainerRun]]:
-    every = (*pod.spec.init_containers, *pod.spec.containers)
-    seen = ((each, observed.newest(each.name)) for each in every)
-    return [(each, run) for each, run in seen if run is not None and run.phase is Phase.RUNNING]
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    runs = ((each, observed.newest(each.name)) for each in containers)
+    return [(each, run) for each, run in runs if run is not None and run.phase is Phase.RUNNING]
 
 
-def _before(
-    container: Container, run: ContainerRun, told: ContainerStatus | None
+def _reported_resources(
+    container: Container, run: ContainerRun, reported: ContainerStatus | None
 ) -> ResourceRequirements:
     """Return the resources last reported for this run, or else those in the spec."""
-    if told is None or told.container_id != run.id or told.resources is None:
+    if reported is None or reported.container_id != run.id or reported.resources is None:
         return container.resources
-    return told.resources
+    return reported.resources
 
 
-def _restarts(container: Container, now: Limits, wanted: Limits) -> bool:
+def _restarts(container: Container, current: Limits, desired: Limits) -> bool:
     policies = {each.resource_name: each.restart_policy for each in container.resize_policy}
     changed = {
-        "cpu": (now.cpu_milli, now.cpu_request_milli)
-        != (wanted.cpu_milli, wanted.cpu_request_milli),
-        "memory": now.memory_bytes != wanted.memory_bytes,
+        "cpu": (current.cpu_milli, current.cpu_request_milli)
+        != (desired.cpu_milli, desired.cpu_request_milli),
+        "memory": current.memory_bytes != desired.memory_bytes,
     }
     return any(
         is_changed and policies.get(name) == "RestartContainer"

@@ -33,7 +33,7 @@ class Resolver(NamedTuple):
         return "".join(f"{line}\n" for line in lines)
 
 
-class Fitted(NamedTuple):
+class ResolverResult(NamedTuple):
     """A pod's resolver settings, and warnings about entries dropped to fit the limits."""
 
     resolver: Resolver
@@ -49,14 +49,14 @@ def parse(text: str) -> Resolver:
         match line.split():
             case ["nameserver", server, *_]:
                 servers.append(server)
-            case ["search", *given]:
-                searches = tuple(each.removesuffix(".") for each in given if each != ".")
-            case ["options", *given]:
-                options = _merged((*options, *given))
+            case ["search", *values]:
+                searches = tuple(each.removesuffix(".") for each in values if each != ".")
+            case ["options", *values]:
+                options = _merged((*options, *values))
     return Resolver(tuple(servers), searches, options)
 
 
-def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str) -> Fitted:
+def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str) -> ResolverResult:
     """Return a pod's resolver settings; `node` holds those of the host."""
     policy = pod.spec.dns_policy or "ClusterFirst"
     if policy == "None":
@@ -67,14 +67,16 @@ def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str)
         base = node._replace(servers=_reachable(node.servers, dns_address))
     else:
         domains = (f"{pod.metadata.namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}")
-        searches = _once((*domains, cluster_domain, *node.searches))
+        searches = _unique((*domains, cluster_domain, *node.searches))
         base = Resolver((dns_address,), searches, CLUSTER_OPTIONS)
-    own = pod.spec.dns_config
-    if own is not None:
-        options = [f"{each.name}:{each.value}" if each.value else each.name for each in own.options]
+    dns_config = pod.spec.dns_config
+    if dns_config is not None:
+        options = [
+            f"{each.name}:{each.value}" if each.value else each.name for each in dns_config.options
+        ]
         base = Resolver(
-            _once((*base.servers, *own.nameservers)),
-            _once((*base.searches, *own.searches)),
+            _unique((*base.servers, *dns_config.nameservers)),
+            _unique((*base.searches, *dns_config.searches)),
             _merged((*base.options, *options)),
         )
     return _fit(base)
@@ -89,40 +91,40 @@ def _reachable(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
         return servers
     replaced = [dns_address if _is_loopback(each) else each for each in servers]
     if _is_loopback(dns_address):  # rootless pods may use the host's network, without cluster DNS
-        return _once((*replaced, *servers))[:SERVERS_MAX]
-    return _once(replaced)
+        return _unique((*replaced, *servers))[:SERVERS_MAX]
+    return _unique(replaced)
 
 
 def _is_loopback(server: str) -> bool:
     return server.startswith("127.") or server in ("::1", "0.0.0.0")
 
 
-def _fit(wanted: Resolver) -> Fitted:
+def _fit(resolver: Resolver) -> ResolverResult:
     """Drop the nameservers and search domains that exceed the limits of C libraries."""
     warnings = []
-    servers = wanted.servers[:SERVERS_MAX]
-    if servers != wanted.servers:
+    servers = resolver.servers[:SERVERS_MAX]
+    if servers != resolver.servers:
         warnings.append(
             "Nameserver limits were exceeded, some nameservers have been omitted,"
             f" the applied nameserver line is: {' '.join(servers)}"
         )
     searches = tuple(
-        each for each in wanted.searches[:SEARCHES_MAX] if len(each) <= DOMAIN_CHARS_MAX
+        each for each in resolver.searches[:SEARCHES_MAX] if len(each) <= DOMAIN_CHARS_MAX
     )
     ends = accumulate(len(each) + 1 for each in searches)
     searches = tuple(
         each for each, end in zip(searches, ends, strict=True) if end - 1 <= SEARCH_CHARS_MAX
     )
-    if searches != wanted.searches:
+    if searches != resolver.searches:
         warnings.append(
             "Search Line limits were exceeded, some search paths have been omitted,"
             f" the applied search line is: {' '.join(searches)}"
         )
-    return Fitted(Resolver(servers, searches, wanted.options), tuple(warnings))
+    return ResolverResult(Resolver(servers, searches, resolver.options), tuple(warnings))
 
 
-def _once(given: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(given))
+def _unique(values: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(values))
 
 
 def _merged(options: Iterable[str]) -> tuple[str, ...]:

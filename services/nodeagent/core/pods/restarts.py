@@ -21,7 +21,7 @@ Source: kubelet's HasExpiredFunc.
 """
 RETRY_INITIAL_S, RETRY_MAX_S = 1, 60
 RESTART_ALL = "RestartAllContainers"
-PULL_FAILED, PULL_HELD = "ErrImagePull", "ImagePullBackOff"
+PULL_FAILED, PULL_BACKOFF = "ErrImagePull", "ImagePullBackOff"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,15 +54,15 @@ class Failure:
     image: str = ""
 
     @property
-    def shown(self) -> tuple[str, str]:
+    def waiting_status(self) -> tuple[str, str]:
         """The waiting reason and message for the container status."""
         if self.reason == PULL_FAILED and self.count > 1:
-            what = f'Back-off pulling image "{self.image}"'
-            return PULL_HELD, f"{what}: {PULL_FAILED}: {self.message}"
+            prefix = f'Back-off pulling image "{self.image}"'
+            return PULL_BACKOFF, f"{prefix}: {PULL_FAILED}: {self.message}"
         return self.reason, self.message
 
 
-def failed(
+def next_failure(
     before: Failure | None, reason: str, message: str, now: datetime, image: str = ""
 ) -> Failure:
     """Return the state after one more failure, with exponential backoff."""
@@ -97,16 +97,16 @@ class Reset:
 
 def reset_of(pod: Pod, observed: Observed) -> Reset | None:
     """Return the last container exit that triggered RestartAllContainers, if any."""
-    ends = []
+    exits = []
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for run in observed.runs.get(container.name, ()):
             if run.phase is Phase.EXITED and run.finished_at is not None:
                 rule = _rule(container, run.exit_code)
                 if rule is not None and rule.action == RESTART_ALL:
-                    ends.append((run.finished_at, run.name, run.attempt))
-    if not ends:
+                    exits.append((run.finished_at, run.name, run.attempt))
+    if not exits:
         return None
-    at, source, attempt = max(ends)
+    at, source, attempt = max(exits)
     newest = observed.newest(source)
     if newest is not None and newest.attempt != attempt:
         return Reset(at)

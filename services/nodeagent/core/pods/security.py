@@ -32,33 +32,33 @@ class Security:
 
 def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False) -> Security:
     """Return the effective security context; the container's overrides the pod's."""
-    own, common = container.security_context, pod.spec.security_context
-    given = [each for each in (own, common) if each is not None]
-    seccomp = next((each.seccomp_profile for each in given if each.seccomp_profile), None)
-    apparmor = next((each.app_armor_profile for each in given if each.app_armor_profile), None)
-    non_root = [each.run_as_non_root for each in given if each.run_as_non_root is not None]
-    more = Security(
+    container_context, pod_context = container.security_context, pod.spec.security_context
+    contexts = [each for each in (container_context, pod_context) if each is not None]
+    seccomp = next((each.seccomp_profile for each in contexts if each.seccomp_profile), None)
+    apparmor = next((each.app_armor_profile for each in contexts if each.app_armor_profile), None)
+    non_root = [each.run_as_non_root for each in contexts if each.run_as_non_root is not None]
+    base = Security(
         must_not_be_root=bool(non_root and non_root[0]),
         seccomp=_profile(seccomp) or (RUNTIME_DEFAULT if seccomp_default else UNCONFINED),
         apparmor=_profile(apparmor),
     )
-    if own is None:
-        return more
-    capabilities = own.capabilities
+    if container_context is None:
+        return base
+    capabilities = container_context.capabilities
     return Security(
-        privileged=bool(own.privileged),
+        privileged=bool(container_context.privileged),
         add=tuple(capabilities.add) if capabilities else (),
         drop=tuple(capabilities.drop) if capabilities else (),
-        no_new_privileges=own.allow_privilege_escalation is False,
-        read_only_root=bool(own.read_only_root_filesystem),
-        masked_proc=own.proc_mount != "Unmasked",
-        must_not_be_root=more.must_not_be_root,
-        seccomp=UNCONFINED if own.privileged else more.seccomp,
-        apparmor=UNCONFINED if own.privileged else more.apparmor,
+        no_new_privileges=container_context.allow_privilege_escalation is False,
+        read_only_root=bool(container_context.read_only_root_filesystem),
+        masked_proc=container_context.proc_mount != "Unmasked",
+        must_not_be_root=base.must_not_be_root,
+        seccomp=UNCONFINED if container_context.privileged else base.seccomp,
+        apparmor=UNCONFINED if container_context.privileged else base.apparmor,
     )
 
 
-def root_refused(user: int | None, image_user: str) -> str:
+def non_root_violation(user: int | None, image_user: str) -> str:
     """Return why a runAsNonRoot container may not start; empty if it may.
 
     `user` is the runAsUser, if set. Source: kubelet, verifyRunAsNonRoot.
@@ -74,7 +74,7 @@ def root_refused(user: int | None, image_user: str) -> str:
     return "" if int(name or 0) else "container has runAsNonRoot and image will run as root"
 
 
-def _profile(given: SeccompProfile | AppArmorProfile | None) -> str:
-    if given is None:
+def _profile(profile: SeccompProfile | AppArmorProfile | None) -> str:
+    if profile is None:
         return ""
-    return (given.localhost_profile or "") if given.type == "Localhost" else given.type
+    return (profile.localhost_profile or "") if profile.type == "Localhost" else profile.type

@@ -27,8 +27,8 @@ def service_variables(services: Iterable[Service], namespace: str) -> dict[str, 
         for port in ports:
             protocol = port.protocol or "TCP"
             if port.name:
-                named = port.name.upper().replace("-", "_")
-                found[f"{prefix}_SERVICE_PORT_{named}"] = str(port.port)
+                port_name = port.name.upper().replace("-", "_")
+                found[f"{prefix}_SERVICE_PORT_{port_name}"] = str(port.port)
             base = f"{prefix}_PORT_{port.port}_{protocol}"
             found[base] = f"{protocol.lower()}://{ip}:{port.port}"
             found[f"{base}_PROTO"] = protocol.lower()

@@ -33,17 +33,21 @@ def static_pod(tree: Json, file: str, node_name: str) -> Pod:
         raise ValueError("spec.containers: Required value")
     text = json.dumps([tree, node_name, file], sort_keys=True)
     uid = meta.get("uid") or hashlib.sha256(text.encode()).hexdigest()[:UID_DIGITS]
-    notes = meta.get("annotations", {}) | {SOURCE: "file", HASH: uid}
-    place = {"name": f"{meta['name']}-{node_name.lower()}", "uid": uid, "annotations": notes}
-    tree["metadata"] = {"namespace": "default"} | meta | place | {"resourceVersion": "0"}
-    stays = {"operator": "Exists", "effect": "NoExecute"}
-    tolerations = [*spec.get("tolerations", ()), stays]
+    annotations = meta.get("annotations", {}) | {SOURCE: "file", HASH: uid}
+    identity = {
+        "name": f"{meta['name']}-{node_name.lower()}",
+        "uid": uid,
+        "annotations": annotations,
+    }
+    tree["metadata"] = {"namespace": "default"} | meta | identity | {"resourceVersion": "0"}
+    no_execute = {"operator": "Exists", "effect": "NoExecute"}
+    tolerations = [*spec.get("tolerations", ()), no_execute]
     tree["spec"] = {"enableServiceLinks": True} | spec
     tree["spec"] |= {"nodeName": node_name, "tolerations": tolerations}
     tree["status"] = {"phase": "Pending"}
     pod = msgspec.convert(tree, Pod)
-    if what := next(_references(pod), ""):
-        raise ValueError(f"static pods may not reference {what}")
+    if resource := next(_references(pod), ""):
+        raise ValueError(f"static pods may not reference {resource}")
     return pod
 
 

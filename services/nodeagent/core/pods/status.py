@@ -33,15 +33,15 @@ _EMPTY: Json = {"reason": None, "message": None}
 
 def status(report: Report) -> PodStatus:
     """Compute the pod's complete status."""
-    seen, plan = report.seen, report.plan
-    pod = seen.pod
+    inputs, plan = report.seen, report.plan
+    pod = inputs.pod
     inits = tuple(container_status(report, each, init=True) for each in pod.spec.init_containers)
     mains = tuple(
         container_status(report, each, init=False)
         for each in sorted(pod.spec.containers, key=lambda each: each.name)
     )
     phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(pod, mains)
-    ip = seen.observed.sandbox.ip if seen.observed.sandbox else pod.status.pod_ip
+    ip = inputs.observed.sandbox.ip if inputs.observed.sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes
     return PodStatus(
         observed_generation=pod.metadata.generation,
@@ -53,7 +53,7 @@ def status(report: Report) -> PodStatus:
         host_ips=(HostIP(ip=report.node_ip),),
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
-        start_time=pod.status.start_time or seen.now,
+        start_time=pod.status.start_time or inputs.now,
         init_container_statuses=inits,
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
@@ -72,12 +72,12 @@ def _allocated(pod: Pod) -> dict[str, str]:
     """Return the pod-level requests, or else the sum of the containers' requests."""
     if pod.spec.resources and pod.spec.resources.requests:
         return pod.spec.resources.requests
-    every = (*pod.spec.init_containers, *pod.spec.containers)
-    like = {name: text for each in every for name, text in each.resources.requests.items()}
-    amounts = requested(pod.spec) if like else {}
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    formats = {name: text for each in containers for name, text in each.resources.requests.items()}
+    amounts = requested(pod.spec) if formats else {}
     return {
         name: quantity.format_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
-        for name, text in like.items()
+        for name, text in formats.items()
     }
 
 
@@ -100,25 +100,25 @@ def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str
             after.ephemeral_container_statuses,
         ),
     ):
-        known = _ended(old)
-        for id, each in _ended(new).items():
-            if id not in known:
+        previous = _terminated(old)
+        for id, each in _terminated(new).items():
+            if id not in previous:
                 yield kind, str(each.exit_code), each.reason
 
 
-def _ended(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
+def _terminated(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
     states = (state.terminated for each in statuses for state in (each.last_state, each.state))
     return {each.container_id: each for each in states if each is not None}
 
 
-def difference(pod: Pod, wanted: PodStatus) -> Json | None:
+def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
     """Return the strategic merge patch from a pod's status to `desired`; None if equal."""
-    if wanted == _comparable(pod.status, wanted):
+    if desired == _comparable(pod.status, desired):
         return None
-    tree = msgspec.to_builtins(wanted)
-    gone = over(wanted.conditions, pod.status.conditions)
-    tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + gone
-    if wanted.pod_ips:  # a new sandbox may have a different IP
+    tree = msgspec.to_builtins(desired)
+    deletions = over(desired.conditions, pod.status.conditions)
+    tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + deletions
+    if desired.pod_ips:  # a new sandbox may have a different IP
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]
     return {"metadata": {"uid": pod.metadata.uid}, "status": tree}
 
@@ -135,13 +135,13 @@ def guard_phase(pod: Pod, patch: Json) -> Json:
     return patch | {"metadata": patch["metadata"] | version}
 
 
-def _comparable(now: PodStatus, wanted: PodStatus) -> PodStatus:
+def _comparable(current: PodStatus, desired: PodStatus) -> PodStatus:
     """Return the current status, with the fields of other owners copied from `desired`."""
-    order = {each.type: i for i, each in enumerate(wanted.conditions)}
-    conditions = sorted(now.conditions, key=lambda each: order.get(each.type, len(order)))
+    order = {each.type: i for i, each in enumerate(desired.conditions)}
+    conditions = sorted(current.conditions, key=lambda each: order.get(each.type, len(order)))
     return msgspec.structs.replace(
-        now,
+        current,
         conditions=tuple(conditions),
-        nominated_node_name=wanted.nominated_node_name,
-        resize=wanted.resize,
+        nominated_node_name=desired.nominated_node_name,
+        resize=desired.resize,
     )

@@ -23,45 +23,47 @@ def is_sidecar(container: Container) -> bool:
 
 def grace_s(pod: Pod) -> int:
     """Return the grace period of a terminating pod."""
-    given = pod.metadata.deletion_grace_period_seconds
-    return own_grace_s(pod) if given is None else given
+    configured = pod.metadata.deletion_grace_period_seconds
+    return spec_grace_s(pod) if configured is None else configured
 
 
-def own_grace_s(pod: Pod) -> int:
+def spec_grace_s(pod: Pod) -> int:
     """Return the pod's terminationGracePeriodSeconds, or the default."""
-    given = pod.spec.termination_grace_period_seconds
-    return DEFAULT_GRACE_S if given is None else given
+    configured = pod.spec.termination_grace_period_seconds
+    return DEFAULT_GRACE_S if configured is None else configured
 
 
 def probe_grace_s(pod: Pod, container: Container, failed: Kind) -> int:
     """Return the grace period after a failed probe; the probe's own setting takes precedence."""
-    given = of(container)[failed].termination_grace_period_seconds
-    return own_grace_s(pod) if given is None else given
+    configured = of(container)[failed].termination_grace_period_seconds
+    return spec_grace_s(pod) if configured is None else configured
 
 
-def end(seen: Inputs, terminal: str) -> Plan:
+def terminate(inputs: Inputs, terminal: str) -> Plan:
     """Plan a pod's termination: stop its containers, then release its network or remove it."""
-    pod = seen.pod
+    pod = inputs.pod
     if not pod.spec.containers:  # an orphaned pod, of which only the UID is known
         return Plan(finished=True)
-    most_s = seen.ending.grace_s if seen.ending else None
-    if steps := stops(pod, seen.observed, most_s):
+    grace_max_s = inputs.ending.grace_s if inputs.ending else None
+    if steps := stop_steps(pod, inputs.observed, grace_max_s):
         return Plan(steps, terminal=terminal)
     if terminal and pod.metadata.deletion_timestamp is None:
-        has_network = seen.observed.sandbox is not None
+        has_network = inputs.observed.sandbox is not None
         return Plan((ReleaseNetwork(),) if has_network else (), terminal=terminal)
-    if seen.observed.sandbox is not None:
-        return Plan((RemoveSandbox(),), terminal=_outcome(seen))
-    return Plan(finished=True, terminal=_outcome(seen))
+    if inputs.observed.sandbox is not None:
+        return Plan((RemoveSandbox(),), terminal=_outcome(inputs))
+    return Plan(finished=True, terminal=_outcome(inputs))
 
 
-def stops(pod: Pod, observed: Observed, most_s: int | None = None) -> tuple[StopContainer, ...]:
+def stop_steps(
+    pod: Pod, observed: Observed, grace_max_s: int | None = None
+) -> tuple[StopContainer, ...]:
     """Stop all containers: regular ones first, then sidecars in reverse order.
 
     They share one grace period, and their preStop hooks start together.
     """
     running, grace = [run.name for run in observed.running()], grace_s(pod)
-    grace = grace if most_s is None else min(grace, most_s)
+    grace = grace if grace_max_s is None else min(grace, grace_max_s)
     sidecars = [
         each.name
         for each in reversed(pod.spec.init_containers)
@@ -75,13 +77,13 @@ def stops(pod: Pod, observed: Observed, most_s: int | None = None) -> tuple[Stop
     return tuple(steps)
 
 
-def _outcome(seen: Inputs) -> str:
+def _outcome(inputs: Inputs) -> str:
     """Return a deleted pod's terminal phase: Succeeded only if all containers exited with 0.
 
     Controllers that replace only terminal pods wait for this phase.
     """
-    if seen.pod.status.phase in ("Succeeded", "Failed"):
-        return seen.pod.status.phase
-    newest = [seen.observed.newest(each.name) for each in seen.pod.spec.containers]
+    if inputs.pod.status.phase in ("Succeeded", "Failed"):
+        return inputs.pod.status.phase
+    newest = [inputs.observed.newest(each.name) for each in inputs.pod.spec.containers]
     is_done = all(run is not None and run.exit_code == 0 for run in newest)
     return "Succeeded" if is_done else "Failed"

@@ -36,7 +36,7 @@ def forbidden(pod: Pod, allowed: Iterable[str]) -> str:
     shared = {"ipc": pod.spec.host_ipc, "net": pod.spec.host_network}
     allowed = tuple(allowed)
     for each in context.sysctls if context else ():
-        name = normal(each.name)
+        name = normalize(each.name)
         if name not in SAFE and not any(_matches(name, pattern) for pattern in allowed):
             return f'forbidden sysctl: "{name}" not allowlisted'
         if shared.get(kind := namespace_of(name)):
@@ -44,12 +44,12 @@ def forbidden(pod: Pod, allowed: Iterable[str]) -> str:
     return ""
 
 
-def normal(name: str) -> str:
+def normalize(name: str) -> str:
     """Normalize a sysctl name to dot separators as sysctl(8) does, swapping dots and slashes."""
     first = next((each for each in name if each in "./"), ".")
     return name if first == "." else name.translate({ord("."): "/", ord("/"): "."})
 
 
 def _matches(name: str, pattern: str) -> bool:
-    pattern = normal(pattern)
+    pattern = normalize(pattern)
     return name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern

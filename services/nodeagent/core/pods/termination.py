@@ -14,8 +14,8 @@ LOG_LINES_MAX = 80
 
 def falls_back_to_log(container: Container, run: ContainerRun, written: bytes) -> bool:
     """Return whether FallbackToLogsOnError applies to a run."""
-    is_wanted = container.termination_message_policy == "FallbackToLogsOnError"
-    return is_wanted and not written and run.exit_code != 0 and run.reason != START_ERROR
+    has_fallback = container.termination_message_policy == "FallbackToLogsOnError"
+    return has_fallback and not written and run.exit_code != 0 and run.reason != START_ERROR
 
 
 def from_log(pieces: list[bytes]) -> str:

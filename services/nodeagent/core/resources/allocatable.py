@@ -12,7 +12,7 @@ from pybernetes.machinery import quantity
 from ..node.settings import Settings
 from . import thresholds as signals
 
-_KEPT_FREE: Final = {"memory": signals.MEMORY, "ephemeral-storage": signals.NODE_DISK}
+_EVICTION_SIGNALS: Final = {"memory": signals.MEMORY, "ephemeral-storage": signals.NODE_DISK}
 """The eviction signals whose hard thresholds are subtracted from allocatable."""
 
 
@@ -20,21 +20,21 @@ def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, st
     """Return the capacity minus reservations and hard eviction thresholds."""
     found = {}
     for name, amount in capacity.items():
-        there = quantity.parse(amount)
-        held = reserved(name, settings) + _kept_free(name, there, settings)
-        left = max(Decimal(0), there - held)
-        found[name] = quantity.format_like(left, amount) if held else amount
+        total = quantity.parse(amount)
+        withheld = reserved(name, settings) + _eviction_reserve(name, total, settings)
+        remaining = max(Decimal(0), total - withheld)
+        found[name] = quantity.format_like(remaining, amount) if withheld else amount
     return found
 
 
 def reserved(name: str, settings: Settings) -> Decimal:
     """Return the sum of kubeReserved and systemReserved for a resource."""
-    both = (settings.kube_reserved, settings.system_reserved)
-    return sum((quantity.parse(each.get(name, "0")) for each in both), Decimal(0))
+    reservations = (settings.kube_reserved, settings.system_reserved)
+    return sum((quantity.parse(each.get(name, "0")) for each in reservations), Decimal(0))
 
 
-def _kept_free(name: str, there: Decimal, settings: Settings) -> int:
+def _eviction_reserve(name: str, total: Decimal, settings: Settings) -> int:
     for each in settings.thresholds():
-        if each.is_hard and each.signal == _KEPT_FREE.get(name):
-            return each.least.of(int(there))
+        if each.is_hard and each.signal == _EVICTION_SIGNALS.get(name):
+            return each.minimum.of(int(total))
     return 0

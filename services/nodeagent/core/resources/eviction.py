@@ -32,7 +32,7 @@ RESOURCES: Final[Mapping[str, str]] = {
     signals.CONTAINER_INODES: INODES,
 }
 """The resource of each eviction signal; other signals refer to ephemeral storage."""
-_OF_IMAGES: Final = (signals.IMAGE_DISK, signals.IMAGE_INODES, signals.CONTAINER_DISK)
+_IMAGE_FS_SIGNALS: Final = (signals.IMAGE_DISK, signals.IMAGE_INODES, signals.CONTAINER_DISK)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +51,12 @@ class Eviction:
 
 def for_pressure(
     due: Sequence[Threshold],
-    left: Mapping[str, Availability],
+    availability: Mapping[str, Availability],
     pods: Iterable[Pod],
     stats: Mapping[str, PodStats],
     grace_max_s: int,
     *,
-    own_image_disk: bool = False,
+    has_image_fs: bool = False,
 ) -> Eviction | None:
     """Select the pod to evict for the first due threshold; `stats` is keyed by pod UID."""
     if not due:
@@ -66,44 +66,46 @@ def for_pressure(
 
     def rank(pod: Pod) -> tuple[bool, bool, int, int]:
         """Order by missing stats, usage above requests, priority, then size of the excess."""
-        seen, priority = stats.get(pod.metadata.uid), pod.spec.priority or 0
-        if seen is None:
+        usage, priority = stats.get(pod.metadata.uid), pod.spec.priority or 0
+        if usage is None:
             return False, False, priority, 0
-        used = _used(seen, first.signal, own_image_disk=own_image_disk)
-        over = used - requested(pod.spec).get(resource, 0)
-        return True, over <= 0 and resource != PIDS, priority, -over
+        used = _used(usage, first.signal, has_image_fs=has_image_fs)
+        excess_usage = used - requested(pod.spec).get(resource, 0)
+        return True, excess_usage <= 0 and resource != PIDS, priority, -excess_usage
 
-    going = min((each for each in pods if not is_critical(each)), key=rank, default=None)
-    if going is None:
+    victim = min((each for each in pods if not is_critical(each)), key=rank, default=None)
+    if victim is None:
         return None
-    own_s = going.spec.termination_grace_period_seconds
-    soft_s = grace_max_s if own_s is None else min(grace_max_s, own_s)
-    message = _message(going, resource, stats.get(going.metadata.uid), due, left)
+    spec_grace_s = victim.spec.termination_grace_period_seconds
+    soft_s = grace_max_s if spec_grace_s is None else min(grace_max_s, spec_grace_s)
+    message = _message(victim, resource, stats.get(victim.metadata.uid), due, availability)
     grace_s = IMMEDIATE_GRACE_S if first.is_hard else soft_s
-    return Eviction(going, message, first.signal, grace_s, is_disruption=True)
+    return Eviction(victim, message, first.signal, grace_s, is_disruption=True)
 
 
-def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Eviction | None:
+def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Eviction | None:
     """Return an eviction if the pod exceeds an ephemeral storage limit."""
     if is_critical(pod):
         return None
-    volumes = {each.name: each.used_bytes or 0 for each in seen.volumes}
+    volumes = {each.name: each.used_bytes or 0 for each in usage.volumes}
     limit = limited(pod.spec, partly=True).get(STORAGE)
     if text := excess(pod, volumes):
         return Eviction(pod, text, "emptydirfs.limit")
-    if limit is not None and _bytes(seen.ephemeral_storage) > limit:
-        spelled = _binary(limit)
+    if limit is not None and _bytes(usage.ephemeral_storage) > limit:
+        formatted = _binary(limit)
         text = (
-            f"Pod ephemeral local storage usage exceeds the total limit of containers {spelled}. "
+            f"Pod ephemeral local storage usage exceeds the total limit of containers {formatted}. "
         )
         return Eviction(pod, text, "ephemeralpodfs.limit")
-    used = {each.name: each for each in seen.containers}
+    used = {each.name: each for each in usage.containers}
     for container in pod.spec.containers:
-        own = container.resources.limits.get(STORAGE)
-        taken = _on_disk(used.get(container.name), layers=not own_image_disk)
-        if own is not None and 0 < quantity.value(own) < taken:
+        container_limit = container.resources.limits.get(STORAGE)
+        used_bytes = _on_disk(used.get(container.name), layers=not has_image_fs)
+        if container_limit is not None and 0 < quantity.value(container_limit) < used_bytes:
             name = container.name
-            text = f'Container {name} exceeded its local ephemeral storage limit "{own}". '
+            text = (
+                f'Container {name} exceeded its local ephemeral storage limit "{container_limit}". '
+            )
             return Eviction(pod, text, "ephemeralcontainerfs.limit")
     return None
 
@@ -116,19 +118,19 @@ def limits_storage(pod: Pod) -> bool:
     )
 
 
-def _used(seen: PodStats, signal: str, *, own_image_disk: bool) -> int:
+def _used(usage: PodStats, signal: str, *, has_image_fs: bool) -> int:
     """Return a pod's usage of the resource that a signal measures."""
     resource = RESOURCES.get(signal, STORAGE)
     if resource == MEMORY:
-        return (seen.memory.working_set_bytes or 0) if seen.memory else 0
+        return (usage.memory.working_set_bytes or 0) if usage.memory else 0
     if resource == PIDS:
-        return (seen.process_stats.process_count or 0) if seen.process_stats else 0
-    of_images = signal in (*_OF_IMAGES, signals.CONTAINER_INODES)
+        return (usage.process_stats.process_count or 0) if usage.process_stats else 0
+    is_image_fs = signal in (*_IMAGE_FS_SIGNALS, signals.CONTAINER_INODES)
     parts: list[FsStats | None] = []
-    if not own_image_disk or of_images:
-        parts += [each.rootfs for each in seen.containers]
-    if not own_image_disk or not of_images:
-        parts += [*(each.logs for each in seen.containers), *seen.volumes]
+    if not has_image_fs or is_image_fs:
+        parts += [each.rootfs for each in usage.containers]
+    if not has_image_fs or not is_image_fs:
+        parts += [*(each.logs for each in usage.containers), *usage.volumes]
     if resource == INODES:
         return sum(each.inodes_used or 0 for each in parts if each)
     return sum(map(_bytes, parts))
@@ -137,31 +139,31 @@ def _used(seen: PodStats, signal: str, *, own_image_disk: bool) -> int:
 def _message(
     pod: Pod,
     resource: str,
-    seen: PodStats | None,
+    usage: PodStats | None,
     due: Iterable[Threshold],
-    left: Mapping[str, Availability],
+    availability: Mapping[str, Availability],
 ) -> str:
     text = f"The node was low on resource: {resource}. "
     for each in due:
-        if RESOURCES.get(each.signal, STORAGE) == resource and each.signal in left:
-            available, capacity = left[each.signal]
-            spell = _binary if resource in (MEMORY, STORAGE) else str
-            least = spell(each.least.of(capacity))
-            text += f"Threshold quantity: {least}, available: {spell(available)}. "
+        if RESOURCES.get(each.signal, STORAGE) == resource and each.signal in availability:
+            available, capacity = availability[each.signal]
+            format_amount = _binary if resource in (MEMORY, STORAGE) else str
+            minimum = format_amount(each.minimum.of(capacity))
+            text += f"Threshold quantity: {minimum}, available: {format_amount(available)}. "
             break
-    return text + "".join(_larger(pod, resource, seen) if seen else ())
+    return text + "".join(_over_requests(pod, resource, usage) if usage else ())
 
 
-def _larger(pod: Pod, resource: str, seen: PodStats) -> Iterator[str]:
+def _over_requests(pod: Pod, resource: str, usage: PodStats) -> Iterator[str]:
     """Yield messages about the pod and containers whose usage exceeds their requests."""
-    common = pod.spec.resources.requests if pod.spec.resources else {}
-    if resource == MEMORY and MEMORY in common:
-        used = (seen.memory.working_set_bytes or 0) if seen.memory else 0
-        yield _consumption("Pod", pod.metadata.name, used, common[MEMORY], resource)
+    pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
+    if resource == MEMORY and MEMORY in pod_requests:
+        used = (usage.memory.working_set_bytes or 0) if usage.memory else 0
+        yield _consumption("Pod", pod.metadata.name, used, pod_requests[MEMORY], resource)
     containers: dict[str, Container] = {
         each.name: each for each in (*pod.spec.init_containers, *pod.spec.containers)
     }
-    for each in seen.containers:
+    for each in usage.containers:
         if resource not in (MEMORY, STORAGE) or each.name not in containers:
             continue
         request = containers[each.name].resources.requests.get(resource, "0")
@@ -171,17 +173,17 @@ def _larger(pod: Pod, resource: str, seen: PodStats) -> Iterator[str]:
             yield _consumption("Container", each.name, used, request, resource)
 
 
-def _consumption(what: str, name: str, used: int, request: str, resource: str) -> str:
+def _consumption(kind: str, name: str, used: int, request: str, resource: str) -> str:
     return (
-        f"{what} {name} was using {_binary(used)}, request is {request},"
+        f"{kind} {name} was using {_binary(used)}, request is {request},"
         f" has larger consumption of {resource}. "
     )
 
 
-def _on_disk(seen: ContainerStats | None, *, layers: bool = True) -> int:
-    if seen is None:
+def _on_disk(usage: ContainerStats | None, *, layers: bool = True) -> int:
+    if usage is None:
         return 0
-    return _bytes(seen.logs) + (_bytes(seen.rootfs) if layers else 0)
+    return _bytes(usage.logs) + (_bytes(usage.rootfs) if layers else 0)
 
 
 def _bytes(fs: FsStats | None) -> int:

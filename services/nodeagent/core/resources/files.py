@@ -69,9 +69,9 @@ class Usage:
 
 def total(usages: Iterable[Usage]) -> Usage:
     """Sum several usages, excluding disk I/O and the memory limit."""
-    every = list(usages)
+    all_usages = list(usages)
     names = {each.name for each in fields(Usage)} - {"disks", "memory_limit_bytes"}
-    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in every) for name in names}
+    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in all_usages) for name in names}
     return Usage(**sums)
 
 
@@ -109,7 +109,7 @@ def settings_v2(values: Values) -> Iterator[Setting]:
     if values.memory_bytes is not None:
         yield Setting("memory", "memory.max", str(values.memory_bytes or NONE_V2))
         yield Setting("memory", "memory.swap.max", "0" if values.memory_bytes else NONE_V2)
-    if values.end_together:
+    if values.oom_group:
         yield Setting("memory", "memory.oom.group", "1")
     if values.pids is not None:
         yield Setting("pids", "pids.max", str(values.pids or NONE_V2))
@@ -132,22 +132,25 @@ READ_V2: Final = (
 )
 
 
-def usage_v1(told: Mapping[str, str], ticks_per_s: int) -> Usage:
+def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
     """Parse the contents of the `READ_V1` files; missing ones count as zero."""
-    times, throttled = numbers(told.get("cpuacct.stat", "")), numbers(told.get("cpu.stat", ""))
-    memory = numbers(told.get("memory.stat", ""))
-    used = _number(told.get("memory.usage_in_bytes"))
+    times, throttled = (
+        numbers(contents.get("cpuacct.stat", "")),
+        numbers(contents.get("cpu.stat", "")),
+    )
+    memory = numbers(contents.get("memory.stat", ""))
+    used = _number(contents.get("memory.usage_in_bytes"))
     tick_ns = 1_000_000_000 // ticks_per_s
     return Usage(
-        cpu_ns=_number(told.get("cpuacct.usage")),
+        cpu_ns=_number(contents.get("cpuacct.usage")),
         user_ns=times.get("user", 0) * tick_ns,
         system_ns=times.get("system", 0) * tick_ns,
         periods=throttled.get("nr_periods", 0),
         throttled_periods=throttled.get("nr_throttled", 0),
         throttled_ns=throttled.get("throttled_time", 0),
         memory_bytes=used,
-        memory_peak_bytes=_number(told.get("memory.max_usage_in_bytes")),
-        memory_limit_bytes=_limit(told.get("memory.limit_in_bytes")),
+        memory_peak_bytes=_number(contents.get("memory.max_usage_in_bytes")),
+        memory_limit_bytes=_limit(contents.get("memory.limit_in_bytes")),
         working_set_bytes=max(0, used - memory.get("total_inactive_file", 0)),
         rss_bytes=memory.get("total_rss", 0),
         cache_bytes=memory.get("total_cache", 0),
@@ -155,17 +158,20 @@ def usage_v1(told: Mapping[str, str], ticks_per_s: int) -> Usage:
         swap_bytes=memory.get("total_swap", 0),
         page_faults=memory.get("total_pgfault", 0),
         major_page_faults=memory.get("total_pgmajfault", 0),
-        limit_hits=_number(told.get("memory.failcnt")),
-        oom_kills=numbers(told.get("memory.oom_control", "")).get("oom_kill", 0),
-        pids=_number(told.get("pids.current")),
-        disks=tuple(_disks_v1(told.get(IO_BYTES_V1, ""), told.get(IO_OPERATIONS_V1, ""))),
+        limit_hits=_number(contents.get("memory.failcnt")),
+        oom_kills=numbers(contents.get("memory.oom_control", "")).get("oom_kill", 0),
+        pids=_number(contents.get("pids.current")),
+        disks=tuple(_disks_v1(contents.get(IO_BYTES_V1, ""), contents.get(IO_OPERATIONS_V1, ""))),
     )
 
 
-def usage_v2(told: Mapping[str, str]) -> Usage:
+def usage_v2(contents: Mapping[str, str]) -> Usage:
     """Parse the contents of the `READ_V2` files; missing ones count as zero."""
-    cpu, memory = numbers(told.get("cpu.stat", "")), numbers(told.get("memory.stat", ""))
-    used, events = _number(told.get("memory.current")), numbers(told.get("memory.events", ""))
+    cpu, memory = numbers(contents.get("cpu.stat", "")), numbers(contents.get("memory.stat", ""))
+    used, events = (
+        _number(contents.get("memory.current")),
+        numbers(contents.get("memory.events", "")),
+    )
     return Usage(
         cpu_ns=cpu.get("usage_usec", 0) * _MICRO,
         user_ns=cpu.get("user_usec", 0) * _MICRO,
@@ -174,19 +180,19 @@ def usage_v2(told: Mapping[str, str]) -> Usage:
         throttled_periods=cpu.get("nr_throttled", 0),
         throttled_ns=cpu.get("throttled_usec", 0) * _MICRO,
         memory_bytes=used,
-        memory_peak_bytes=_number(told.get("memory.peak")),
-        memory_limit_bytes=_limit(told.get("memory.max")),
+        memory_peak_bytes=_number(contents.get("memory.peak")),
+        memory_limit_bytes=_limit(contents.get("memory.max")),
         working_set_bytes=max(0, used - memory.get("inactive_file", 0)),
         rss_bytes=memory.get("anon", 0),
         cache_bytes=memory.get("file", 0),
         mapped_bytes=memory.get("file_mapped", 0),
-        swap_bytes=_number(told.get("memory.swap.current")),
+        swap_bytes=_number(contents.get("memory.swap.current")),
         page_faults=memory.get("pgfault", 0),
         major_page_faults=memory.get("pgmajfault", 0),
         limit_hits=events.get("max", 0),
         oom_kills=events.get("oom_kill", 0),
-        pids=_number(told.get("pids.current")),
-        disks=tuple(_disks_v2(told.get("io.stat", ""))),
+        pids=_number(contents.get("pids.current")),
+        disks=tuple(_disks_v2(contents.get("io.stat", ""))),
     )
 
 
@@ -198,7 +204,9 @@ def _disks_v1(bytes_text: str, operations_text: str) -> Iterator[DiskIo]:
     )
     for device in dict.fromkeys(device for device, _ in sizes):
         values = (
-            each.get((device, way), 0) for each in (sizes, counts) for way in ("Read", "Write")
+            each.get((device, direction), 0)
+            for each in (sizes, counts)
+            for direction in ("Read", "Write")
         )
         yield DiskIo(device, *values)
 

@@ -22,7 +22,7 @@ PODS: Final = "kubepods"
 BURSTABLE, BEST_EFFORT = "burstable", "besteffort"
 
 SHARES_MIN, SHARES_MAX = 2, 1 << 18
-SHARES_OF_CPU: Final = 1024
+SHARES_PER_CPU: Final = 1024
 QUOTA_MIN_US: Final = 1000
 """The kernel's minimum."""
 PERIOD_US: Final = 100_000
@@ -41,7 +41,7 @@ class Values:
     period_us: int = PERIOD_US
     memory_bytes: int | None = None
     """0: no limit."""
-    end_together: bool = False
+    oom_group: bool = False
     """memory.oom.group: an OOM kill takes all of the cgroup's processes. Cgroup v2 only."""
     pids: int | None = None
     """0: no limit."""
@@ -51,7 +51,7 @@ class Values:
 
 def shares_of(milli: int) -> int:
     """Convert millicores to CPU shares."""
-    return min(max(milli * SHARES_OF_CPU // MILLI, SHARES_MIN), SHARES_MAX)
+    return min(max(milli * SHARES_PER_CPU // MILLI, SHARES_MIN), SHARES_MAX)
 
 
 def quota_of(milli: int, period_us: int = PERIOD_US) -> int:
@@ -84,7 +84,7 @@ def container_values(limits: Limits, period_us: int = PERIOD_US) -> Values:
         quota_us=quota_of(limits.cpu_milli, period_us),
         period_us=period_us,
         memory_bytes=limits.memory_bytes,
-        end_together=True,
+        oom_group=True,
     )
 
 

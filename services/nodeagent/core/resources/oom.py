@@ -26,10 +26,10 @@ def oom_score(pod: Pod, container: Container, memory_bytes: int) -> int:
         return LAST
     if kind == "BestEffort":
         return FIRST
-    own = _request(container) + _spare(pod)
+    request = _request(container) + _spare(pod)
     if container in pod.spec.init_containers and is_sidecar(container):
-        own = max(own, min(map(_request, pod.spec.containers)) + _spare(pod))
-    return min(max(SCALE - SCALE * own // memory_bytes, SCALE + LAST), FIRST - 1)
+        request = max(request, min(map(_request, pod.spec.containers)) + _spare(pod))
+    return min(max(SCALE - SCALE * request // memory_bytes, SCALE + LAST), FIRST - 1)
 
 
 def _request(container: Container) -> int:

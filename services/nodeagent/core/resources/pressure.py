@@ -42,7 +42,7 @@ class Pressure:
     due: tuple[Threshold, ...] = ()
     """The thresholds that require eviction, most urgent first."""
     met_since_s: Mapping[Threshold, float] = field(default_factory=dict)
-    under_at_s: Mapping[str, float] = field(default_factory=dict)
+    last_true_s: Mapping[str, float] = field(default_factory=dict)
     """When a condition was last true."""
 
 
@@ -68,31 +68,35 @@ def observe(node: NodeStats) -> Mapping[str, Availability]:
     return found
 
 
-def look(
+def evaluate(
     before: Pressure,
     thresholds: Iterable[Threshold],
-    left: Mapping[str, Availability],
+    availability: Mapping[str, Availability],
     now_s: float,
     transition_s: float,
 ) -> Pressure:
     """Evaluate the thresholds and return the next pressure state."""
-    met = [each for each in thresholds if _is_met(each, left)]
-    met += [each for each in before.due if each not in met and _is_met(each, left, reclaim=True)]
+    met = [each for each in thresholds if _is_met(each, availability)]
+    met += [
+        each for each in before.due if each not in met and _is_met(each, availability, reclaim=True)
+    ]
     since = {each: before.met_since_s.get(each, now_s) for each in met}
-    at = {**before.under_at_s, **dict.fromkeys(map(condition_of, met), now_s)}
+    last_true_s = {**before.last_true_s, **dict.fromkeys(map(condition_of, met), now_s)}
     due = [each for each in met if now_s - since[each] >= each.grace_s]
     return Pressure(
-        under=frozenset(name for name, last_s in at.items() if now_s - last_s < transition_s)
+        under=frozenset(
+            name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
+        )
         | frozenset(map(condition_of, met)),
         due=tuple(sorted(due, key=lambda each: condition_of(each) != MEMORY)),
         met_since_s=since,
-        under_at_s=at,
+        last_true_s=last_true_s,
     )
 
 
-def is_enough(thresholds: Iterable[Threshold], left: Mapping[str, Availability]) -> bool:
+def is_relieved(thresholds: Iterable[Threshold], availability: Mapping[str, Availability]) -> bool:
     """Return whether no threshold is met, including its minimum reclaim."""
-    return not any(_is_met(each, left, reclaim=True) for each in thresholds)
+    return not any(_is_met(each, availability, reclaim=True) for each in thresholds)
 
 
 def condition_of(threshold: Threshold) -> str:
@@ -101,22 +105,24 @@ def condition_of(threshold: Threshold) -> str:
 
 
 def _is_met(
-    threshold: Threshold, left: Mapping[str, Availability], *, reclaim: bool = False
+    threshold: Threshold, availability: Mapping[str, Availability], *, reclaim: bool = False
 ) -> bool:
-    seen = left.get(threshold.signal)
-    if seen is None:
+    observed = availability.get(threshold.signal)
+    if observed is None:
         return False
-    least = threshold.least.of(seen.capacity)
-    more = threshold.reclaim.of(seen.capacity) if reclaim else 0
-    return seen.available < least + more
+    minimum = threshold.minimum.of(observed.capacity)
+    margin = threshold.reclaim.of(observed.capacity) if reclaim else 0
+    return observed.available < minimum + margin
 
 
-def _disk(fs: FsStats | None, of_bytes: str, of_inodes: str) -> Mapping[str, Availability]:
-    return dict(_parts(fs, of_bytes, of_inodes)) if fs is not None else {}
+def _disk(fs: FsStats | None, bytes_signal: str, inodes_signal: str) -> Mapping[str, Availability]:
+    return dict(_parts(fs, bytes_signal, inodes_signal)) if fs is not None else {}
 
 
-def _parts(fs: FsStats, of_bytes: str, of_inodes: str) -> Iterator[tuple[str, Availability]]:
+def _parts(
+    fs: FsStats, bytes_signal: str, inodes_signal: str
+) -> Iterator[tuple[str, Availability]]:
     if fs.available_bytes is not None and fs.capacity_bytes is not None:
-        yield of_bytes, Availability(fs.available_bytes, fs.capacity_bytes)
+        yield bytes_signal, Availability(fs.available_bytes, fs.capacity_bytes)
     if fs.inodes_free is not None and fs.inodes:  # some file systems allocate inodes dynamically
-        yield of_inodes, Availability(fs.inodes_free, fs.inodes)
+        yield inodes_signal, Availability(fs.inodes_free, fs.inodes)

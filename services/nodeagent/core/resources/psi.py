@@ -16,9 +16,9 @@ Stalls = Mapping[str, PsiStats]
 """Keyed by resource; resources that the kernel does not report are absent."""
 
 
-def stalls_of(told: Mapping[str, str]) -> Stalls:
+def stalls_of(contents: Mapping[str, str]) -> Stalls:
     """Parse the contents of the pressure files by resource, skipping empty ones."""
-    return {kind: _read(text) for kind, text in told.items() if text}
+    return {kind: _read(text) for kind, text in contents.items() if text}
 
 
 def _read(text: str) -> PsiStats:

@@ -50,7 +50,7 @@ class Container:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Measures:
+class PodMeasurements:
     """The measured usage of a pod."""
 
     containers: tuple[Container, ...]
@@ -93,7 +93,7 @@ def node_stats(
     stalls: Stalls | None = None,
 ) -> NodeStats:
     """Build the node's part of the Summary."""
-    kib, waits = node.meminfo, stalls or {}
+    kib, psi = node.meminfo, stalls or {}
     size, free = kib["MemTotal"], kib.get("MemFree", 0)
     available = kib.get("MemAvailable", free)
     memory = MemoryStats(
@@ -102,7 +102,7 @@ def node_stats(
         usage_bytes=(size - free) * KIB,
         working_set_bytes=(size - available) * KIB,
         rss_bytes=kib.get("AnonPages", 0) * KIB,
-        psi=waits.get("memory"),
+        psi=psi.get("memory"),
     )
     swap = kib.get("SwapTotal", 0), kib.get("SwapFree", 0)
     images = _fs(node.image_disk or node.disk, at, image_bytes)
@@ -114,9 +114,9 @@ def node_stats(
             time=at,
             usage_nano_cores=nanocores,
             usage_core_nano_seconds=cpu_ns,
-            psi=waits.get("cpu"),
+            psi=psi.get("cpu"),
         ),
-        io=_io(waits, at),
+        io=_io(psi, at),
         memory=memory,
         network=network,
         fs=_fs(node.disk, at, node.disk.size_bytes - node.disk.free_bytes),
@@ -128,27 +128,34 @@ def node_stats(
     )
 
 
-def pod_stats(pod: Pod, seen: Measures, disk: Disk, at: datetime) -> PodStats:
+def pod_stats(pod: Pod, measured: PodMeasurements, disk: Disk, at: datetime) -> PodStats:
     """Build a pod's part of the Summary."""
     meta = pod.metadata
-    whole = seen.usage or total(each.usage for each in seen.containers)
-    kept = [each for container in seen.containers for each in container.storage]
-    kept += [each for name, each in seen.volumes.items() if name not in seen.in_memory]
+    usage = measured.usage or total(each.usage for each in measured.containers)
+    disk_usage = [each for container in measured.containers for each in container.storage]
+    disk_usage += [
+        each for name, each in measured.volumes.items() if name not in measured.in_memory
+    ]
     return PodStats(
         pod_ref=PodReference(name=meta.name, namespace=meta.namespace, uid=meta.uid),
         start_time=pod.status.start_time or at,
-        containers=tuple(_container(each, disk, at) for each in seen.containers),
+        containers=tuple(_container(each, disk, at) for each in measured.containers),
         cpu=msgspec.structs.replace(
-            _cpu(whole, sum(each.nanocores for each in seen.containers), at),
-            psi=seen.stalls.get("cpu"),
+            _cpu(usage, sum(each.nanocores for each in measured.containers), at),
+            psi=measured.stalls.get("cpu"),
         ),
-        memory=msgspec.structs.replace(_memory(whole, at), psi=seen.stalls.get("memory")),
-        io=_io(seen.stalls, at),
-        network=seen.network,
-        volumes=tuple(_volume(pod, name, kept, disk, at) for name, kept in seen.volumes.items()),
-        ephemeral_storage=_fs(disk, at, sum(k.bytes for k in kept), sum(k.inodes for k in kept)),
-        process_stats=ProcessStats(process_count=whole.pids),
-        swap=SwapStats(time=at, swap_usage_bytes=whole.swap_bytes),
+        memory=msgspec.structs.replace(_memory(usage, at), psi=measured.stalls.get("memory")),
+        io=_io(measured.stalls, at),
+        network=measured.network,
+        volumes=tuple(
+            _volume(pod, name, disk_usage, disk, at)
+            for name, disk_usage in measured.volumes.items()
+        ),
+        ephemeral_storage=_fs(
+            disk, at, sum(k.bytes for k in disk_usage), sum(k.inodes for k in disk_usage)
+        ),
+        process_stats=ProcessStats(process_count=usage.pids),
+        swap=SwapStats(time=at, swap_usage_bytes=usage.swap_bytes),
     )
 
 
@@ -156,15 +163,15 @@ def _io(stalls: Stalls, at: datetime) -> IoStats | None:
     return IoStats(time=at, psi=stalls["io"]) if "io" in stalls else None
 
 
-def _container(seen: Container, disk: Disk, at: datetime) -> ContainerStats:
+def _container(measured: Container, disk: Disk, at: datetime) -> ContainerStats:
     return ContainerStats(
-        name=seen.name,
-        start_time=seen.started_at,
-        cpu=_cpu(seen.usage, seen.nanocores, at),
-        memory=_memory(seen.usage, at),
-        rootfs=_fs(disk, at, *seen.storage.layer),
-        logs=_fs(disk, at, *seen.storage.logs),
-        swap=SwapStats(time=at, swap_usage_bytes=seen.usage.swap_bytes),
+        name=measured.name,
+        start_time=measured.started_at,
+        cpu=_cpu(measured.usage, measured.nanocores, at),
+        memory=_memory(measured.usage, at),
+        rootfs=_fs(disk, at, *measured.storage.layer),
+        logs=_fs(disk, at, *measured.storage.logs),
+        swap=SwapStats(time=at, swap_usage_bytes=measured.usage.swap_bytes),
     )
 
 
@@ -173,8 +180,8 @@ def _all_pods(node: Node, at: datetime) -> tuple[ContainerStats, ...]:
         return ()
     memory = _memory(node.pods, at, node.pods_memory_bytes)
     cpu = CpuStats(time=at, usage_core_nano_seconds=node.pods.cpu_ns)
-    name, began = ALL_PODS, node.booted_at
-    return (ContainerStats(name=name, start_time=began, cpu=cpu, memory=memory),)
+    name, started_at = ALL_PODS, node.booted_at
+    return (ContainerStats(name=name, start_time=started_at, cpu=cpu, memory=memory),)
 
 
 def _cpu(usage: Usage, nanocores: int, at: datetime) -> CpuStats:
@@ -194,7 +201,7 @@ def _memory(usage: Usage, at: datetime, limit_bytes: int = 0) -> MemoryStats:
     )
 
 
-def _volume(pod: Pod, name: str, kept: DiskUsage, disk: Disk, at: datetime) -> VolumeStats:
+def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, at: datetime) -> VolumeStats:
     claims = {
         each.name: each.persistent_volume_claim.claim_name
         for each in pod.spec.volumes
@@ -207,10 +214,10 @@ def _volume(pod: Pod, name: str, kept: DiskUsage, disk: Disk, at: datetime) -> V
         time=at,
         available_bytes=disk.free_bytes,
         capacity_bytes=disk.size_bytes,
-        used_bytes=kept.bytes,
+        used_bytes=disk_usage.bytes,
         inodes_free=disk.inodes_free,
         inodes=disk.inodes,
-        inodes_used=kept.inodes,
+        inodes_used=disk_usage.inodes,
         pvc_ref=ClaimReference(name=claim, namespace=namespace) if claim else None,
     )
 

@@ -53,7 +53,7 @@ class Threshold:
     """An eviction threshold, which is met when the signal falls below `minimum`."""
 
     signal: str
-    least: Amount
+    minimum: Amount
     grace_s: float = 0.0
     """How long the threshold must be met; 0 evicts at once, without a pod grace period."""
     reclaim: Amount = Amount()
@@ -71,31 +71,33 @@ def thresholds(
     reclaims: Mapping[str, str],
 ) -> tuple[Threshold, ...]:
     """Parse the eviction settings of a KubeletConfiguration. ValueError names the field."""
-    waits = dict(_graces(graces))
+    grace_periods = dict(_graces(graces))
     reclaimed = {
         signal: _amount("evictionMinimumReclaim", signal, text) for signal, text in reclaims.items()
     }
     found = []
     for signal, text in hard.items():
         if text not in _OFF:
-            least = _positive("evictionHard", signal, text)
-            found.append(Threshold(signal, least, 0.0, reclaimed.get(signal, Amount())))
+            minimum = _positive("evictionHard", signal, text)
+            found.append(Threshold(signal, minimum, 0.0, reclaimed.get(signal, Amount())))
     for signal, text in soft.items():
-        if signal not in waits:
+        if signal not in grace_periods:
             raise ValueError(f"evictionSoftGracePeriod.{signal}: required for a soft threshold")
         if text not in _OFF:
-            least = _positive("evictionSoft", signal, text)
-            found.append(Threshold(signal, least, waits[signal], reclaimed.get(signal, Amount())))
-    of_pods = [
-        Threshold(PODS_MEMORY, each.least, 0.0, each.reclaim)
+            minimum = _positive("evictionSoft", signal, text)
+            found.append(
+                Threshold(signal, minimum, grace_periods[signal], reclaimed.get(signal, Amount()))
+            )
+    allocatable = [
+        Threshold(PODS_MEMORY, each.minimum, 0.0, each.reclaim)
         for each in found
         if each.signal == MEMORY and each.is_hard
     ]
-    return (*found, *of_pods)
+    return (*found, *allocatable)
 
 
-def _graces(given: Mapping[str, str]) -> Iterator[tuple[str, float]]:
-    for signal, text in given.items():
+def _graces(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:
+    for signal, text in periods.items():
         field = _field("evictionSoftGracePeriod", signal)
         try:
             seconds = durations.parse(text) / _NANOS

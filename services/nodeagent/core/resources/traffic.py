@@ -31,8 +31,8 @@ def traffic_of(text: str) -> list[Traffic]:
     for line in text.splitlines()[2:]:
         name, _, numbers = line.partition(":")
         if not name.strip().startswith(IGNORED):
-            counted = [int(each) for each in numbers.split()]
-            found.append(Traffic(name.strip(), *counted[:4], *counted[8:12]))
+            counters = [int(each) for each in numbers.split()]
+            found.append(Traffic(name.strip(), *counters[:4], *counters[8:12]))
     return found
 
 

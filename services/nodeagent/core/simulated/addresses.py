@@ -58,7 +58,7 @@ class Block:
         self._used |= 1 << offset
         return offset
 
-    def give_back(self, offset: int) -> None:
+    def release(self, offset: int) -> None:
         """Free an address."""
         self._used &= ~(1 << offset)
 
@@ -67,16 +67,16 @@ class Blocks:
     """Allocates address blocks to nodes."""
 
     def __init__(self) -> None:
-        self._of: dict[str, Block] = {}
+        self._by_node: dict[str, Block] = {}
         self._taken: set[int] = set()
         self._next = 0
 
     def __contains__(self, node: str) -> bool:
-        return node in self._of
+        return node in self._by_node
 
     def get(self, node: str) -> Block | None:
         """Return a node's block; None if this process does not simulate the node."""
-        return self._of.get(node)
+        return self._by_node.get(node)
 
     def take(self, node: str, cidr: str = "") -> Block:
         """Allocate a block to a new node, preferring `cidr`.
@@ -87,12 +87,12 @@ class Blocks:
         if number is None or number in self._taken:
             number = self._free()
         self._taken.add(number)
-        block = self._of[node] = Block(number)
+        block = self._by_node[node] = Block(number)
         return block
 
-    def give_back(self, node: str) -> None:
+    def release(self, node: str) -> None:
         """Free the block of a deleted node."""
-        if block := self._of.pop(node, None):
+        if block := self._by_node.pop(node, None):
             self._taken.discard(block.number)
 
     def _free(self) -> int:

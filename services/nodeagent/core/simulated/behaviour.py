@@ -91,8 +91,8 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def matches(self, pod: Pod) -> bool:
         meta = pod.metadata
-        is_there = self.namespace in ("", meta.namespace)
-        return is_there and _selector(self.selector).matches(meta.labels)
+        in_namespace = self.namespace in ("", meta.namespace)
+        return in_namespace and _selector(self.selector).matches(meta.labels)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,37 +116,41 @@ class Behaviour:
 
 def behaviour_of(pod: Pod, rules: Iterable[Rule]) -> Behaviour:
     """Resolve a pod's behaviour from the first matching rule, overridden by annotations."""
-    index, rule = next((each for each in enumerate(rules) if each[1].matches(pod)), (-1, _USUAL))
-    said = pod.metadata.annotations
-    own = tuple(sorted((key, said[key]) for key in said if key.startswith(PREFIX)))
+    index, rule = next(
+        (each for each in enumerate(rules) if each[1].matches(pod)), (-1, _DEFAULT_RULE)
+    )
+    annotations = pod.metadata.annotations
+    overrides = tuple(
+        sorted((key, annotations[key]) for key in annotations if key.startswith(PREFIX))
+    )
     try:
-        conduct = _overlaid(rule, own)
+        merged = _overlaid(rule, overrides)
     except ValueError as error:
         return Behaviour(fails=("CreateContainerConfigError", str(error)))
     return Behaviour(
-        starts_after_s=conduct.starts.of(pod),
-        ready_after_s=conduct.ready.of(pod),
-        lasts_s=conduct.lasts.of(pod) if conduct.lasts else None,
-        stops_after_s=conduct.stops.of(pod),
-        exit_code=conduct.exits,
-        fails=(conduct.fails, "simulated") if conduct.fails else None,
-        cpu=conduct.cpu.of(pod),
-        memory_bytes=int(conduct.memory.of(pod)),
-        load=index if rule.load and f"{PREFIX}cpu" not in said else None,
-        logs=conduct.logs,
+        starts_after_s=merged.starts.of(pod),
+        ready_after_s=merged.ready.of(pod),
+        lasts_s=merged.lasts.of(pod) if merged.lasts else None,
+        stops_after_s=merged.stops.of(pod),
+        exit_code=merged.exits,
+        fails=(merged.fails, "simulated") if merged.fails else None,
+        cpu=merged.cpu.of(pod),
+        memory_bytes=int(merged.memory.of(pod)),
+        load=index if rule.load and f"{PREFIX}cpu" not in annotations else None,
+        logs=merged.logs,
     )
 
 
 def convert(type_: type, value: Any) -> Any:
     """The msgspec `dec_hook` for the Span types. Raises ValueError."""
     low, _, high = str(value).partition("..")
-    ends = [_PARSERS[type_](end) for end in (low, high or low)]
-    if not 0 <= ends[0] <= ends[1]:
+    bounds = [_PARSERS[type_](end) for end in (low, high or low)]
+    if not 0 <= bounds[0] <= bounds[1]:
         raise ValueError(f"must be 0 or more, or an ascending range: {value!r}")
-    return type_(ends)
+    return type_(bounds)
 
 
-def named(error: msgspec.ValidationError) -> str:
+def format_error(error: msgspec.ValidationError) -> str:
     """Format a validation error as `field: message`."""
     text, _, path = str(error).partition(" - at `$")
     path = path.rstrip("`").removeprefix(".")
@@ -163,14 +167,14 @@ def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehavi
     """Return a rule with the annotations applied. Raises ValueError."""
     if not annotations:
         return rule
-    given: Mapping[str, str] = {key.removeprefix(PREFIX): value for key, value in annotations}
-    if unknown := given.keys() - set(PodBehaviour.__struct_fields__):
+    values: Mapping[str, str] = {key.removeprefix(PREFIX): value for key, value in annotations}
+    if unknown := values.keys() - set(PodBehaviour.__struct_fields__):
         raise ValueError(f"annotation {PREFIX}{min(unknown)}: there is no such setting")
     try:
-        told = msgspec.convert(given, PodBehaviour, strict=False, dec_hook=convert)
+        parsed = msgspec.convert(values, PodBehaviour, strict=False, dec_hook=convert)
     except msgspec.ValidationError as error:
-        raise ValueError(f"annotation {PREFIX}{named(error)}") from error
-    return msgspec.structs.replace(rule, **{name: getattr(told, name) for name in given})
+        raise ValueError(f"annotation {PREFIX}{format_error(error)}") from error
+    return msgspec.structs.replace(rule, **{name: getattr(parsed, name) for name in values})
 
 
 def _seconds(text: str) -> float:
@@ -186,4 +190,4 @@ _PARSERS: Final[Mapping[type, Callable[[str], float]]] = {
     Cores: _amount,
     Bytes: _amount,
 }
-_USUAL: Final = Rule()
+_DEFAULT_RULE: Final = Rule()

@@ -42,7 +42,7 @@ _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class PodIps:
     """The IP addresses of a pod and its node."""
 
     ip: str
@@ -50,17 +50,17 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class PodState:
     """A simulated pod's status, and when it next changes."""
 
     status: PodStatus
-    is_gone: bool = False
+    is_removed: bool = False
     """The pod is deleted and fully cleaned up."""
     changes_at: datetime | None = None
     """None if no change is scheduled."""
 
 
-def is_over(status: PodStatus) -> bool:
+def is_terminal(status: PodStatus) -> bool:
     """Return whether a pod is in a terminal phase with no running containers."""
     is_running = any(each.state.running for each in status.container_statuses)
     return status.phase in ("Succeeded", "Failed") and not is_running
@@ -68,40 +68,42 @@ def is_over(status: PodStatus) -> bool:
 
 def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
     """Return whether a pod is terminal, or ready with no change ahead: the common case."""
-    meta, spec, said = pod.metadata, pod.spec, pod.status
+    meta, spec, pod_status = pod.metadata, pod.spec, pod.status
     if meta.deletion_timestamp is not None:
         return False
-    return is_over(said) or (
-        said.phase == "Running"
+    return is_terminal(pod_status) or (
+        pod_status.phase == "Running"
         and behaviour.lasts_s is None
         and behaviour.fails is None
         and spec.active_deadline_seconds is None
         and not spec.readiness_gates
-        and said.observed_generation == meta.generation
-        and all(each.state.running and each.ready for each in said.container_statuses)
-        and all(each.status == "True" for each in said.conditions if each.type in _READY)
+        and pod_status.observed_generation == meta.generation
+        and all(each.state.running and each.ready for each in pod_status.container_statuses)
+        and all(each.status == "True" for each in pod_status.conditions if each.type in _READY)
     )
 
 
-def live(pod: Pod, behaviour: Behaviour, place: Place, now: datetime) -> Life:
+def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodState:
     """Advance a pod's simulation to `now`."""
     observed = observed_of(pod)
     failures = _failures(pod, behaviour)
     while True:
-        observed = _aged(pod, observed, behaviour, now)
+        observed = _exit_expired(pod, observed, behaviour, now)
         health = {run.name: _health(run, behaviour, now) for run in observed.running()}
-        seen = Inputs(pod, observed, health, _backoffs(observed), now, failures)
-        plan = decide(seen)
+        inputs = Inputs(pod, observed, health, _backoffs(observed), now, failures)
+        plan = decide(inputs)
         due = _due(pod, plan, behaviour, now)
         if due > now or not _steps(plan):
             break
         for step in _steps(plan):
-            observed = _performed(pod, observed, step, place, now)
-    turns = [due, plan.recheck_at, *_turns(pod, observed, behaviour)]
-    return Life(
-        status=status(Report(seen, plan, place.node_ip, resize(pod, observed))),
-        is_gone=plan.finished,
-        changes_at=min((each for each in turns if each and now < each < _NEVER), default=None),
+            observed = _apply_step(pod, observed, step, ips, now)
+    transitions = [due, plan.recheck_at, *_transitions(pod, observed, behaviour)]
+    return PodState(
+        status=status(Report(inputs, plan, ips.node_ip, resize(pod, observed))),
+        is_removed=plan.finished,
+        changes_at=min(
+            (each for each in transitions if each and now < each < _NEVER), default=None
+        ),
     )
 
 
@@ -112,13 +114,13 @@ def _steps(plan: Plan) -> list[Step]:
 
 def _due(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
     """Return when the plan's steps complete, given the start and stop delays."""
-    asked_at = pod.metadata.deletion_timestamp
+    deadline = pod.metadata.deletion_timestamp
     if any(isinstance(step, CreateSandbox) for step in plan.steps):
         return (pod.status.start_time or now) + timedelta(seconds=behaviour.starts_after_s)
-    if asked_at and any(isinstance(step, StopContainer) for step in plan.steps):
+    if deadline and any(isinstance(step, StopContainer) for step in plan.steps):
         grace_s = pod.metadata.deletion_grace_period_seconds or 0
-        takes_s = _hooks_s(pod) + behaviour.stops_after_s
-        return asked_at - timedelta(seconds=max(0, grace_s - takes_s))
+        duration_s = _hooks_s(pod) + behaviour.stops_after_s
+        return deadline - timedelta(seconds=max(0, grace_s - duration_s))
     return now
 
 
@@ -128,36 +130,36 @@ def _hooks_s(pod: Pod) -> int:
     return max((hook.sleep.seconds for hook in hooks if hook and hook.sleep), default=0)
 
 
-def _performed(pod: Pod, observed: Observed, step: Step, place: Place, now: datetime) -> Observed:
+def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: datetime) -> Observed:
     """Apply a step to the observed state."""
     match step:
         case CreateSandbox():
-            return replace(observed, sandbox=Sandbox(place.ip))
+            return replace(observed, sandbox=Sandbox(ips.ip))
         case RemoveSandbox():
             return replace(observed, sandbox=None)
         case StartContainer(name, attempt):
             container = next(each for each in containers_of(pod) if each.name == name)
             id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
             run = begun(name, container.image, id, attempt, now)
-            return _with(observed, replace(run, limits=limits_of(pod, container)))
+            return _with_run(observed, replace(run, limits=limits_of(pod, container)))
         case StopContainer(name):
             run = observed.runs[name][-1]
-            return _with(observed, _ended(run, now, TERMINATED))
+            return _with_run(observed, _exited(run, now, TERMINATED))
         case ResizeContainer(name, limits):
-            return _with(observed, replace(observed.runs[name][-1], limits=limits))
+            return _with_run(observed, replace(observed.runs[name][-1], limits=limits))
         case ReleaseNetwork():
             return observed
 
 
-def _aged(pod: Pod, observed: Observed, behaviour: Behaviour, now: datetime) -> Observed:
+def _exit_expired(pod: Pod, observed: Observed, behaviour: Behaviour, now: datetime) -> Observed:
     """Exit the containers whose run time has elapsed."""
-    for run, ends_at, exit_code in _ends(pod, observed, behaviour):
-        if ends_at <= now:
-            observed = _with(observed, _ended(run, ends_at, exit_code))
+    for run, exits_at, exit_code in _exits(pod, observed, behaviour):
+        if exits_at <= now:
+            observed = _with_run(observed, _exited(run, exits_at, exit_code))
     return observed
 
 
-def _ends(
+def _exits(
     pod: Pod, observed: Observed, behaviour: Behaviour
 ) -> Iterator[tuple[ContainerRun, datetime, int]]:
     """Yield (run, exit time, exit code) for the running containers that exit on their own."""
@@ -167,23 +169,23 @@ def _ends(
         if run.name in inits:
             yield run, run.started_at, 0
         elif run.name in mains and behaviour.lasts_s is not None:
-            ends_at = run.started_at + timedelta(seconds=behaviour.lasts_s)
-            yield run, ends_at, behaviour.exit_code
+            exits_at = run.started_at + timedelta(seconds=behaviour.lasts_s)
+            yield run, exits_at, behaviour.exit_code
 
 
-def _turns(pod: Pod, observed: Observed, behaviour: Behaviour) -> Iterator[datetime]:
+def _transitions(pod: Pod, observed: Observed, behaviour: Behaviour) -> Iterator[datetime]:
     """Yield the times at which containers become ready or exit."""
     for run in observed.running():
         yield run.started_at + timedelta(seconds=behaviour.ready_after_s)
-    for _, ends_at, _ in _ends(pod, observed, behaviour):
-        yield ends_at
+    for _, exits_at, _ in _exits(pod, observed, behaviour):
+        yield exits_at
 
 
-def _ended(run: ContainerRun, at: datetime, exit_code: int) -> ContainerRun:
+def _exited(run: ContainerRun, at: datetime, exit_code: int) -> ContainerRun:
     return replace(run, phase=Phase.EXITED, finished_at=at, exit_code=exit_code)
 
 
-def _with(observed: Observed, run: ContainerRun) -> Observed:
+def _with_run(observed: Observed, run: ContainerRun) -> Observed:
     """Add or replace a run, keeping the last two."""
     before = [each for each in observed.runs.get(run.name, ()) if each.attempt != run.attempt]
     return replace(observed, runs={**observed.runs, run.name: (*before[-1:], run)})

@@ -6,14 +6,16 @@ from datetime import datetime
 from pybernetes.api.core_v1 import Container, ContainerState, ContainerStatus, Pod
 
 from ..pods.observed import ContainerRun, Limits, Observed, Phase, Sandbox
-from ..pods.resize import given, limits_of
+from ..pods.resize import limits_of, with_allocated_resources
 from ..volumes.ephemeral import every
 
 
 def observed_of(pod: Pod) -> Observed:
     """Return what a pod's status says that there is."""
     said = pod.status
-    limits = {each.name: limits_of(pod, each) for each in containers_of(given(pod))}
+    limits = {
+        each.name: limits_of(pod, each) for each in containers_of(with_allocated_resources(pod))
+    }
     statuses = (
         *said.init_container_statuses,
         *said.container_statuses,

@@ -9,7 +9,7 @@ from pybernetes.machinery import names, quantity
 
 from ..node.registration import taints
 from .addresses import NODES_MAX, PODS_MAX
-from .behaviour import Rule, Seconds, convert, named
+from .behaviour import Rule, Seconds, convert, format_error
 
 USUAL: Final = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110"}
 LEASE_MIN_S: Final = 10
@@ -75,7 +75,7 @@ def settings_of(tree: Any, count: int | None) -> Settings:
     try:
         said = msgspec.convert(tree or {}, Settings, dec_hook=convert)
     except msgspec.ValidationError as error:
-        raise ValueError(named(error)) from error
+        raise ValueError(format_error(error)) from error
     if said.silence_s < LEASE_MIN_S or said.silence.is_range:
         raise ValueError(f"silence: must be a single value, {LEASE_MIN_S}s or more")
     groups = _counted(said.nodes, count)

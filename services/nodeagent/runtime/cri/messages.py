@@ -12,7 +12,7 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 from ...config import Config
 from ...core.pods.observed import ContainerRun, Image, Limits, Phase
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security
-from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_OF_CPU, container_values
+from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 
 CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
@@ -128,7 +128,7 @@ def limits_of(told: pb.LinuxContainerResources) -> Limits:
     return Limits(
         cpu_milli=max(0, told.cpu_quota) * MILLI // period_us,
         memory_bytes=told.memory_limit_in_bytes,
-        cpu_request_milli=-(-shares * MILLI // SHARES_OF_CPU) if shares > SHARES_MIN else 0,
+        cpu_request_milli=-(-shares * MILLI // SHARES_PER_CPU) if shares > SHARES_MIN else 0,
     )
 
 

@@ -10,7 +10,7 @@ from pybernetes.machinery import timestamps
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, Limits, Phase
-from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_OF_CPU, container_values
+from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..oom import attainable
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 from . import pause
@@ -161,7 +161,7 @@ def _limits(host: Mapping[str, Any]) -> Limits:
     return Limits(
         cpu_milli=of_quota or host["NanoCpus"] // NANOS_PER_MILLI,
         memory_bytes=host["Memory"],
-        cpu_request_milli=ceil(shares * MILLI / SHARES_OF_CPU) if shares > SHARES_MIN else 0,
+        cpu_request_milli=ceil(shares * MILLI / SHARES_PER_CPU) if shares > SHARES_MIN else 0,
     )
 
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from ...core.pods.sysctls import namespace_of, normal
+from ...core.pods.sysctls import namespace_of, normalize
 from ...volumes import mounting
 from ..protocol import SandboxConfig
 from .files import PodFiles
@@ -56,7 +56,7 @@ def refused(config: SandboxConfig, *, has_namespaces: bool) -> str:
     for name in config.sysctls:
         if not has_namespaces:
             return f'sysctl "{name}" cannot be set without root'
-        kind = namespace_of(normal(name))
+        kind = namespace_of(normalize(name))
         if not kind:
             return f'sysctl "{name}" is not in a separate kernel namespace'
         if config.host_network if kind == "net" else config.host_ipc:
@@ -69,7 +69,7 @@ def set_sysctls(files: PodFiles, sysctls: Mapping[str, str]) -> None:
 
     def write() -> None:
         for name, value in sysctls.items():
-            path = Path("/proc/sys", normal(name).translate({ord("."): "/", ord("/"): "."}))
+            path = Path("/proc/sys", normalize(name).translate({ord("."): "/", ord("/"): "."}))
             try:
                 path.write_text(value)
             except OSError as error:

@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
     StopContainer,
 )
 from pybernetes.services.nodeagent.core.pods.probes import Health, Kind
-from pybernetes.services.nodeagent.core.pods.restarts import Backoff, failed
+from pybernetes.services.nodeagent.core.pods.restarts import Backoff, next_failure
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
 
@@ -204,16 +204,19 @@ def test_a_sidecar_that_does_not_get_ready_is_stopped_and_nothing_begins_after_i
 
 def test_what_just_failed_to_start_is_not_tried_again_at_once_and_holds_up_nobody() -> None:
     mains = [{"name": name, "image": "i"} for name in ("main", "other")]
-    failure = failed(None, "ErrImagePull", "no such image", NOW, "i")
+    failure = next_failure(None, "ErrImagePull", "no such image", NOW, "i")
     plan = decide(seen(pod(containers=mains), failures={"main": failure}))
     assert plan.steps == (StartContainer("other", 0),)
     assert (plan.waiting, plan.recheck_at) == (
         {"main": ("ErrImagePull", "no such image")},
         NOW + timedelta(seconds=1),
     )
-    again = failed(failure, "ErrImagePull", "no such image", NOW, "i")
+    again = next_failure(failure, "ErrImagePull", "no such image", NOW, "i")
     why = 'Back-off pulling image "i": ErrImagePull: no such image'
-    assert (again.shown, again.retry_at) == (("ImagePullBackOff", why), NOW + timedelta(seconds=2))
+    assert (again.waiting_status, again.retry_at) == (
+        ("ImagePullBackOff", why),
+        NOW + timedelta(seconds=2),
+    )
 
 
 def test_a_container_may_want_its_whole_pod_to_begin_anew() -> None:

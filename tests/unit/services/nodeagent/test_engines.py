@@ -9,7 +9,7 @@ import pytest
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.observed import Image, Limits, Phase
-from pybernetes.services.nodeagent.core.pods.security import Security, root_refused
+from pybernetes.services.nodeagent.core.pods.security import Security, non_root_violation
 from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
 from pybernetes.services.nodeagent.runtime.cri.sessions import exit_code
 from pybernetes.services.nodeagent.runtime.docker.engine import api_version
@@ -168,7 +168,7 @@ def test_no_more_files_of_a_log_are_kept_than_wanted(tmp_path: Path) -> None:
     ],
 )
 def test_root_is_refused_whoever_wants_it(user: int | None, image_user: str, text: str) -> None:
-    assert root_refused(user, image_user) == text
+    assert non_root_violation(user, image_user) == text
 
 
 @pytest.mark.parametrize(

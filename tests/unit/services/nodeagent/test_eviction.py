@@ -26,7 +26,7 @@ from pybernetes.services.nodeagent.core.resources.eviction import (
 from pybernetes.services.nodeagent.core.resources.pressure import (
     Availability,
     Pressure,
-    look,
+    evaluate,
     observe,
 )
 from pybernetes.services.nodeagent.core.resources.thresholds import Amount, Threshold
@@ -83,39 +83,42 @@ def test_signals_are_what_is_left_of_the_node() -> None:
 
 def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> None:
     low = {"memory.available": Availability(90 * MIB, 1000 * MIB)}
-    hard = look(Pressure(), (SOFT, HARD), low, 0.0, 300.0)
+    hard = evaluate(Pressure(), (SOFT, HARD), low, 0.0, 300.0)
     assert (hard.due, hard.under) == ((HARD,), {"MemoryPressure"})
-    first = look(Pressure(), (SOFT,), low, 0.0, 300.0)
+    first = evaluate(Pressure(), (SOFT,), low, 0.0, 300.0)
     assert (first.due, first.under) == ((), {"MemoryPressure"})
-    assert look(first, (SOFT,), low, 29.0, 300.0).due == ()
-    assert look(first, (SOFT,), low, 30.0, 300.0).due == (SOFT,)
-    relieved = look(
+    assert evaluate(first, (SOFT,), low, 29.0, 300.0).due == ()
+    assert evaluate(first, (SOFT,), low, 30.0, 300.0).due == (SOFT,)
+    relieved = evaluate(
         first, (SOFT,), {"memory.available": Availability(999 * MIB, 1000 * MIB)}, 10.0, 300.0
     )
-    assert look(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # its time begins anew
+    assert evaluate(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # its time begins anew
 
 
 def test_a_condition_is_told_for_a_while_after_it_is_over() -> None:
-    under = look(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0)
+    under = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0)
     enough = {"nodefs.available": Availability(500, 1000)}
-    assert look(under, (DISK,), enough, 299.0, 300.0).under == {"DiskPressure"}
-    assert look(under, (DISK,), enough, 300.0, 300.0).under == frozenset()
+    assert evaluate(under, (DISK,), enough, 299.0, 300.0).under == {"DiskPressure"}
+    assert evaluate(under, (DISK,), enough, 300.0, 300.0).under == frozenset()
 
 
 def test_pods_go_until_as_much_is_available_as_is_to_be_reclaimed() -> None:
-    under = look(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 0.0)
-    assert look(under, (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due == (
-        DISK,
-    )
-    assert look(under, (DISK,), {"nodefs.available": Availability(150, 1000)}, 1.0, 0.0).due == ()
+    under = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 0.0)
+    assert evaluate(
+        under, (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0
+    ).due == (DISK,)
     assert (
-        look(Pressure(), (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due == ()
+        evaluate(under, (DISK,), {"nodefs.available": Availability(150, 1000)}, 1.0, 0.0).due == ()
+    )
+    assert (
+        evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due
+        == ()
     )
 
 
 def test_memory_is_reclaimed_first() -> None:
     low = {"memory.available": Availability(0, 1000), "nodefs.available": Availability(0, 1000)}
-    assert look(Pressure(), (DISK, HARD), low, 0.0, 0.0).due == (HARD, DISK)
+    assert evaluate(Pressure(), (DISK, HARD), low, 0.0, 0.0).due == (HARD, DISK)
 
 
 def test_who_takes_more_than_requested_goes_first_then_the_least_important_then_the_largest() -> (

@@ -28,8 +28,8 @@ from pybernetes.services.nodeagent.core.resources.psi import stalls_of
 from pybernetes.services.nodeagent.core.resources.storage import Disk, DiskUsage, Storage
 from pybernetes.services.nodeagent.core.resources.summary import (
     Container,
-    Measures,
     Node,
+    PodMeasurements,
     node_stats,
     pod_stats,
 )
@@ -90,7 +90,7 @@ def seen() -> Summary:
     storage = Storage(DiskUsage(5, 1), DiskUsage(7, 1))
     head = "head\nhead\n"
     traffic = "eth1: 1 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0\neth0: 2 0 0 0 0 0 0 0 3 0 0 0 0 0 0 0\n"
-    measures = Measures(
+    measures = PodMeasurements(
         containers=(
             Container(name="a", started_at=BOOTED, usage=counted(1.5, 10, pids=1), nanocores=2),
             Container(

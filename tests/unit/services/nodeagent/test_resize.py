@@ -27,12 +27,12 @@ from pybernetes.services.nodeagent.core.pods.plan import (
     StopContainer,
 )
 from pybernetes.services.nodeagent.core.pods.resize import (
-    held,
     limits_of,
-    news,
+    memory_decrease_error,
+    requests_increase,
     resize,
-    too_small,
-    wants_more,
+    resize_events,
+    with_effective_resources,
 )
 from pybernetes.services.nodeagent.core.pods.restarts import Failure
 from pybernetes.services.nodeagent.core.pods.status import status, terminations
@@ -183,7 +183,7 @@ def given_less() -> Pod:
 
 def test_what_the_node_has_not_is_waited_for_and_the_old_kept() -> None:
     wanting = given_less()
-    assert wants_more(wanting)
+    assert requests_increase(wanting)
     inputs = replace(seen(wanting, run(limits=Limits(0, 0, 100))), lack=LACK)
     plan = decide(inputs)
     assert (plan.steps, plan.recheck_at) == ((), NOW + timedelta(seconds=30))
@@ -191,8 +191,10 @@ def test_what_the_node_has_not_is_waited_for_and_the_old_kept() -> None:
     assert resizing(tree) == {"PodResizePending": "Deferred"}
     assert tree["containerStatuses"][0]["allocatedResources"] == {"cpu": "100m"}
     pending = msgspec.convert(msgspec.to_builtins(wanting) | {"status": tree}, Pod)
-    assert limits_of(held(pending), held(pending).spec.containers[0]) == Limits(0, 0, 100)
-    assert [reason for _, reason, _ in news(wanting, pending.status)] == ["ResizeDeferred"]
+    assert limits_of(
+        with_effective_resources(pending), with_effective_resources(pending).spec.containers[0]
+    ) == Limits(0, 0, 100)
+    assert [reason for _, reason, _ in resize_events(wanting, pending.status)] == ["ResizeDeferred"]
 
 
 def growing(uid: str, **spec: Any) -> Pod:
@@ -249,8 +251,8 @@ def test_the_end_of_a_run_is_counted_once() -> None:
 def test_who_wants_less_asks_nobody() -> None:
     tree = msgspec.to_builtins(given_less())
     tree["status"]["containerStatuses"][0]["allocatedResources"] = {"cpu": "300m"}
-    assert not wants_more(msgspec.convert(tree, Pod))
-    assert not wants_more(pod(MORE))
+    assert not requests_increase(msgspec.convert(tree, Pod))
+    assert not requests_increase(pod(MORE))
 
 
 def test_a_resize_that_fails_says_so_and_goes_on() -> None:
@@ -271,7 +273,9 @@ def test_a_resize_that_fails_says_so_and_goes_on() -> None:
 def test_no_container_gets_less_memory_than_it_uses(
     before: int, limit: int, used: int, is_refused: bool
 ) -> None:
-    assert bool(too_small("main", Limits(0, before), Limits(0, limit), used)) == is_refused
+    assert (
+        bool(memory_decrease_error("main", Limits(0, before), Limits(0, limit), used)) == is_refused
+    )
 
 
 def test_the_kernel_ends_who_takes_more_than_requested_first() -> None:

@@ -7,7 +7,12 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.services.nodeagent.core.pods.resolver import Fitted, Resolver, parse, resolver_of
+from pybernetes.services.nodeagent.core.pods.resolver import (
+    Resolver,
+    ResolverResult,
+    parse,
+    resolver_of,
+)
 from pybernetes.services.nodeagent.node import resolv_conf
 
 NODE = Resolver(("192.0.2.1",), ("corp.example",), ("timeout:1",))
@@ -15,7 +20,7 @@ CLUSTER_SEARCHES = ("shop.svc.cluster.local", "svc.cluster.local", "cluster.loca
 CLUSTER = Resolver(("10.96.0.10",), (*CLUSTER_SEARCHES, "corp.example"), ("ndots:5",))
 
 
-def fitted(**spec: Any) -> Fitted:
+def fitted(**spec: Any) -> ResolverResult:
     tree = {"metadata": {"name": "web", "namespace": "shop"}, "spec": spec}
     return resolver_of(msgspec.convert(tree, Pod), NODE, "10.96.0.10", "cluster.local")
 
@@ -44,7 +49,7 @@ options ndots:2 rotate
     ],
 )
 def test_the_policy_chooses_between_cluster_and_node(spec: Any, wanted: Resolver) -> None:
-    assert fitted(**spec) == Fitted(wanted)
+    assert fitted(**spec) == ResolverResult(wanted)
 
 
 def test_a_pods_own_settings_are_merged_into_those_of_its_policy() -> None:
@@ -87,7 +92,7 @@ def test_a_loopback_resolver_is_reached_through_cluster_dns(dns, host_network, e
     spec = {"dnsPolicy": "Default", "hostNetwork": host_network, "containers": []}
     node = Resolver(("127.0.1.1", "::1", "192.0.2.1"))
     fitted = resolver_of(msgspec.convert({"spec": spec}, Pod), node, dns, "cluster.local")
-    assert fitted == Fitted(Resolver(expected))
+    assert fitted == ResolverResult(Resolver(expected))
 
 
 def test_whom_the_local_stub_asks_is_asked_by_pods_directly(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfigura
 
 
 def test_a_node_without_a_file_has_the_kubelets_thresholds() -> None:
-    found = {each.signal: each.least for each in Settings().thresholds()}
+    found = {each.signal: each.minimum for each in Settings().thresholds()}
     assert found["memory.available"] == Amount(100 << 20)
     assert found["allocatableMemory.available"] == Amount(100 << 20)
     assert found["nodefs.available"] == Amount(share=0.1)

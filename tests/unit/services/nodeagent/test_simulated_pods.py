@@ -7,34 +7,34 @@ import msgspec
 from pybernetes.api.core_v1 import Lifecycle, Pod
 from pybernetes.services.nodeagent.core.simulated.addresses import PODS_MAX, Block
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour
-from pybernetes.services.nodeagent.core.simulated.life import Life, Place, is_steady, live
+from pybernetes.services.nodeagent.core.simulated.life import PodIps, PodState, advance, is_steady
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-HERE = Place(ip="127.32.0.2", node_ip="127.32.0.1")
+HERE = PodIps(ip="127.32.0.2", node_ip="127.32.0.1")
 
 
 def pod(**spec: object) -> Pod:
     return msgspec.convert(pod_tree(uid="u", node="simulated-1", **spec), Pod)
 
 
-def years(pod: Pod, behaviour: Behaviour, changes: int) -> list[tuple[float, Life]]:
+def years(pod: Pod, behaviour: Behaviour, changes: int) -> list[tuple[float, PodState]]:
     """Return what becomes of a pod, and after how many seconds."""
     now, lives = NOW, []
     for _ in range(changes):
-        life = live(pod, behaviour, HERE, now)
+        life = advance(pod, behaviour, HERE, now)
         lives.append(((now - NOW).total_seconds(), life))
         pod = msgspec.structs.replace(pod, status=life.status)
         now = life.changes_at or now
     return lives
 
 
-def ready(life: Life) -> bool:
+def ready(life: PodState) -> bool:
     return all(each.ready for each in life.status.container_statuses)
 
 
 def test_a_pod_runs_at_once_and_for_ever() -> None:
-    life = live(pod(), Behaviour(), HERE, NOW)
+    life = advance(pod(), Behaviour(), HERE, NOW)
     assert (life.status.phase, life.status.pod_ip, ready(life)) == ("Running", HERE.ip, True)
     assert life.changes_at is None
 
@@ -75,32 +75,32 @@ def test_a_pod_that_is_not_started_again_comes_to_an_end() -> None:
 
 
 def test_a_deleted_pod_is_gone_at_once_or_as_soon_as_its_containers_have_stopped() -> None:
-    running = msgspec.structs.replace(pod(), status=live(pod(), Behaviour(), HERE, NOW).status)
+    running = msgspec.structs.replace(pod(), status=advance(pod(), Behaviour(), HERE, NOW).status)
     meta = msgspec.structs.replace(
         running.metadata,
         deletion_timestamp=NOW + timedelta(seconds=30),
         deletion_grace_period_seconds=30,
     )
     deleted = msgspec.structs.replace(running, metadata=meta)
-    assert live(deleted, Behaviour(), HERE, NOW).is_gone
+    assert advance(deleted, Behaviour(), HERE, NOW).is_removed
     for stops_s, gone_s in ((5, 5), (60, 30)):
-        life = live(deleted, Behaviour(stops_after_s=stops_s), HERE, NOW)
-        assert (life.is_gone, life.changes_at) == (False, NOW + timedelta(seconds=gone_s))
+        life = advance(deleted, Behaviour(stops_after_s=stops_s), HERE, NOW)
+        assert (life.is_removed, life.changes_at) == (False, NOW + timedelta(seconds=gone_s))
     hook = {"preStop": {"sleep": {"seconds": 10}}}
     (container,) = deleted.spec.containers
     sleepy = msgspec.structs.replace(container, lifecycle=msgspec.convert(hook, Lifecycle))
     spec = msgspec.structs.replace(deleted.spec, containers=(sleepy,))
     sleeping = msgspec.structs.replace(deleted, spec=spec)
-    life = live(sleeping, Behaviour(stops_after_s=5), HERE, NOW)
-    assert (life.is_gone, life.changes_at) == (False, NOW + timedelta(seconds=15))
+    life = advance(sleeping, Behaviour(stops_after_s=5), HERE, NOW)
+    assert (life.is_removed, life.changes_at) == (False, NOW + timedelta(seconds=15))
 
 
 def test_what_runs_stays_as_it_is_when_nothing_happens() -> None:
-    first = live(pod(), Behaviour(), HERE, NOW).status
+    first = advance(pod(), Behaviour(), HERE, NOW).status
     later = NOW + timedelta(days=1)
     running = msgspec.structs.replace(pod(), status=first)
     assert is_steady(running, Behaviour())
-    assert live(running, Behaviour(), HERE, later).status == first
+    assert advance(running, Behaviour(), HERE, later).status == first
     assert not is_steady(pod(), Behaviour())
 
 
@@ -108,5 +108,5 @@ def test_a_node_gives_each_pod_another_address_until_none_is_left() -> None:
     block = Block(7)
     taken = [block.take() for _ in range(PODS_MAX)]
     assert len({block.address(each) for each in taken} | {block.node_ip}) == PODS_MAX + 1
-    block.give_back(taken[5])
+    block.release(taken[5])
     assert block.take() == taken[5]

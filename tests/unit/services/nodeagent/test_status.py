@@ -15,7 +15,7 @@ from pybernetes.services.nodeagent.core.pods.events import events_of
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan
 from pybernetes.services.nodeagent.core.pods.probes import Health
-from pybernetes.services.nodeagent.core.pods.status import difference, guard_phase, status
+from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
 from tests.support.builders import pod_tree
 from tests.support.object_store import Where
 from tests.support.objects import FakeObjects
@@ -94,7 +94,7 @@ async def test_a_late_status_patch_does_not_undo_a_terminal_phase(known: str) ->
     api, where = FakeObjects(), Where("", "pods", "default", "web")
     api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": known}})
     stale = api.get(Pod, "web", "default")
-    late = guard_phase(stale, difference(stale, interim_status(stale, run("main", code=0))))
+    late = guard_phase(stale, status_patch(stale, interim_status(stale, run("main", code=0))))
     api.store.patch(where, {"status": {"phase": "Succeeded"}}, "strategic", "status")
     with suppress(Conflict):
         api.store.patch(where, late, "strategic", "status")
