@@ -25,7 +25,7 @@ from pybernetes.machinery.resource import Resource
 
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
-from ..core.simulated.life import PodIps, PodState, advance, is_steady, is_terminal
+from ..core.simulated.lifecycle import PodIps, PodState, advance, is_steady, is_terminal
 from ..core.simulated.usage import NOTHING, PodUsage, taken
 from .delaying_queue import DelayingQueue
 from .feed import Feed

@@ -7,7 +7,12 @@ import msgspec
 from pybernetes.api.core_v1 import Lifecycle, Pod
 from pybernetes.services.nodeagent.core.simulated.addresses import PODS_MAX, Block
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour
-from pybernetes.services.nodeagent.core.simulated.life import PodIps, PodState, advance, is_steady
+from pybernetes.services.nodeagent.core.simulated.lifecycle import (
+    PodIps,
+    PodState,
+    advance,
+    is_steady,
+)
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
