@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 from . import formats
 
 EXACT_MAX: Final = float(2**53 - 1)
-"""Up to here every whole number has a float of its own."""
+"""The largest integer up to which floats represent every integer exactly."""
 
 NAMES: Final[dict[type, str]] = {
     str: "string",
@@ -25,7 +25,7 @@ _EPSILON: Final = 1e-9
 
 
 def types_of(schema: Json) -> tuple[str, ...]:
-    """Return the types that values may have; none: all."""
+    """Return the types that a schema allows; empty means any type."""
     if schema.get("x-kubernetes-int-or-string"):
         return ("integer", "string")
     return (schema["type"],) if schema.get("type") else ()
@@ -34,7 +34,7 @@ def types_of(schema: Json) -> tuple[str, ...]:
 def takes(schema: Json, value: Any) -> bool:
     """Return whether a value has a type that a schema allows.
 
-    As in Kubernetes, a list passes for a string that has a format.
+    As in Kubernetes, a list is accepted in place of a string that has a format.
     """
     types = types_of(schema)
     if value is None:
@@ -54,7 +54,7 @@ def takes(schema: Json, value: Any) -> bool:
 
 
 def is_whole(value: float) -> bool:
-    """Return whether a float stands for a whole number that it can tell from its neighbours."""
+    """Return whether a float is an integer within the exactly representable range."""
     if not abs(value) <= EXACT_MAX:
         return False
     whole = float(math.trunc(value))
@@ -64,7 +64,7 @@ def is_whole(value: float) -> bool:
 
 
 def same(left: Any, right: Any) -> bool:
-    """Return whether two JSON values are equal, where `true` is not `1`, nor is `1.0`."""
+    """Compare JSON values strictly: `true`, `1` and `1.0` all differ."""
     if left.__class__ is not right.__class__:
         return False
     if left.__class__ is dict:
@@ -75,12 +75,12 @@ def same(left: Any, right: Any) -> bool:
 
 
 def has_twins(items: list[Any]) -> bool:
-    """Return whether two items are the same."""
+    """Return whether a list contains two equal items."""
     return any(same(item, other) for at, item in enumerate(items) for other in items[:at])
 
 
 def is_listed(value: Any, allowed: list[Any]) -> bool:
-    """Return whether a value is one of an enumeration; numbers are converted to what it has."""
+    """Return whether a value is in an enum; numbers are converted to each entry's type."""
     for each in allowed:
         if each is None or value is None:
             continue

@@ -11,10 +11,10 @@ from typing import Any, Final
 from pybernetes.machinery.dataclass import dataclass
 
 _Step = Callable[[list[Any]], list[Any]]
-"""From the values found so far to those found from there."""
+"""Maps the current set of values to the next one."""
 
 _ENDS: Final = " \t\r\n.,[]$@{}"
-"""What no name goes beyond, unless it is escaped."""
+"""The characters that end a name, unless escaped."""
 _NAME: Final = re.compile(rf"(?:\\.|[^\\{re.escape(_ENDS)}])*", re.DOTALL)
 _NUMBER: Final = re.compile(r"[+-]?[0-9][0-9.]*")
 _QUOTED: Final = re.compile(r"'(?:\\.|[^'\\\n])*'|\"(?:\\.|[^\"\\\n])*\"")
@@ -33,23 +33,23 @@ _COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 
 class JsonPathError(ValueError):
-    """A text is no path, or does not fit a value."""
+    """The JSONPath is malformed, or cannot be applied to a value."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class JsonPath:
-    """A path that was read."""
+    """A parsed JSONPath."""
 
     steps: tuple[_Step, ...]
 
     def find(self, tree: Any) -> list[Any]:
-        """Return what is there; nothing if a part is missing. Raises JsonPathError."""
+        """Return the matching values; missing fields match nothing. Raises JsonPathError."""
         return _joined(self.steps)([tree])
 
 
 @lru_cache(maxsize=4_000)
 def parse(text: str) -> JsonPath:
-    """Read a path. Raises JsonPathError."""
+    """Parse a JSONPath. Raises JsonPathError."""
     return JsonPath(tuple(_steps(text)))
 
 
@@ -84,7 +84,7 @@ def _steps(text: str) -> Iterator[_Step]:
 
 
 def _constant(text: str, at: int) -> tuple[int, Any]:
-    """Return a value that a filter compares with, and the position behind it."""
+    """Parse a literal in a filter. Return the position after it, and its value."""
     if text[at] in "'\"":
         found = _match(_QUOTED, text, at, "unterminated quoted string")
         return found.end(), re.sub(r"\\(.)", r"\1", found[0][1:-1])
@@ -141,7 +141,7 @@ def _all(found: list[Any]) -> list[Any]:
 
 
 def _below(found: list[Any]) -> list[Any]:
-    """Return everything that has parts, at any depth."""
+    """Recursive descent (`..`): return every value that has children, at any depth."""
     made: list[Any] = []
     waiting = [each for each in reversed(found) if each.__class__ is not str]
     while waiting:
@@ -153,7 +153,7 @@ def _below(found: list[Any]) -> list[Any]:
 
 
 def _chosen(text: str) -> _Step:
-    """Return the step of a pair of brackets: members by name, or items by position."""
+    """Parse a bracket expression: field names, indexes or slices."""
     if "," in text:
         several = [_chosen(part.strip()) for part in text.split(",")]
         return lambda found: [each for step in several for each in step(found)]

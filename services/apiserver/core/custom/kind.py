@@ -23,28 +23,28 @@ _METADATA: Final = b'"metadata":'
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CustomResource(ResourceType):
-    """A served version of a definition."""
+    """A served version of a CRD."""
 
     type: CustomType
     definition: Definition
     strategy: CustomStrategy
     storage: Resource
-    """The resource, in the version in which objects are written."""
+    """The resource in the storage version."""
     head: bytes
-    """How the JSON of every object begins, up to its metadata."""
+    """The JSON prefix that every object has before its metadata."""
     form: str
-    """Names the JSON of an object in this version, as the definition is now."""
+    """Cache key for an object's JSON in this version, at the CRD's current revision."""
 
 
 def served_by(definition: Definition) -> Iterator[CustomResource]:
-    """Yield every version that a definition serves, as it is called there."""
+    """Yield the served versions of a CRD, under its accepted names."""
     for version in definition.versions:
         if version.is_served:
             yield _of_version(definition, version)
 
 
 def stored_by(definition: Definition) -> CustomResource:
-    """Return the version in which objects are stored, whether it is served or not."""
+    """Return the storage version, whether it is served or not."""
     return _of_version(definition, definition.stored)
 
 
@@ -88,7 +88,7 @@ def _subresources(resource: Resource, version: Version) -> dict[str, Subresource
 
 
 def to_storage(obj: Json, served: CustomResource) -> Json:
-    """Return an object in the version in which it is stored, with the defaults of that.
+    """Convert an object to the storage version and apply that version's defaults.
 
     Raises Unconverted.
     """
@@ -100,7 +100,7 @@ def to_storage(obj: Json, served: CustomResource) -> Json:
 
 
 def from_storage(obj: Json, served: CustomResource) -> Json:
-    """Return a stored object as it is served now, whatever was in force when it was written.
+    """Convert a stored object to the served version, applying the current schema.
 
     Raises Unconverted.
     """
@@ -111,9 +111,9 @@ def from_storage(obj: Json, served: CustomResource) -> Json:
 
 
 def in_version(obj: Json, version: str, served: CustomResource) -> tuple[Type, Json] | None:
-    """Return an object in a version such as `example.com/v1`, with its type; None: there is none.
+    """Convert an object to a version such as `example.com/v1`, and return it with its type.
 
-    Raises Unconverted.
+    Returns None if the CRD has no such version. Raises Unconverted.
     """
     group, _, name = version.rpartition("/")
     definition = served.definition
@@ -125,7 +125,7 @@ def in_version(obj: Json, version: str, served: CustomResource) -> tuple[Type, J
 
 
 def json_of(entry: Entry, served: CustomResource) -> bytes:
-    """Return the JSON of a stored object as it is served now; mostly the bytes at hand.
+    """Return a stored object's JSON in the served version; usually the stored bytes as they are.
 
     Raises Unconverted.
     """

@@ -23,7 +23,7 @@ _OF_KINDS: Final = (("kind", "Kind"), ("listKind", "ListKind"))
 
 
 class NamesInUse:
-    """The names that the definitions of each group have been given."""
+    """The accepted CRD names of each group."""
 
     def __init__(self) -> None:
         self._resources: defaultdict[str, Counter[str]] = defaultdict(Counter)
@@ -31,7 +31,7 @@ class NamesInUse:
         self._refused: defaultdict[str, dict[str, None]] = defaultdict(dict)
 
     def change(self, group: str, names: Names, by: int) -> None:
-        """Count names in (`by` 1), or out (-1)."""
+        """Add (`by` = 1) or remove (`by` = -1) a CRD's names."""
         for used, called in (
             (self._resources[group], (names.plural, names.singular, *names.short_names)),
             (self._kinds[group], (names.kind, names.list_kind)),
@@ -42,7 +42,7 @@ class NamesInUse:
                     del used[name]
 
     def settle(self, definition: Definition, *, is_refused: bool) -> None:
-        """Note whether a definition still waits for names."""
+        """Record whether a CRD has a name conflict."""
         waiting = self._refused[definition.group]
         if is_refused:
             waiting[definition.name] = None
@@ -50,16 +50,16 @@ class NamesInUse:
             waiting.pop(definition.name, None)
 
     def refused(self, group: str) -> list[str]:
-        """Return the definitions of a group that wait for names."""
+        """Return the CRDs of a group that have name conflicts."""
         return list(self._refused[group])
 
     def of(self, group: str) -> tuple[Container[str], Container[str]]:
-        """Return what resources, and what kinds, of a group are called."""
+        """Return the resource names and the kind names in use in a group."""
         return self._resources[group], self._kinds[group]
 
 
 def is_settled(definition: Definition) -> bool:
-    """Return whether there is nothing to decide about a definition."""
+    """Return whether a CRD's accepted names and conditions are up to date."""
     if definition.names != definition.accepted or not definition.is_true("Established"):
         return False
     if not approval.is_protected(definition.group):
@@ -70,7 +70,7 @@ def is_settled(definition: Definition) -> bool:
 
 
 def decided(tree: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
-    """Return the status of a definition, given the names in use."""
+    """Compute a CRD's status, given the names in use."""
     wanted = trees.members(tree, "spec.names")
     status = dict(trees.members(tree, "status"))
     given = trees.members(status, "acceptedNames")
@@ -104,7 +104,7 @@ def decided(tree: Json, used: tuple[Container[str], Container[str]], now: dateti
 
 
 def _is_readable(bundle: str) -> bool:
-    """Return whether certificates are some, in base64; none are fine, too."""
+    """Return whether a base64 CA bundle is valid or empty."""
     if not bundle:
         return True
     from ..rules.certificate_rules import chain_fault
@@ -115,7 +115,7 @@ def _is_readable(bundle: str) -> bool:
 def _accepted(
     wanted: Json, given: Json, resources: Container[str], kinds: Container[str]
 ) -> tuple[Json, tuple[str, str] | None]:
-    """Return the names to be used from now on, and the last reason why not all are as wanted."""
+    """Return the new acceptedNames, and the reason and message of the last conflict."""
     made = dict(given)
     trouble: tuple[str, str] | None = None
     for used, keys in ((resources, _OF_RESOURCES), (kinds, _OF_KINDS)):

@@ -15,9 +15,9 @@ _BITS: Final = {"int32": 31, "int64": 63, "": 63}
 
 
 def faults(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
-    """Return what is wrong with a number, and whether that is a fault of the value itself.
+    """Return a number's errors, each with whether it is about the value itself.
 
-    Other faults are about how the schema puts it, such as a fraction as the limit of integers.
+    The other errors are about the schema, such as a fractional limit on an integer.
     """
     found: list[tuple[str, bool]] = []
     if wrong := _out_of_range(schema, value, "Checked", path):
@@ -65,7 +65,7 @@ def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
 
 
 def _out_of_range(schema: Json, value: Any, what: str, path: str) -> str:
-    """Return what is said of a number that the type and the format cannot hold; empty: nothing."""
+    """Return the error for a number that does not fit the type and format, or ""."""
     types, format_ = types_of(schema), formats.of(schema)
     if len(types) != 1 or types[0] not in ("integer", "number"):
         return ""
@@ -89,7 +89,7 @@ def _fits_float(value: Any) -> bool:
 
 
 def shown(value: Any) -> str:
-    """Return a number as Go prints it."""
+    """Format a number as Go prints it."""
     if value.__class__ is float and value.is_integer() and abs(value) < 1e21:
         return str(int(value)) if abs(value) < 1e6 else f"{value:g}"
     return str(value)

@@ -1,8 +1,7 @@
 """Publishes CRD schemas in OpenAPI, for `kubectl explain`.
 
-Version 2 has no alternatives and no null, and kubectl of its time cannot cope with fields of an
-object that may have others: so they are left out there.
-
+OpenAPI v2 has no anyOf, oneOf or nullable, and older kubectl cannot handle `properties` on an
+object that allows unknown fields, so these are omitted from v2.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/openapi/{builder,v2}.
 """
 
@@ -22,13 +21,13 @@ _BOTH_TYPES: Final = [{"type": "integer"}, {"type": "string"}]
 _ALTERNATIVES: Final = ("allOf", "anyOf", "oneOf", "not")
 _METADATA: Final = "Standard object's metadata: its name, labels and annotations, among others."
 _MODEL: Final = "core.v1.ConfigMap"
-"""A kind that has what every kind has."""
+"""The kind from which the standard apiVersion, kind and metadata fields are copied."""
 
 
 def published(
     served: ResourceType, read: Callable[[], Json], selectable: tuple[str, ...] = ()
 ) -> tuple[Published, Published]:
-    """Return a kind and the kind of its lists; `read` returns the schema, the caller's own."""
+    """Return the published kind and list kind; `read` returns a fresh copy of the schema."""
     resource = served.resource
     group, version = resource.group, resource.version
 
@@ -94,7 +93,7 @@ def _list(served: ResourceType, item: Published) -> Json:
 
 
 def _below(schema: Json, change: Callable[[Json], Json]) -> None:
-    """Change, in place, the schemas of all parts."""
+    """Apply `change` to each direct subschema, in place."""
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), dict):
             schema[key] = change(schema[key])
@@ -103,7 +102,7 @@ def _below(schema: Json, change: Callable[[Json], Json]) -> None:
 
 
 def _unfolded(schema: Json) -> Json:
-    """Say in plain words what Kubernetes' extensions mean."""
+    """Expand the x-kubernetes extensions into standard OpenAPI constructs."""
     _below(schema, _unfolded)
     if schema.get("x-kubernetes-int-or-string"):
         all_of: list[Any] = schema.get("allOf") or []

@@ -19,7 +19,7 @@ from .coercion import EMBEDDED, PRESERVE
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Object(Shape):
-    """An object with fields of its own, and perhaps others."""
+    """The shape of an object with declared properties, and possibly additional ones."""
 
     named: Mapping[str, Shape] = field(default_factory=dict)
     others: Shape = WHOLE
@@ -32,7 +32,7 @@ class _Object(Shape):
 
 
 class _Anything(Shape):
-    """What a schema says nothing of: objects are divided, and all that is in them."""
+    """The shape of an untyped value: objects are granular at every depth."""
 
     __slots__ = ()
 
@@ -52,7 +52,7 @@ def metadata_type() -> Type:
 
 
 def shape(schema: Json, *, keeps: bool = False, is_root: bool = True) -> Shape:
-    """Return the shape of a value; `keeps`: a schema around it takes unknown fields."""
+    """Return a schema's shape; `preserves_unknown`: an enclosing schema keeps unknown fields."""
     keeps = keeps or bool(schema.get(PRESERVE))
     type_, items = schema.get("type") or "", schema.get("items")
     if type_ == "array" and isinstance(items, dict):
@@ -96,7 +96,7 @@ _Faults = Iterator[tuple[str, str]]
 
 
 def faults(schema: Json, config: Json) -> list[str]:
-    """Return what of an applied configuration cannot be merged, each with its path."""
+    """Return the errors that prevent merging an apply configuration, each with its path."""
     found = _value(schema, config, "", keeps=False, is_root=True)
     return [f"{path}: {why}" if path else why for path, why in found]
 

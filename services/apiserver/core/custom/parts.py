@@ -1,8 +1,7 @@
 """Validates the list types (set, map) and embedded resources of a custom resource.
 
-Items of sets and of maps are there once, and embedded objects say what they are, as all objects do.
-One closure per schema with something of the kind below it; other parts are not even looked at.
-
+Items of sets and map lists must be unique; embedded resources need apiVersion and kind. Only
+schemas that contain such a construct are compiled to a closure; other values are not visited.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/{listtype,
 objectmeta}/validation.go.
 """
@@ -25,13 +24,13 @@ from .coercion import EMBEDDED
 Check = Callable[[Any, str, list[Cause]], None]
 """(value, its path, causes so far)"""
 Own = Callable[[Json], Check | None]
-"""From a schema to what it says of a value itself."""
+"""Builds the check for one schema node, without its subschemas."""
 
 _LIST_TYPE: Final = "x-kubernetes-list-type"
 
 
 class _Embedded(Strategy):
-    """An object of any kind: its name may be whatever can stand in a URL."""
+    """The strategy for embedded resources: a name may be any valid URL path segment."""
 
     name_rule = staticmethod(names.path_segment)
 
@@ -40,12 +39,12 @@ _PLAIN: Final = _Embedded()
 
 
 def unique(schema: Json) -> Check | None:
-    """Return what checks that items of sets and maps are there once; None: there are none."""
+    """Compile the uniqueness check for sets and map lists, or return None if there are none."""
     return _compiled(schema, _list)
 
 
 def embedded(schema: Json) -> Check | None:
-    """Return what checks what embedded objects are called; None: there are none."""
+    """Compile the check for embedded resources, or return None if there are none."""
     return _compiled(schema, lambda each: _object if each.get(EMBEDDED) else None)
 
 
@@ -106,7 +105,7 @@ def _list(schema: Json) -> Check | None:
 
 
 def _second(items: list[Any]) -> Iterator[int]:
-    """Yield where something stands for the second time, once for each."""
+    """Yield the index of the first duplicate of each repeated item."""
     seen: dict[Any, int] = {}
     for at, item in enumerate(items):
         is_tree = item.__class__ is dict or item.__class__ is list
@@ -117,7 +116,7 @@ def _second(items: list[Any]) -> Iterator[int]:
 
 
 def _object(value: Any, path: str, causes: list[Cause]) -> None:
-    """An embedded object has a version and a kind, and its metadata are well-formed."""
+    """Require apiVersion, kind and well-formed metadata on an embedded resource."""
     if value.__class__ is not dict:
         return
     at = f"{path}." if path else ""
@@ -145,7 +144,7 @@ def _kind(kind: str) -> str:
 
 
 def _metadata(metadata: Json, at: str) -> Causes:
-    """Judge metadata as those of any object; a name may be missing."""
+    """Validate ObjectMeta as for any object, except that the name is optional."""
     namespaced = bool(metadata.get("namespace"))
     known = {"metadata": {**metadata, "name": metadata.get("name") or "fakename"}}
     for cause in meta.validate_metadata(known, Resource("", "", "", "", namespaced), _PLAIN):

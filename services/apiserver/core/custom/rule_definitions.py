@@ -24,9 +24,9 @@ from .rule_types import Declared, declare, is_resource
 from .rules import NOWHERE, Rules
 
 RULE_COST_MAX: Final = 10_000_000
-"""What one rule may cost for all values that one object can have."""
+"""Estimated cost limit for one rule, over all the values that an object can have."""
 SCHEMA_COST_MAX: Final = 100_000_000
-"""What all rules of a schema may cost together."""
+"""Estimated cost limit for all rules of a schema together."""
 
 _DEAREST: Final = 4
 _ADVICE: Final = (
@@ -37,13 +37,13 @@ _ADVICE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """Where a schema stands."""
+    """The location of a subschema."""
 
     field: str
     times: int | None = 1
-    """How many such values an object can have; None: nobody said."""
+    """The maximum number of such values in one object; None if unbounded."""
     uncorrelatable: str = ""
-    """The list or map around it whose items cannot be told from each other."""
+    """The enclosing list whose items cannot be correlated between old and new, if any."""
 
 
 @dataclass(slots=True)
@@ -59,13 +59,13 @@ class _Costs:
 
 
 def check(field: str, schema: Json) -> Causes:
-    """Yield what is wrong with the rules of a schema that is right otherwise."""
+    """Validate the CEL rules of an otherwise valid schema."""
     yield from _known(field, orjson.dumps(schema))
 
 
 @lru_cache(maxsize=8)
 def _known(field: str, raw: bytes) -> tuple[Cause, ...]:
-    """Return what is wrong: a definition is written some times in a row, as it is accepted."""
+    """Validate with a cache: a CRD is written several times in a row while it is established."""
     return tuple(_schema(field, orjson.loads(raw)))
 
 
@@ -75,7 +75,7 @@ def _schema(field: str, schema: Json) -> Causes:
 
 
 def _defaults(field: str, schema: Json) -> Causes:
-    """What a schema fills in must keep its rules, for new objects and for changed ones."""
+    """Check that defaults satisfy the rules, on both create and update."""
     default = schema.get("default")
     if default is not None and has_rules(schema):
         rules, at = Rules(schema, is_object=is_resource(schema)), f"{field}.default"
@@ -147,7 +147,7 @@ def _priced(at: str, rule: Rule, declared: Declared, times: int, costs: _Costs) 
 
 
 def _compared(at: str, said: Json, rule: Rule, place: _Place) -> Causes:
-    """What a value was can be asked only where it is known, and only by who uses it."""
+    """Allow oldSelf only where values are correlatable, and optionalOldSelf only with oldSelf."""
     if rule.uses_old and place.uncorrelatable:
         detail = (
             "oldSelf cannot be used on the uncorrelatable portion of the schema within "
@@ -160,7 +160,7 @@ def _compared(at: str, said: Json, rule: Rule, place: _Place) -> Causes:
 
 
 def _times(schema: Json, times: int | None) -> int | None:
-    """Return how often a schema's parts can be there, if it can be there so often itself."""
+    """Return the maximum cardinality of a schema's children, given its own."""
     match schema.get("type"):
         case "object" if schema.get("additionalProperties") is not None:
             most = schema.get("maxProperties")
@@ -175,12 +175,12 @@ def _too_dear(what: str, cost: int, most: int) -> str:
     factor = cost / most
     shown = "more than 100x" if factor > 100 else f"{factor:.1f}x"
     if factor < 1.5:
-        shown = f"{factor:f}x"  # or it would exceed the budget by a factor of 1.0
+        shown = f"{factor:f}x"  # avoids reporting a factor of 1.0
     return f"{what} exceeds budget by factor of {shown} ({_ADVICE})"
 
 
 def _invalid(at: str, said: Json, detail: str) -> Cause:
-    """Return the message, with the rule as Go's own JSON has it."""
+    """Return an Invalid error that shows the rule as Go serializes it to JSON."""
     whole: dict[str, Any] = {
         "Rule": said.get("rule") or "",
         "Message": said.get("message") or "",

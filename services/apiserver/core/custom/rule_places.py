@@ -14,7 +14,7 @@ def has_rules(schema: Json) -> bool:
 
 
 def below(schema: Json) -> Iterator[tuple[str, Json]]:
-    """Yield the schemas of members and items, each with its place."""
+    """Yield the direct subschemas, each with its path segment."""
     if isinstance(schema.get("additionalProperties"), dict):
         yield "additionalProperties", schema["additionalProperties"]
     for name, inner in (schema.get("properties") or {}).items():

@@ -24,29 +24,29 @@ _OLD: Final = "oldSelf"
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """An expression: its program, or why there is none."""
+    """A CEL expression with its program or compile error."""
 
     source: str = ""
     program: Program | None = None
     error: str = ""
 
     def cost(self, root: CelType) -> int:
-        """Return the most that running it once can cost for a value of this type."""
+        """Return the estimated maximum cost of one evaluation on a value of this type."""
         return 0 if self.program is None else self.program.estimate(root)
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule, ready to be tried."""
+    """A compiled validation rule."""
 
     test: Compiled
     message: Compiled
     name: str
-    """Its message, or the rule itself."""
+    """The rule's message, or else its expression."""
     detail: str
-    """What is said of a value that breaks it, unless `message` says it better."""
+    """The error detail to use when `message` yields none."""
     path: str
-    """The field below the value that is at fault, as messages name it; empty: the value."""
+    """The resolved fieldPath, relative to the value; empty for the value itself."""
     reason: str | None
     uses_old: bool
     may_lack_old: bool
@@ -54,7 +54,7 @@ class Rule:
 
 
 def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
-    """Yield the rules at a place, those that are wrong included."""
+    """Compile the rules of one schema node, including those that fail to compile."""
     for rule in schema.get(RULES) or ():
         may_lack_old = bool(rule.get("optionalOldSelf"))
         old = optional_of(declared.type) if may_lack_old else declared.type

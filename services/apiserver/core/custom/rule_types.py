@@ -25,7 +25,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
-"""A value can have no more characters or items than a request has bytes."""
+"""The request size limit, which bounds the length of any string or list."""
 
 _TEXT_MAX: Final = REQUEST_BYTES_MAX - 2
 _CHARACTER_BYTES_MAX: Final = 4
@@ -45,22 +45,22 @@ _IDENTITY: Final[Json] = {
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """What CEL is told of a schema."""
+    """The CEL type declaration of a schema."""
 
     type: CelType
     bytes_min: int
-    """How long the JSON of a value is at least."""
+    """The minimum JSON size of a value."""
 
     @property
     def times_max(self) -> int:
-        """How often such a value can be in one request."""
+        """The maximum number of such values in one request."""
         return REQUEST_BYTES_MAX // (self.bytes_min + 1)
 
 
 def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) -> Declared | None:
-    """Return what CEL is told of a schema; None: nothing, as its values can be anything.
+    """Return a schema's CEL declaration, or None if its values are untyped.
 
-    `name` is what messages call the type if it has fields.
+    `name` is the type name that error messages use for objects.
     """
     if schema.get("x-kubernetes-int-or-string"):
         return Declared(DYN.sized(_length(schema, _TEXT_MAX)), 1)
@@ -80,7 +80,7 @@ def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) 
 
 
 def properties_of(schema: Json, *, is_resource: bool) -> Json:
-    """Return the properties that rules see: those of a resource have an identity."""
+    """Return the properties visible to rules; resources also have apiVersion, kind and metadata."""
     properties = schema.get("properties") or {}
     if not is_resource:
         return properties
@@ -90,7 +90,7 @@ def properties_of(schema: Json, *, is_resource: bool) -> Json:
 
 
 def is_resource(schema: Json) -> bool:
-    """Return whether values are objects with an identity of their own."""
+    """Return whether the schema is an embedded resource."""
     return bool(schema.get("x-kubernetes-embedded-resource"))
 
 

@@ -1,7 +1,7 @@
 """Evaluates a CRD's `x-kubernetes-validations` CEL rules on an object.
 
-What an update leaves as it was is forgiven, unless a rule compares it with what it was.
-
+Ratcheting: failures on values that an update leaves unchanged are ignored, except for transition
+rules (those that use oldSelf).
 Source: Kubernetes
 staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go.
 """
@@ -25,12 +25,12 @@ from .rule_programs import Rule, compile_rules
 from .rule_types import declare, is_resource
 
 EXPRESSION_COST_MAX: Final = 1_000_000
-"""What one expression may cost for one value."""
+"""Cost limit for one evaluation of one expression."""
 OBJECT_COST_MAX: Final = 10_000_000
-"""What all rules may cost for one object."""
+"""Cost budget for all rules on one object."""
 MESSAGE_BYTES_MAX: Final = 5 * 1024
 NOWHERE: Final = "<nil>"
-"""The path of what is wrong with an object as a whole."""
+"""The field name for errors about the object as a whole."""
 
 _SPENT: Final = (
     "validation failed due to running out of cost budget, no further validation rules will be run"
@@ -58,32 +58,32 @@ _BLOCKED: Final = checks.invalid(
 
 
 class _Stop(Exception):
-    """Nothing more is tried: the cause says why."""
+    """Aborts rule evaluation with a final error."""
 
     def __init__(self, cause: Cause) -> None:
         self.cause = cause
 
 
 class _Place(NamedTuple):
-    """Where a value stands: in which other, as which member or item, and how paths show that."""
+    """A value's location: its parent, its field name or index, and its path segment."""
 
     around: "_Place | None"
     step: str | int
     shown: str
 
     def steps(self) -> list[str | int]:
-        """Return the way here from the object."""
+        """Return the field names and indexes that lead here from the root."""
         before = self.around.steps() if self.around is not None else []
         return [*before, self.step]
 
     def path(self) -> str:
-        """Return the path as messages show it."""
+        """Return the field path for error messages."""
         return f"{self.around.path() if self.around is not None else ''}{self.shown}"
 
 
 @dataclass(frozen=True, slots=True)
 class _Node:
-    """A schema that has rules, or around one that has."""
+    """A schema node that has rules, or has descendants with rules."""
 
     schema: Json
     rules: tuple[Rule, ...]
@@ -93,7 +93,7 @@ class _Node:
 
     @property
     def type(self) -> str:
-        """What messages call a value."""
+        """The schema type, which error messages show in place of the value."""
         return self.schema.get("type") or ""
 
 
@@ -101,7 +101,7 @@ class Rules:
     """The rules of one schema, compiled."""
 
     def __init__(self, schema: Json, *, is_object: bool = True) -> None:
-        """`is_object`: values have a kind and a name, whatever the schema says."""
+        """`is_object`: values are resources, with kind and metadata regardless of the schema."""
         self._root = _node(schema, is_root=is_object)
 
     def validate(
@@ -112,10 +112,11 @@ class Rules:
         known: Iterable[Cause] = (),
         forgiven: list[Cause] | None = None,
     ) -> Causes:
-        """Yield the rules that an object breaks.
+        """Yield an error for each rule that an object violates.
 
-        `known` is what else is wrong with it: rules may rely on the structure of what they see.
-        `forgiven` gets those that it broke before, where it has not changed since: warnings.
+        `known` are its schema errors; structural ones skip the rules, which may rely on the
+        structure. `forgiven` collects the ratcheted violations on unchanged values, to be returned
+        as warnings.
         """
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
@@ -148,7 +149,7 @@ def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
 
 
 class _RuleEvaluation:
-    """One object, and what its rules may still cost."""
+    """Evaluates the rules on one object and tracks the remaining cost budget."""
 
     __slots__ = ("_forgiven", "_left", "_new", "_old", "_schema")
 
@@ -160,7 +161,7 @@ class _RuleEvaluation:
         self._forgiven = forgiven
 
     def value(self, node: _Node, new: Any, old: Any, place: _Place | None) -> Causes:
-        """Yield the rules that a value breaks, then those that its parts do."""
+        """Yield the rule violations of a value, then those of its children."""
         if new is None:
             return
         if node.rules:
@@ -228,7 +229,7 @@ class _RuleEvaluation:
     def _message(
         self, node: _Node, rule: Rule, values: Mapping[str, Any], place: _Place | None
     ) -> str:
-        """Return what the rule's own expression says, "" if it says nothing useful."""
+        """Evaluate the messageExpression; return "" if it is missing, fails or is unusable."""
         if rule.message.program is None:
             return ""
         try:

@@ -18,12 +18,12 @@ REPLICAS_MAX: Final = (1 << 31) - 1
 
 
 class WrongTypeError(ValueError):
-    """Something else stands where replicas or a selector should."""
+    """The value at a replicas or selector path has the wrong type."""
 
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """Paths as a definition has them, with a dot in front."""
+    """The scale subresource's JSON paths, with the leading dot."""
 
     replicas: str
     status_replicas: str
@@ -39,7 +39,7 @@ class Paths:
         )
 
     def view(self, obj: Json) -> tuple[int | None, int, str]:
-        """Return the replicas wanted, None if nothing is said, those there are, and their selector.
+        """Return the desired replicas (None if unset), the current replicas and the selector.
 
         Raises BadRequest.
         """
@@ -52,7 +52,7 @@ class Paths:
         return wanted, there, selector or ""
 
     def set(self, obj: Json, replicas: int) -> Json:
-        """Return an object that wants so many replicas."""
+        """Return a copy of the object with its desired replicas set."""
         made = tree = dict(obj)
         *above, last = _steps(self.replicas)
         for name in above:
@@ -62,16 +62,16 @@ class Paths:
         return made
 
     def unread(self) -> Internal:
-        """Return the error for reading a Scale that says nothing."""
+        """Return the error for reading a Scale whose spec replicas field is unset."""
         field = f'the spec replicas field "{self.replicas}" does not exist'
         return Internal(f"Internal error occurred: {field}")
 
     def unsaid(self) -> BadRequest:
-        """Return the error for writing one that still says nothing."""
+        """Return the error for a Scale update that leaves the spec replicas field unset."""
         return BadRequest(f'the spec replicas field "{self.replicas}" cannot be empty')
 
     def faults(self, obj: Json, *, is_status: bool = False) -> Causes:
-        """Yield what keeps an object from being scaled."""
+        """Validate the values at the scale paths."""
         for path in (() if is_status else (self.replicas,)) + (self.status_replicas,):
             yield from _replicas(path, obj)
         if self.selector:
@@ -98,7 +98,7 @@ def _steps(path: str) -> list[str]:
 
 
 def _at(obj: Json, path: str, wanted: type) -> Any:
-    """Return what is at a path, None if it is missing. Raises WrongTypeError."""
+    """Return the value at a path, or None if it is missing. Raises WrongTypeError."""
     found: Any = obj
     steps = _steps(path)
     for depth, name in enumerate(steps):

@@ -1,7 +1,6 @@
 """The schema of one CRD version, applied to its custom resources.
 
-It is compiled once, and each part of it only when somebody needs it.
-
+Each part of it is compiled once, on first use.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg: apiserver/
 customresource_handler.go and registry/customresource/{strategy,status_strategy}.go.
 """
@@ -28,13 +27,13 @@ _STATUS = "status"
 
 
 class Structural:
-    """A `pybernetes.schema.custom.Handling` by a structural schema."""
+    """Implements `pybernetes.schema.custom.Handling` with a structural schema."""
 
     def __init__(self, schema: Json) -> None:
         self._schema = schema
 
     def normalise(self, tree: Json) -> list[Problem]:
-        """Prune what was sent, fill in defaults; return what is wrong, unknown fields in order."""
+        """Prune and default a request's object. Return the problems, with unknown fields sorted."""
         problems = _metadata(tree)
         found: list[Violation] = []
         if self._coerce is not None:
@@ -42,12 +41,12 @@ class Structural:
         return [*problems, *_problems(found)] if found else problems
 
     def restore(self, tree: Json) -> None:
-        """Bring what was stored under an elder schema into today's form, in place."""
+        """Prune and default, in place, an object that was stored under an older schema."""
         if self._restore is not None:
             self._restore(tree, [])
 
     def prune(self, tree: Json) -> list[Problem]:
-        """Drop from an object that was converted what this version does not have; no defaults."""
+        """Prune a converted object to this version's schema, without defaulting."""
         problems = _metadata(tree)
         found: list[Violation] = []
         if self._prune is not None:
@@ -55,23 +54,23 @@ class Structural:
         return [each for each in (*problems, *_problems(found)) if each.code != "unknown"]
 
     def faults(self, config: Json) -> list[str]:
-        """Return what of an applied configuration cannot be merged, each with its path."""
+        """Return the errors that prevent merging an apply configuration, each with its path."""
         return ownership.faults(self._schema, config)
 
     @cached_property
     def shape(self) -> Shape:
-        """How server-side apply divides objects among managers."""
+        """The shape that server-side apply uses to track field ownership."""
         return ownership.shape(self._schema)
 
     def validate(self, obj: Json) -> Iterator[Cause]:
-        """Yield what is wrong with a new object, its metadata aside."""
+        """Validate a new object, except for its metadata."""
         found = tuple(self._judged(obj))
         yield from found
         if self._rules is not None:
             yield from self._rules.validate(obj, known=found)
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
-        """Yield what is wrong with an update; what it leaves as it was is forgiven."""
+        """Validate an update, with ratcheting for unchanged values."""
         found = tuple(self._judged_update(new, old, is_status=is_status))
         yield from found
         if self._rules is not None:
@@ -123,7 +122,7 @@ class Structural:
     def _rules(self) -> "Rules | None":
         if not has_rules(self._schema):
             return None
-        from .rules import Rules  # with all of CEL, which few kinds need
+        from .rules import Rules  # lazy: imports all of CEL, which few kinds need
 
         return Rules(self._schema)
 
@@ -144,7 +143,7 @@ def _seen(check: parts.Check | None, obj: Any) -> list[Cause]:
 
 
 def _metadata(tree: Json) -> list[Problem]:
-    """Bring the metadata of an object into the form that those of every object have."""
+    """Normalize an object's metadata as ObjectMeta."""
     if "metadata" not in tree:
         return []
     metadata = tree["metadata"]

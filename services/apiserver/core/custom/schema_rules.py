@@ -55,7 +55,7 @@ _AT_ROOT: Final = {
     _PRESERVE: "XPreserveUnknownFields",
     _RULES: "XValidations",
 }
-"""What may stand at the root beside a status of its own, and what Kubernetes' types call it."""
+"""The fields allowed at the root with the status subresource, mapped to their Go names."""
 _REASONS: Final = (
     "FieldValueDuplicate",
     "FieldValueForbidden",
@@ -66,7 +66,7 @@ _REASONS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class _SchemaContext:
-    """Where a schema stands."""
+    """The position of a subschema, which determines the constructs it may use."""
 
     is_root: bool = False
     is_in_metadata: bool = False
@@ -74,9 +74,9 @@ class _SchemaContext:
 
 
 def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
-    """Yield what is wrong with the schema of a version.
+    """Validate the schema of a CRD version.
 
-    `has_status`: the status has its own endpoint, whose schema is cut out of this one.
+    `has_status`: the status subresource is enabled, and its schema is extracted from this one.
     """
     if has_status and any(tree.get(key) for key in tree if key not in _AT_ROOT):
         listed = " ".join(_AT_ROOT.values())
@@ -87,13 +87,13 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield checks.invalid(field, tree, detail)
     if tree.get("nullable"):
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
-    from . import defaults  # with all that judges objects: no use before there is a definition
+    from . import defaults  # lazy: imports object validation, which only CRDs need
 
     wrong = [*(tuple(structure(field, tree)) or defaults.validate(field, tree))]
     wrong += _part(field, tree, _SchemaContext(is_root=True))
     yield from wrong
     if not wrong and has_rules(tree):
-        from . import rule_definitions  # with all of CEL, which few definitions need
+        from . import rule_definitions  # lazy: imports all of CEL, which few CRDs need
 
         yield from rule_definitions.check(field, tree)
 

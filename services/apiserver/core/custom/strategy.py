@@ -19,7 +19,7 @@ from .definition import Version
 
 
 class CustomStrategy(Strategy):
-    """The rules of one version; the schema's are behind the type."""
+    """The strategy of one CRD version; schema validation is delegated to its type."""
 
     says_all = True
     needs_resource_version = True
@@ -33,24 +33,24 @@ class CustomStrategy(Strategy):
 
     @cached_property
     def field_paths(self) -> Mapping[str, str]:  # type: ignore[override]
-        """The metadata's, and those that the definition names."""
+        """The metadata fields and the CRD's selectableFields."""
         return selectable(*self._version.selectable)
 
     @cached_property
     def columns(self) -> tuple[Column, ...]:  # type: ignore[override]
-        """Those that the definition asks for."""
-        from . import columns  # few definitions are ever shown as a table
+        """The CRD's printer columns."""
+        from . import columns  # lazy: few CRDs are ever listed as a table
 
         return columns.of(self._version.columns)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Clear the status, if it is written apart, and begin to count generations."""
+        """Clear the status if it is a subresource, and set the generation to 1."""
         if self.has_status:
             obj.pop("status", None)
         trees.ensure(obj, "metadata")["generation"] = 1
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep what this endpoint may not change."""
+        """Reset the fields that this endpoint may not change, and bump the generation."""
         if ctx.subresource == "status":
             status = new.pop("status", None)
             new.clear()
@@ -70,13 +70,15 @@ class CustomStrategy(Strategy):
         trees.ensure(new, "metadata")["generation"] = generation + (before != after)
 
     def validate_create(self, obj: Json) -> Causes:
-        """What the schema says, and that it can be scaled."""
+        """Validate against the schema and the scale paths."""
         yield from self._type.handling.validate(obj)
         if self.scale is not None:
             yield from self.scale.faults(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The same, for what this endpoint may change."""
+        """Validate the part that this endpoint may change against the schema and the scale
+        paths.
+        """
         is_status = subresource == "status"
         yield from self._type.handling.validate_update(new, old, is_status=is_status)
         if self.scale is not None:
