@@ -108,7 +108,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
-    served.custom.asker = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
+    served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)

@@ -75,7 +75,7 @@ class LocalServices:
             await self._registry.update(
                 self._served, "", name, tree, Options(), subresource="status"
             )
-        for name in changes.left:
+        for name in changes.obsolete:
             await self._registry.delete_if_there(self._served, "", name, {})
 
     def _new(self, wanted: Json) -> Json:

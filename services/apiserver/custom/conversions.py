@@ -82,11 +82,11 @@ async def ensure_converted(
     entries: Iterable[Entry], served: ResourceType, *, is_list: bool = True
 ) -> None:
     """Ensure that cache entries have been converted to the served version."""
-    if not isinstance(served, CustomResource) or not served.definition.asks_webhook:
+    if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return
     waiting = list(entries)
     while missing := _missing(waiting, served):
-        converter = missing[0][1].asker
+        converter = missing[0][1].converter
         idle = [each for each in missing if (each[0], served.form) not in converter.under_way]
         if not idle:
             await converter.under_way[missing[0][0], served.form].wait()
@@ -111,7 +111,7 @@ async def _convert(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
     """Convert entries that have no conversion in flight yet."""
-    converter, done = missing[0][1].asker, asyncio.Event()
+    converter, done = missing[0][1].converter, asyncio.Event()
     pending = [(entry, served.form) for entry, _ in missing]
     converter.under_way.update(dict.fromkeys(pending, done))
     try:

@@ -140,7 +140,7 @@ class Definitions:
             return
         tree = definition.tree()
         used = self._names.of(definition.group)
-        status = naming.decided(tree, used, self._clock.now())
+        status = naming.compute_status(tree, used, self._clock.now())
         if status == tree.get("status"):
             return
         reserved = Names.of(status["acceptedNames"])

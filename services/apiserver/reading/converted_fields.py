@@ -49,7 +49,7 @@ def split(
     served: ResourceType, selection: Selection, fields_of: FieldsOf
 ) -> tuple[Selection, ConvertedFields | None]:
     """Return what can be selected among stored objects, and what only among converted ones."""
-    if not isinstance(served, CustomResource) or not served.definition.asks_webhook:
+    if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return selection, None
     if selection.by_fields is None or versions.stored_as(served) == served.resource:
         return selection, None

@@ -92,7 +92,7 @@ class ConvertedWatch(Watch):
                 except Unconverted as missing:
                     if not self._is_asking:
                         self._is_asking = True
-                        missing.asker.tasks.create_task(self._ask(), name="converted-watch")
+                        missing.converter.tasks.create_task(self._ask(), name="converted-watch")
                     break
             count += 1
             if seen is not None:

@@ -221,7 +221,7 @@ class Watches:
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
         length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
         make = Watch
-        if isinstance(served, CustomResource) and served.definition.asks_webhook:
+        if isinstance(served, CustomResource) and served.definition.uses_webhook:
             from .converted_watching import ConvertedWatch
 
             make = ConvertedWatch

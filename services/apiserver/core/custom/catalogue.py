@@ -30,7 +30,7 @@ class Catalogue:
         """By name."""
         self.listeners: list[OnChange] = []
         """Called after each change."""
-        self.asker: WebhookConverter | None = None
+        self.converter: WebhookConverter | None = None
         """The client for conversion webhooks."""
         self._served: dict[tuple[str, str], dict[str, CustomResource]] = {}
 
@@ -48,7 +48,7 @@ class Catalogue:
 
     def put(self, definition: Definition) -> None:
         """Add or update a CRD."""
-        definition.asker = self.asker
+        definition.converter = self.converter
         before = self.definitions.get(definition.name)
         self.definitions[definition.name] = definition
         key = (definition.group, definition.names.plural)

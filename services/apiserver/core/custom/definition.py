@@ -73,8 +73,8 @@ class Definition:
         "_objects",
         "accepted",
         "annotations",
-        "asker",
-        "asks_webhook",
+        "converter",
+        "uses_webhook",
         "changed_at",
         "conditions",
         "finalizers",
@@ -120,9 +120,9 @@ class Definition:
             if self.generation == before.generation + is_marked:
                 self.changed_at = before.changed_at
         self.versions = tuple(_version(each) for each in spec["versions"])
-        self.asks_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
+        self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether the conversion strategy is Webhook."""
-        self.asker: WebhookConverter | None = None
+        self.converter: WebhookConverter | None = None
         """The client for the conversion webhook."""
         self._objects: Versions | None = None
 
@@ -151,7 +151,7 @@ class Definition:
         if self._objects is None:
             from .versions import Versions
 
-            self._objects = Versions(self.tree()["spec"], self.asker)
+            self._objects = Versions(self.tree()["spec"], self.converter)
         return self._objects
 
     def schema(self, version: str) -> Json:

@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from ..rules import checks
 from . import formats, numbers
 from .correlation import by_keys, is_same
-from .json_types import NAMES, has_twins, is_listed, takes, types_of
+from .json_types import NAMES, allows_type, has_duplicates, is_in_enum, types_of
 
 ABSENT: Final = object()
 """Sentinel for a value with no correlated old value."""
@@ -61,14 +61,14 @@ class _Validator:
     def _validate(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         result = _Result()
         if value is None:
-            if takes(schema, None):
+            if allows_type(schema, None):
                 result.match_count += 1
             else:
                 result.found.append(self._type(path, ",".join(types_of(schema)), "null"))
             result.found += self._enum(schema, None, path)
             return result
         if types_of(schema) or formats.of(schema):
-            if takes(schema, value):
+            if allows_type(schema, value):
                 result.match_count += 1
             else:
                 result.found.append(self._wrong_type(schema, value, path))
@@ -113,7 +113,7 @@ class _Validator:
 
     def _enum(self, schema: Json, value: Any, path: str) -> list[Cause]:
         allowed = schema.get("enum")
-        if not allowed or is_listed(value, allowed):
+        if not allowed or is_in_enum(value, allowed):
             return []
         listed = [each if each.__class__ is str else _json(each) for each in allowed]
         return [checks.not_supported(self._field(path), value, listed)]
@@ -169,7 +169,7 @@ class _Validator:
             result.found.append(self._invalid(path, len(value), detail))
         if maximum is not None and len(value) > maximum:
             result.found.append(checks.too_many(self._field(path), len(value), maximum))
-        if schema.get("uniqueItems") and has_twins(value):
+        if schema.get("uniqueItems") and has_duplicates(value):
             detail = f"{path} in body shouldn't contain duplicates"
             result.found.append(self._invalid(path, "", detail))
         return result

@@ -31,7 +31,7 @@ def types_of(schema: Json) -> tuple[str, ...]:
     return (schema["type"],) if schema.get("type") else ()
 
 
-def takes(schema: Json, value: Any) -> bool:
+def allows_type(schema: Json, value: Any) -> bool:
     """Return whether a value has a type that a schema allows.
 
     As in Kubernetes, a list is accepted in place of a string that has a format.
@@ -49,17 +49,17 @@ def takes(schema: Json, value: Any) -> bool:
     return (
         name in types
         or (name == "integer" and "number" in types)
-        or (name == "number" and "integer" in types and is_whole(value))
+        or (name == "number" and "integer" in types and is_integral(value))
     )
 
 
-def is_whole(value: float) -> bool:
+def is_integral(value: float) -> bool:
     """Return whether a float is an integer within the exactly representable range."""
     if not abs(value) <= EXACT_MAX:
         return False
-    whole = float(math.trunc(value))
-    return value == whole or (
-        whole != 0 and abs(value - whole) / (abs(value) + abs(whole)) < _EPSILON
+    truncated = float(math.trunc(value))
+    return value == truncated or (
+        truncated != 0 and abs(value - truncated) / (abs(value) + abs(truncated)) < _EPSILON
     )
 
 
@@ -74,12 +74,12 @@ def same(left: Any, right: Any) -> bool:
     return bool(left == right)
 
 
-def has_twins(items: list[Any]) -> bool:
+def has_duplicates(items: list[Any]) -> bool:
     """Return whether a list contains two equal items."""
     return any(same(item, other) for at, item in enumerate(items) for other in items[:at])
 
 
-def is_listed(value: Any, allowed: list[Any]) -> bool:
+def is_in_enum(value: Any, allowed: list[Any]) -> bool:
     """Return whether a value is in an enum; numbers are converted to each entry's type."""
     for each in allowed:
         if each is None or value is None:

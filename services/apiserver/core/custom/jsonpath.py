@@ -13,9 +13,9 @@ from pybernetes.machinery.dataclass import dataclass
 _Step = Callable[[list[Any]], list[Any]]
 """Maps the current set of values to the next one."""
 
-_ENDS: Final = " \t\r\n.,[]$@{}"
+_TERMINATORS: Final = " \t\r\n.,[]$@{}"
 """The characters that end a name, unless escaped."""
-_NAME: Final = re.compile(rf"(?:\\.|[^\\{re.escape(_ENDS)}])*", re.DOTALL)
+_NAME: Final = re.compile(rf"(?:\\.|[^\\{re.escape(_TERMINATORS)}])*", re.DOTALL)
 _NUMBER: Final = re.compile(r"[+-]?[0-9][0-9.]*")
 _QUOTED: Final = re.compile(r"'(?:\\.|[^'\\\n])*'|\"(?:\\.|[^\"\\\n])*\"")
 _MEMBER: Final = re.compile(r"\s*'([^']*)'\s*")
@@ -60,7 +60,7 @@ def _steps(text: str) -> Iterator[_Step]:
         if char in " @$":
             at += 1
         elif text.startswith("..", at):
-            yield _below
+            yield _descendants
             at += 2
             if text[at : at + 1].isalnum() or text[at : at + 1] == "_":
                 at, name = _name(text, at)
@@ -76,7 +76,7 @@ def _steps(text: str) -> Iterator[_Step]:
             end = text.find("]", at)
             if end < 0:
                 raise JsonPathError("unterminated array")
-            yield _chosen(text[at + 1 : end])
+            yield _subscript(text[at + 1 : end])
             at = end + 1
         else:
             at, value = _constant(text, at)
@@ -90,10 +90,10 @@ def _constant(text: str, at: int) -> tuple[int, Any]:
         return found.end(), re.sub(r"\\(.)", r"\1", found[0][1:-1])
     if found_number := _NUMBER.match(text, at):
         try:
-            written = found_number[0]
-            value = float(written) if "." in written else int(written)
+            literal = found_number[0]
+            value = float(literal) if "." in literal else int(literal)
         except ValueError:
-            raise JsonPathError(f"cannot parse number {written}") from None
+            raise JsonPathError(f"cannot parse number {literal}") from None
         return found_number.end(), value
     end, name = _name(text, at)
     if name not in ("true", "false"):
@@ -101,10 +101,10 @@ def _constant(text: str, at: int) -> tuple[int, Any]:
     return end, name == "true"
 
 
-def _match(pattern: re.Pattern[str], text: str, at: int, otherwise: str) -> re.Match[str]:
+def _match(pattern: re.Pattern[str], text: str, at: int, error_message: str) -> re.Match[str]:
     found = pattern.match(text, at)
     if found is None:
-        raise JsonPathError(otherwise)
+        raise JsonPathError(error_message)
     return found
 
 
@@ -130,42 +130,42 @@ def _member(name: str) -> _Step:
     return lambda found: [each[name] for each in found if each.__class__ is dict and name in each]
 
 
-def _parts(value: Any) -> list[Any]:
+def _children(value: Any) -> list[Any]:
     if value.__class__ is dict:
         return list(value.values())
     return list(value) if value.__class__ in (list, str) else []
 
 
 def _all(found: list[Any]) -> list[Any]:
-    return [part for each in found for part in _parts(each)]
+    return [part for each in found for part in _children(each)]
 
 
-def _below(found: list[Any]) -> list[Any]:
+def _descendants(found: list[Any]) -> list[Any]:
     """Recursive descent (`..`): return every value that has children, at any depth."""
-    made: list[Any] = []
-    waiting = [each for each in reversed(found) if each.__class__ is not str]
-    while waiting:
-        each = waiting.pop()
-        if parts := _parts(each):
-            made.append(each)
-            waiting.extend(part for part in reversed(parts) if part.__class__ is not str)
-    return made
+    result: list[Any] = []
+    pending = [each for each in reversed(found) if each.__class__ is not str]
+    while pending:
+        each = pending.pop()
+        if parts := _children(each):
+            result.append(each)
+            pending.extend(part for part in reversed(parts) if part.__class__ is not str)
+    return result
 
 
-def _chosen(text: str) -> _Step:
+def _subscript(text: str) -> _Step:
     """Parse a bracket expression: field names, indexes or slices."""
     if "," in text:
-        several = [_chosen(part.strip()) for part in text.split(",")]
-        return lambda found: [each for step in several for each in step(found)]
+        steps = [_subscript(part.strip()) for part in text.split(",")]
+        return lambda found: [each for step in steps for each in step(found)]
     if member := _MEMBER.fullmatch(text):
         return _joined(tuple(_steps(f".{member[1]}")))
-    read = _SLICE.fullmatch(":" if text == "*" else text)
-    if read is None or not text:
+    matched = _SLICE.fullmatch(":" if text == "*" else text)
+    if matched is None or not text:
         raise JsonPathError(f"invalid array index {text}")
-    first, end, stride = read.groups()
+    first, end, stride = matched.groups()
     start = int(first) if first else 0
-    is_one = end is None
-    stop = start + 1 if is_one else int(end) if end else None
+    is_index = end is None
+    stop = start + 1 if is_index else int(end) if end else None
     step = int(stride) if stride else 1
     if step <= 0:
         raise JsonPathError("step must be > 0")
@@ -192,13 +192,13 @@ def _slice(value: Any, start: int, stop: int | None, step: int) -> list[Any]:
 def _filter(text: str) -> _Step:
     compared = _COMPARED.fullmatch(text)
     if compared is None:
-        wanted = parse(text)
-        return lambda found: [item for item in _items(found) if _is_there(wanted, item)]
+        path = parse(text)
+        return lambda found: [item for item in _items(found) if _exists(path, item)]
     left, right = parse(compared[1]), parse(compared[3])
     compare = _COMPARISONS.get(compared[2])
     if compare is None:
         raise JsonPathError(f"unrecognized filter operator {compared[2]}")
-    return lambda found: [item for item in _items(found) if _holds(compare, left, right, item)]
+    return lambda found: [item for item in _items(found) if _compare(compare, left, right, item)]
 
 
 def _items(found: list[Any]) -> Iterator[Any]:
@@ -208,7 +208,7 @@ def _items(found: list[Any]) -> Iterator[Any]:
         yield from each
 
 
-def _is_there(path: JsonPath, item: Any) -> bool:
+def _exists(path: JsonPath, item: Any) -> bool:
     try:
         return bool(path.find(item))
     except JsonPathError:
@@ -222,7 +222,9 @@ def _value(path: JsonPath, item: Any) -> list[Any]:
     return found
 
 
-def _holds(compare: Callable[[Any, Any], bool], left: JsonPath, right: JsonPath, item: Any) -> bool:
+def _compare(
+    compare: Callable[[Any, Any], bool], left: JsonPath, right: JsonPath, item: Any
+) -> bool:
     one, other = _value(left, item), _value(right, item)
     if not one or not other:
         return False

@@ -93,10 +93,10 @@ def to_storage(obj: Json, served: CustomResource) -> Json:
     Raises Unconverted.
     """
     objects = served.definition.objects
-    made = objects.converted(obj, served.storage.api_version)
+    converted = objects.converted(obj, served.storage.api_version)
     if not objects.is_renamed(served.resource.version, served.storage.version):
-        objects.restore(made)
-    return made
+        objects.restore(converted)
+    return converted
 
 
 def from_storage(obj: Json, served: CustomResource) -> Json:

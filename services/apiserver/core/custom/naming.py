@@ -32,11 +32,11 @@ class NamesInUse:
 
     def change(self, group: str, names: Names, by: int) -> None:
         """Add (`by` = 1) or remove (`by` = -1) a CRD's names."""
-        for used, called in (
+        for used, group_names in (
             (self._resources[group], (names.plural, names.singular, *names.short_names)),
             (self._kinds[group], (names.kind, names.list_kind)),
         ):
-            for name in called:
+            for name in group_names:
                 used[name] += by
                 if not used[name]:
                     del used[name]
@@ -69,41 +69,43 @@ def is_settled(definition: Definition) -> bool:
     return (found.get("reason"), found.get("message")) == (reason, message)
 
 
-def decided(tree: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
+def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
     """Compute a CRD's status, given the names in use."""
-    wanted = trees.members(tree, "spec.names")
+    requested = trees.members(tree, "spec.names")
     status = dict(trees.members(tree, "status"))
-    given = trees.members(status, "acceptedNames")
-    accepted, trouble = _accepted(wanted, given, *used)
+    current = trees.members(status, "acceptedNames")
+    accepted, conflict = _accepted(requested, current, *used)
     status["acceptedNames"] = accepted
-    listed: list[Json] = trees.items(status, "conditions")
-    reason, message = trouble or ("NoConflicts", "no conflicts found")
-    names = "False" if trouble else "True"
-    listed = conditions.put(listed, "NamesAccepted", names, now=now, reason=reason, message=message)
-    if not conditions.is_true(listed, "Established"):
+    updated: list[Json] = trees.items(status, "conditions")
+    reason, message = conflict or ("NoConflicts", "no conflicts found")
+    names = "False" if conflict else "True"
+    updated = conditions.put(
+        updated, "NamesAccepted", names, now=now, reason=reason, message=message
+    )
+    if not conditions.is_true(updated, "Established"):
         state, reason, message = (
             names,
             "InitialNamesAccepted",
             "the initial names have been accepted",
         )
-        if trouble:
+        if conflict:
             reason, message = "NotAccepted", "not all names are accepted"
-        elif not _is_readable(trees.text(tree, _BUNDLE)):
+        elif not _is_valid_bundle(trees.text(tree, _BUNDLE)):
             state, reason = "False", "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
-        listed = conditions.put(
-            listed, "Established", state, now=now, reason=reason, message=message
+        updated = conditions.put(
+            updated, "Established", state, now=now, reason=reason, message=message
         )
     if approval.is_protected(trees.text(tree, "spec.group")):
         state, reason, message = approval.approval_condition(trees.annotations_of(tree))
-        listed = conditions.put(
-            listed, approval.CONDITION, state, now=now, reason=reason, message=message
+        updated = conditions.put(
+            updated, approval.CONDITION, state, now=now, reason=reason, message=message
         )
-    status["conditions"] = listed
+    status["conditions"] = updated
     return status
 
 
-def _is_readable(bundle: str) -> bool:
+def _is_valid_bundle(bundle: str) -> bool:
     """Return whether a base64 CA bundle is valid or empty."""
     if not bundle:
         return True
@@ -113,33 +115,35 @@ def _is_readable(bundle: str) -> bool:
 
 
 def _accepted(
-    wanted: Json, given: Json, resources: Container[str], kinds: Container[str]
+    requested: Json, current: Json, resources: Container[str], kinds: Container[str]
 ) -> tuple[Json, tuple[str, str] | None]:
     """Return the new acceptedNames, and the reason and message of the last conflict."""
-    made = dict(given)
-    trouble: tuple[str, str] | None = None
+    result = dict(current)
+    conflict: tuple[str, str] | None = None
     for used, keys in ((resources, _OF_RESOURCES), (kinds, _OF_KINDS)):
-        for key, called in keys:
-            name = wanted.get(key) or ""
-            if name != given.get(key) and name in used:
-                trouble = (f"{called}Conflict", _in_use(name))
+        for key, label in keys:
+            name = requested.get(key) or ""
+            if name != current.get(key) and name in used:
+                conflict = (f"{label}Conflict", _in_use(name))
             else:
-                made[key] = name
+                result[key] = name
         if used is resources:
-            short_names = trees.items(wanted, "shortNames")
-            found = list(_taken(short_names, trees.items(given, "shortNames"), resources))
+            short_names = trees.items(requested, "shortNames")
+            found = list(_conflicts(short_names, trees.items(current, "shortNames"), resources))
             if found:
                 text = found[0] if len(found) == 1 else f"[{', '.join(found)}]"
-                trouble = ("ShortNamesConflict", text)
+                conflict = ("ShortNamesConflict", text)
             else:
-                made["shortNames"] = short_names
-    made["categories"] = trees.items(wanted, "categories")
-    return {key: value for key, value in made.items() if value}, trouble
+                result["shortNames"] = short_names
+    result["categories"] = trees.items(requested, "categories")
+    return {key: value for key, value in result.items() if value}, conflict
 
 
-def _taken(wanted: Sequence[str], given: Sequence[str], used: Container[str]) -> Iterator[str]:
-    for name in wanted:
-        if name not in given and name in used:
+def _conflicts(
+    requested: Sequence[str], current: Sequence[str], used: Container[str]
+) -> Iterator[str]:
+    for name in requested:
+        if name not in current and name in used:
             yield _in_use(name)
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from pybernetes.machinery.resource import Json
 
 from . import formats
-from .json_types import is_whole, types_of
+from .json_types import is_integral, types_of
 
 _BITS: Final = {"int32": 31, "int64": 63, "": 63}
 
@@ -20,8 +20,8 @@ def faults(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
     The other errors are about the schema, such as a fractional limit on an integer.
     """
     found: list[tuple[str, bool]] = []
-    if wrong := _out_of_range(schema, value, "Checked", path):
-        found.append((wrong, False))
+    if error := _out_of_range(schema, value, "Checked", path):
+        found.append((error, False))
     found += _multiple(schema, value, path)
     found += _limit(schema, value, path, "minimum")
     found += _limit(schema, value, path, "maximum")
@@ -33,15 +33,15 @@ def _limit(schema: Json, value: Any, path: str, key: str) -> list[tuple[str, boo
     if limit is None:
         return []
     is_exclusive = schema.get(f"exclusive{key.capitalize()}")
-    wrong = _out_of_range(schema, limit, f"{key.capitalize()} boundary", path)
-    if value.__class__ is int and not wrong:
+    error = _out_of_range(schema, limit, f"{key.capitalize()} boundary", path)
+    if value.__class__ is int and not error:
         limit = int(limit)
     is_beyond = value > limit if key == "maximum" else value < limit
-    found = [(wrong, False)] if wrong else []
+    found = [(error, False)] if error else []
     if is_beyond or (is_exclusive and value == limit):
         side = "less" if key == "maximum" else "greater"
         rule = f"{side} than" if is_exclusive else f"{side} than or equal to"
-        found.append((f"{path} in body should be {rule} {shown(limit)}", True))
+        found.append((f"{path} in body should be {rule} {format_number(limit)}", True))
     return found
 
 
@@ -49,22 +49,22 @@ def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
     factor = schema.get("multipleOf")
     if factor is None:
         return []
-    wrong = _out_of_range(schema, factor, "MultipleOf", path)
-    found = [(wrong, False)] if wrong else []
-    if value.__class__ is int and not wrong:
+    error = _out_of_range(schema, factor, "MultipleOf", path)
+    found = [(error, False)] if error else []
+    if value.__class__ is int and not error:
         factor = int(factor)
     if factor <= 0:
-        must = f"factor MultipleOf declared for {path} must be positive: {shown(factor)}"
-        found.append((must, True))
+        message = f"factor MultipleOf declared for {path} must be positive: {format_number(factor)}"
+        found.append((message, True))
     elif factor.__class__ is int and value.__class__ is int:
         if value % factor:
             found.append((f"{path} in body should be a multiple of {factor}", True))
-    elif not is_whole(1 / factor * value if factor < 1 else value / factor):
-        found.append((f"{path} in body should be a multiple of {shown(factor)}", True))
+    elif not is_integral(1 / factor * value if factor < 1 else value / factor):
+        found.append((f"{path} in body should be a multiple of {format_number(factor)}", True))
     return found
 
 
-def _out_of_range(schema: Json, value: Any, what: str, path: str) -> str:
+def _out_of_range(schema: Json, value: Any, label: str, path: str) -> str:
     """Return the error for a number that does not fit the type and format, or ""."""
     types, format_ = types_of(schema), formats.of(schema)
     if len(types) != 1 or types[0] not in ("integer", "number"):
@@ -76,8 +76,8 @@ def _out_of_range(schema: Json, value: Any, what: str, path: str) -> str:
         fits = float(value).is_integer() and -(1 << bits) <= value < (1 << bits)
     if fits:
         return ""
-    spelled = f"with format {format_}" if format_ else "(default format)"
-    return f"{what} value must be of type {types[0]} {spelled} in {path}"
+    format_text = f"with format {format_}" if format_ else "(default format)"
+    return f"{label} value must be of type {types[0]} {format_text} in {path}"
 
 
 def _fits_float(value: Any) -> bool:
@@ -88,7 +88,7 @@ def _fits_float(value: Any) -> bool:
     return True
 
 
-def shown(value: Any) -> str:
+def format_number(value: Any) -> str:
     """Format a number as Go prints it."""
     if value.__class__ is float and value.is_integer() and abs(value) < 1e21:
         return str(int(value)) if abs(value) < 1e6 else f"{value:g}"

@@ -17,7 +17,7 @@ from pybernetes.schema.types import Field
 
 from .coercion import EMBEDDED, PRESERVE
 
-_BOTH_TYPES: Final = [{"type": "integer"}, {"type": "string"}]
+_INT_OR_STRING: Final = [{"type": "integer"}, {"type": "string"}]
 _ALTERNATIVES: Final = ("allOf", "anyOf", "oneOf", "not")
 _METADATA: Final = "Standard object's metadata: its name, labels and annotations, among others."
 _MODEL: Final = "core.v1.ConfigMap"
@@ -46,7 +46,7 @@ def published(
         schema = read()
         if schema.get(PRESERVE):
             return {"type": "object"} | extensions(resource.kind)
-        return _object(_simple(schema)) | extensions(resource.kind)
+        return _object(_to_v2(schema)) | extensions(resource.kind)
 
     def listed() -> Json:
         return _list(served, kind) | extensions(served.list_kind)
@@ -92,25 +92,25 @@ def _list(served: ResourceType, item: Published) -> Json:
     }
 
 
-def _below(schema: Json, change: Callable[[Json], Json]) -> None:
+def _map_subschemas(schema: Json, change: Callable[[Json], Json]) -> None:
     """Apply `change` to each direct subschema, in place."""
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), dict):
             schema[key] = change(schema[key])
     if "properties" in schema:
-        schema["properties"] = {name: change(below) for name, below in schema["properties"].items()}
+        schema["properties"] = {name: change(child) for name, child in schema["properties"].items()}
 
 
 def _unfolded(schema: Json) -> Json:
     """Expand the x-kubernetes extensions into standard OpenAPI constructs."""
-    _below(schema, _unfolded)
+    _map_subschemas(schema, _unfolded)
     if schema.get("x-kubernetes-int-or-string"):
         all_of: list[Any] = schema.get("allOf") or []
-        is_said = all_of and all_of[0].get("anyOf") == _BOTH_TYPES
+        is_declared = all_of and all_of[0].get("anyOf") == _INT_OR_STRING
         if not schema.get("anyOf"):
-            schema["anyOf"] = _BOTH_TYPES
-        elif schema["anyOf"] != _BOTH_TYPES and not is_said:
-            schema["allOf"] = [{"anyOf": _BOTH_TYPES}, *all_of]
+            schema["anyOf"] = _INT_OR_STRING
+        elif schema["anyOf"] != _INT_OR_STRING and not is_declared:
+            schema["allOf"] = [{"anyOf": _INT_OR_STRING}, *all_of]
     return _embedded(schema)
 
 
@@ -122,20 +122,20 @@ def _embedded(schema: Json) -> Json:
     return {**_object(schema), "required": required}
 
 
-def _simple(schema: Json) -> Json:
+def _to_v2(schema: Json) -> Json:
     for key in ("default", *_ALTERNATIVES):
         schema.pop(key, None)
-    keeps, is_nullable = schema.get(PRESERVE), schema.pop("nullable", False)
+    preserves_unknown, is_nullable = schema.get(PRESERVE), schema.pop("nullable", False)
     properties = schema.get("properties") or {}
-    if nullable := {name for name, below in properties.items() if below.get("nullable")}:
+    if nullable := {name for name, child in properties.items() if child.get("nullable")}:
         schema["required"] = [n for n in schema.get("required") or () if n not in nullable]
-    if keeps or is_nullable:
+    if preserves_unknown or is_nullable:
         schema.pop("items", None)
         schema.pop("properties", None)
-    loses_type = is_nullable or (keeps and schema.get("type") == "object")
+    loses_type = is_nullable or (preserves_unknown and schema.get("type") == "object")
     if loses_type or (schema.get("type") == "array" and "items" not in schema):
         schema.pop("type", None)
     if not schema.get("required"):
         schema.pop("required", None)
-    _below(schema, _simple)
-    return schema if keeps else _embedded(schema)
+    _map_subschemas(schema, _to_v2)
+    return schema if preserves_unknown else _embedded(schema)

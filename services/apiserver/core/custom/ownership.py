@@ -61,14 +61,14 @@ def shape(schema: Json, *, keeps: bool = False, is_root: bool = True) -> Shape:
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
         return WHOLE
     properties = schema.get("properties") or {}
-    named = {name: shape(below, keeps=keeps, is_root=False) for name, below in properties.items()}
+    named = {name: shape(child, keeps=keeps, is_root=False) for name, child in properties.items()}
     if is_root or schema.get(EMBEDDED):
         named |= {"apiVersion": WHOLE, "kind": WHOLE, "metadata": of_type(metadata_type())}
-    more = schema.get("additionalProperties")
-    if isinstance(more, dict):
-        others = shape(more, keeps=keeps, is_root=False)
+    additional = schema.get("additionalProperties")
+    if isinstance(additional, dict):
+        others = shape(additional, keeps=keeps, is_root=False)
     else:
-        others = _ANYTHING if more or keeps or not properties else WHOLE
+        others = _ANYTHING if additional or keeps or not properties else WHOLE
     return _Object(named=named, others=others, is_open=not type_)
 
 
@@ -97,12 +97,14 @@ _Faults = Iterator[tuple[str, str]]
 
 def faults(schema: Json, config: Json) -> list[str]:
     """Return the errors that prevent merging an apply configuration, each with its path."""
-    found = _value(schema, config, "", keeps=False, is_root=True)
-    return [f"{path}: {why}" if path else why for path, why in found]
+    found = _value(schema, config, "", preserves_unknown=False, is_root=True)
+    return [f"{path}: {message}" if path else message for path, message in found]
 
 
-def _value(schema: Json, value: Any, path: str, *, keeps: bool, is_root: bool = False) -> _Faults:
-    keeps = keeps or bool(schema.get(PRESERVE))
+def _value(
+    schema: Json, value: Any, path: str, *, preserves_unknown: bool, is_root: bool = False
+) -> _Faults:
+    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
     is_any = bool(schema.get("x-kubernetes-int-or-string"))
     type_ = "" if is_any else schema.get("type") or ""
     if value is None:
@@ -111,33 +113,39 @@ def _value(schema: Json, value: Any, path: str, *, keeps: bool, is_root: bool = 
         if value.__class__ is not dict:
             yield path, f"expected map, got {golang.pointer(value)}"
             return
-        yield from _members(schema, value, path, keeps=keeps, is_root=is_root)
+        yield from _members(
+            schema, value, path, preserves_unknown=preserves_unknown, is_root=is_root
+        )
     elif type_ == "array":
         if value.__class__ is not list:
             yield path, f"expected list, got {golang.pointer(value)}"
             return
-        yield from _items(schema, value, path, keeps=keeps)
+        yield from _items(schema, value, path, keeps=preserves_unknown)
     elif type_:
         yield from _scalar(schema, type_, value, path)
 
 
-def _members(schema: Json, value: Json, path: str, *, keeps: bool, is_root: bool) -> _Faults:
-    properties, more = schema.get("properties") or {}, schema.get("additionalProperties")
+def _members(
+    schema: Json, value: Json, path: str, *, preserves_unknown: bool, is_root: bool
+) -> _Faults:
+    properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
     has_identity = is_root or schema.get(EMBEDDED)
     for name, part in value.items():
-        place = f"{path}.{name}"
+        child_path = f"{path}.{name}"
         if has_identity and name in ("apiVersion", "kind"):
             continue
         if has_identity and name == "metadata":
             for fault in typed.faults(metadata_type(), part):
-                below, _, why = fault.partition(": ") if fault[0] in ".[" else ("", "", fault)
-                yield place + below, why
+                subpath, _, message = fault.partition(": ") if fault[0] in ".[" else ("", "", fault)
+                yield child_path + subpath, message
         elif name in properties:
-            yield from _value(properties[name], part, place, keeps=keeps)
-        elif isinstance(more, dict):
-            yield from _value(more, part, place, keeps=keeps)
-        elif not (more or keeps or not properties):
-            yield place, "field not declared in schema"
+            yield from _value(
+                properties[name], part, child_path, preserves_unknown=preserves_unknown
+            )
+        elif isinstance(additional, dict):
+            yield from _value(additional, part, child_path, preserves_unknown=preserves_unknown)
+        elif not (additional or preserves_unknown or not properties):
+            yield child_path, "field not declared in schema"
             return
 
 
@@ -145,18 +153,18 @@ def _items(schema: Json, value: list[Any], path: str, *, keeps: bool) -> _Faults
     items, to_step = schema.get("items") or {}, shape(schema, is_root=False).step
     seen: set[str] = set()
     for index, item in enumerate(value):
-        place = f"{path}[{index}]"
+        child_path = f"{path}[{index}]"
         if to_step is not None:
             try:
                 step = to_step(item)
             except ValueError as error:
                 yield path, f"element {index}: {error}"
                 return
-            place = path + path_text((step,))
+            child_path = path + path_text((step,))
             if step in seen:
                 yield path, f"duplicate entries for key {path_text((step,))}"
             seen.add(step)
-        yield from _value(items, item, place, keeps=keeps)
+        yield from _value(items, item, child_path, preserves_unknown=keeps)
 
 
 def _scalar(schema: Json, type_: str, value: Any, path: str) -> _Faults:

@@ -23,7 +23,7 @@ from .coercion import EMBEDDED
 
 Check = Callable[[Any, str, list[Cause]], None]
 """(value, its path, causes so far)"""
-Own = Callable[[Json], Check | None]
+CheckFactory = Callable[[Json], Check | None]
 """Builds the check for one schema node, without its subschemas."""
 
 _LIST_TYPE: Final = "x-kubernetes-list-type"
@@ -48,21 +48,21 @@ def embedded(schema: Json) -> Check | None:
     return _compiled(schema, lambda each: _object if each.get(EMBEDDED) else None)
 
 
-def _compiled(schema: Json, own: Own) -> Check | None:
+def _compiled(schema: Json, make_check: CheckFactory) -> Check | None:
     properties = schema.get("properties") or {}
     members = {
-        name: found for name, below in properties.items() if (found := _compiled(below, own))
+        name: found for name, child in properties.items() if (found := _compiled(child, make_check))
     }
-    more, items = schema.get("additionalProperties"), schema.get("items")
-    others = _compiled(more, own) if isinstance(more, dict) else None
-    of_item = _compiled(items, own) if isinstance(items, dict) else None
-    itself = own(schema)
-    if not (members or others or of_item or itself):
+    additional, items = schema.get("additionalProperties"), schema.get("items")
+    others = _compiled(additional, make_check) if isinstance(additional, dict) else None
+    of_item = _compiled(items, make_check) if isinstance(items, dict) else None
+    node_check = make_check(schema)
+    if not (members or others or of_item or node_check):
         return None
 
     def check(value: Any, path: str, causes: list[Cause]) -> None:
-        if itself is not None:
-            itself(value, path, causes)
+        if node_check is not None:
+            node_check(value, path, causes)
         if value.__class__ is dict:
             for name, found in members.items():
                 if name in value:
@@ -85,7 +85,9 @@ def _list(schema: Json) -> Check | None:
 
     def of_set(value: Any, path: str, causes: list[Cause]) -> None:
         if value.__class__ is list and len(value) > 1:
-            causes += [checks.duplicate(f"{path}[{at}]", value[at]) for at in _second(value)]
+            causes += [
+                checks.duplicate(f"{path}[{at}]", value[at]) for at in _duplicate_indexes(value)
+            ]
 
     def of_map(value: Any, path: str, causes: list[Cause]) -> None:
         if value.__class__ is not list:
@@ -99,12 +101,14 @@ def _list(schema: Json) -> Check | None:
             found = [
                 {key: item[key] for key in keys if key in item} if item else {} for item in value
             ]
-            causes += [checks.duplicate(f"{path}[{at}]", found[at]) for at in _second(found)]
+            causes += [
+                checks.duplicate(f"{path}[{at}]", found[at]) for at in _duplicate_indexes(found)
+            ]
 
     return of_set if kind == "set" else of_map
 
 
-def _second(items: list[Any]) -> Iterator[int]:
+def _duplicate_indexes(items: list[Any]) -> Iterator[int]:
     """Yield the index of the first duplicate of each repeated item."""
     seen: dict[Any, int] = {}
     for at, item in enumerate(items):
@@ -120,15 +124,15 @@ def _object(value: Any, path: str, causes: list[Cause]) -> None:
     if value.__class__ is not dict:
         return
     at = f"{path}." if path else ""
-    for key, wrong in (("apiVersion", _version), ("kind", _kind)):
+    for key, validate in (("apiVersion", _version), ("kind", _kind)):
         if key not in value:
             causes.append(checks.required(f"{at}{key}"))
         elif value[key].__class__ is not str:
             causes.append(checks.invalid(f"{at}{key}", value[key], "must be a string"))
         elif not value[key]:
             causes.append(checks.invalid(f"{at}{key}", "", "must not be empty"))
-        elif why := wrong(value[key]):
-            causes.append(checks.invalid(f"{at}{key}", value[key], why))
+        elif detail := validate(value[key]):
+            causes.append(checks.invalid(f"{at}{key}", value[key], detail))
     if value.get("metadata").__class__ is dict:
         causes += _metadata(value["metadata"], at)
 
@@ -138,14 +142,14 @@ def _version(version: str) -> str:
 
 
 def _kind(kind: str) -> str:
-    wrong = names.dns1035_label(kind.lower())
-    why = "may have mixed case, but should otherwise match: "
-    return why + ",".join(wrong) if wrong else ""
+    errors = names.dns1035_label(kind.lower())
+    detail = "may have mixed case, but should otherwise match: "
+    return detail + ",".join(errors) if errors else ""
 
 
 def _metadata(metadata: Json, at: str) -> Causes:
     """Validate ObjectMeta as for any object, except that the name is optional."""
     namespaced = bool(metadata.get("namespace"))
-    known = {"metadata": {**metadata, "name": metadata.get("name") or "fakename"}}
-    for cause in meta.validate_metadata(known, Resource("", "", "", "", namespaced), _PLAIN):
+    obj = {"metadata": {**metadata, "name": metadata.get("name") or "fakename"}}
+    for cause in meta.validate_metadata(obj, Resource("", "", "", "", namespaced), _PLAIN):
         yield Cause(f"{at}{cause.field}", cause.reason, cause.message)

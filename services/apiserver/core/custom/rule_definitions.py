@@ -18,17 +18,17 @@ from pybernetes.machinery.resource import Json
 
 from ..rules import checks
 from ..rules.checks import Causes
-from .rule_places import RULES, below, has_rules
+from .rule_places import RULES, has_rules, subschemas
 from .rule_programs import Rule, compile_rules
 from .rule_types import Declared, declare, is_resource
-from .rules import NOWHERE, Rules
+from .rules import ROOT_FIELD, Rules
 
 RULE_COST_MAX: Final = 10_000_000
 """Estimated cost limit for one rule, over all the values that an object can have."""
 SCHEMA_COST_MAX: Final = 100_000_000
 """Estimated cost limit for all rules of a schema together."""
 
-_DEAREST: Final = 4
+_MOST_EXPENSIVE_MAX: Final = 4
 _ADVICE: Final = (
     "try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, "
     "maps, and strings are declared"
@@ -36,7 +36,7 @@ _ADVICE: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _Location:
     """The location of a subschema."""
 
     field: str
@@ -49,29 +49,31 @@ class _Place:
 @dataclass(slots=True)
 class _Costs:
     total: int = 0
-    dearest: list[tuple[int, str]] = field(default_factory=list)
+    most_expensive: list[tuple[int, str]] = field(default_factory=list)
 
-    def add(self, cost: int, place: str) -> None:
+    def add(self, cost: int, location: str) -> None:
         self.total = bounded(self.total + cost)
         if cost >= SCHEMA_COST_MAX // 100:
-            self.dearest = sorted([*self.dearest, (cost, place)], key=lambda each: -each[0])
-            del self.dearest[_DEAREST:]
+            self.most_expensive = sorted(
+                [*self.most_expensive, (cost, location)], key=lambda each: -each[0]
+            )
+            del self.most_expensive[_MOST_EXPENSIVE_MAX:]
 
 
 def check(field: str, schema: Json) -> Causes:
     """Validate the CEL rules of an otherwise valid schema."""
-    yield from _known(field, orjson.dumps(schema))
+    yield from _check_cached(field, orjson.dumps(schema))
 
 
 @lru_cache(maxsize=8)
-def _known(field: str, raw: bytes) -> tuple[Cause, ...]:
+def _check_cached(field: str, raw: bytes) -> tuple[Cause, ...]:
     """Validate with a cache: a CRD is written several times in a row while it is established."""
     return tuple(_schema(field, orjson.loads(raw)))
 
 
 def _schema(field: str, schema: Json) -> Causes:
-    wrong = [*_compiled(field, schema)]
-    yield from wrong or _defaults(field, schema)
+    errors = [*_compiled(field, schema)]
+    yield from errors or _defaults(field, schema)
 
 
 def _defaults(field: str, schema: Json) -> Causes:
@@ -80,39 +82,43 @@ def _defaults(field: str, schema: Json) -> Causes:
     if default is not None and has_rules(schema):
         rules, at = Rules(schema, is_object=is_resource(schema)), f"{field}.default"
         for cause in (*rules.validate(default, default), *rules.validate(default)):
-            path = "" if cause.field == NOWHERE else cause.field
-            joint = "." if path and path[0] != "[" else ""
-            yield replace(cause, field=f"{at}{joint}{path}")
-    for where, inner in below(schema):
-        if where != "additionalProperties":
-            yield from _defaults(f"{field}.{where}", inner)
+            path = "" if cause.field == ROOT_FIELD else cause.field
+            separator = "." if path and path[0] != "[" else ""
+            yield replace(cause, field=f"{at}{separator}{path}")
+    for segment, inner in subschemas(schema):
+        if segment != "additionalProperties":
+            yield from _defaults(f"{field}.{segment}", inner)
 
 
 def _compiled(field: str, schema: Json) -> Causes:
     costs = _Costs()
-    yield from _part(schema, _Place(field), declare(schema, is_resource=True), costs)
+    yield from _check_node(schema, _Location(field), declare(schema, is_resource=True), costs)
     if costs.total > SCHEMA_COST_MAX:
-        for _, place in costs.dearest:
+        for _, location in costs.most_expensive:
             yield checks.forbidden(
-                place,
+                location,
                 "contributed to estimated rule cost total exceeding cost limit for entire "
                 "OpenAPIv3 schema",
             )
-        what = f"{RULES} estimated rule cost total for entire OpenAPIv3 schema"
-        yield checks.forbidden(field, _too_dear(what, costs.total, SCHEMA_COST_MAX))
+        label = f"{RULES} estimated rule cost total for entire OpenAPIv3 schema"
+        yield checks.forbidden(field, _over_budget(label, costs.total, SCHEMA_COST_MAX))
 
 
-def _part(schema: Json, place: _Place, declared: Declared | None, costs: _Costs) -> Causes:
-    for where, inner in below(schema):
+def _check_node(
+    schema: Json, location: _Location, declared: Declared | None, costs: _Costs
+) -> Causes:
+    for segment, inner in subschemas(schema):
         if has_rules(inner):
-            times = _times(schema, place.times)
-            within = replace(place, field=f"{place.field}.{where}", times=times)
-            if where == "items" and schema.get("x-kubernetes-list-type") != "map":
-                within = replace(within, uncorrelatable=place.field)
-            yield from _part(inner, within, declare(inner, is_resource=is_resource(inner)), costs)
+            times = _cardinality(schema, location.times)
+            child_location = replace(location, field=f"{location.field}.{segment}", times=times)
+            if segment == "items" and schema.get("x-kubernetes-list-type") != "map":
+                child_location = replace(child_location, uncorrelatable=location.field)
+            yield from _check_node(
+                inner, child_location, declare(inner, is_resource=is_resource(inner)), costs
+            )
     if not schema.get(RULES):
         return
-    field = f"{place.field}.{RULES}"
+    field = f"{location.field}.{RULES}"
     if declared is None:
         detail = (
             "internal error: failed to construct type information for x-kubernetes-validations "
@@ -120,76 +126,76 @@ def _part(schema: Json, place: _Place, declared: Declared | None, costs: _Costs)
         )
         yield Cause(field, "InternalError", f"Internal error: {detail}")
         return
-    often = declared.times_max if place.times is None else place.times
+    cardinality = declared.times_max if location.times is None else location.times
     for index, rule in enumerate(compile_rules(schema, declared)):
-        said, at = schema[RULES][index], f"{field}[{index}]"
-        if said.get("fieldPath") and not rule.path:
-            yield checks.invalid(f"{at}.fieldPath", said["fieldPath"], "must be a valid path")
-        yield from _priced(at, rule, declared, often, costs)
+        spec, at = schema[RULES][index], f"{field}[{index}]"
+        if spec.get("fieldPath") and not rule.path:
+            yield checks.invalid(f"{at}.fieldPath", spec["fieldPath"], "must be a valid path")
+        yield from _check_cost(at, rule, declared, cardinality, costs)
         if rule.test.error:
-            yield _invalid(f"{at}.rule", said, rule.test.error)
+            yield _invalid(f"{at}.rule", spec, rule.test.error)
         if rule.message.error:
-            yield _invalid(f"{at}.messageExpression", said, rule.message.error)
-        yield from _compared(at, said, rule, place)
+            yield _invalid(f"{at}.messageExpression", spec, rule.message.error)
+        yield from _check_old_self(at, spec, rule, location)
 
 
-def _priced(at: str, rule: Rule, declared: Declared, times: int, costs: _Costs) -> Causes:
+def _check_cost(at: str, rule: Rule, declared: Declared, times: int, costs: _Costs) -> Causes:
     cost = bounded(rule.test.cost(declared.type) * times)
     if cost > RULE_COST_MAX:
-        detail = _too_dear("estimated rule cost", cost, RULE_COST_MAX)
+        detail = _over_budget("estimated rule cost", cost, RULE_COST_MAX)
         yield checks.forbidden(f"{at}.rule", detail)
     costs.add(cost, f"{at}.rule")
     cost = rule.message.cost(declared.type)
     if cost > RULE_COST_MAX:
-        detail = _too_dear("estimated messageExpression cost", cost, RULE_COST_MAX)
+        detail = _over_budget("estimated messageExpression cost", cost, RULE_COST_MAX)
         yield checks.forbidden(f"{at}.messageExpression", detail)
     costs.add(cost, f"{at}.messageExpression")
 
 
-def _compared(at: str, said: Json, rule: Rule, place: _Place) -> Causes:
+def _check_old_self(at: str, spec: Json, rule: Rule, location: _Location) -> Causes:
     """Allow oldSelf only where values are correlatable, and optionalOldSelf only with oldSelf."""
-    if rule.uses_old and place.uncorrelatable:
+    if rule.uses_old and location.uncorrelatable:
         detail = (
             "oldSelf cannot be used on the uncorrelatable portion of the schema within "
-            f"{place.uncorrelatable}"
+            f"{location.uncorrelatable}"
         )
-        yield checks.invalid(f"{at}.rule", said["rule"], detail)
-    elif not rule.uses_old and said.get("optionalOldSelf") is not None:
+        yield checks.invalid(f"{at}.rule", spec["rule"], detail)
+    elif not rule.uses_old and spec.get("optionalOldSelf") is not None:
         detail = "may not be set if oldSelf is not used in rule"
-        yield checks.invalid(f"{at}.optionalOldSelf", said["optionalOldSelf"], detail)
+        yield checks.invalid(f"{at}.optionalOldSelf", spec["optionalOldSelf"], detail)
 
 
-def _times(schema: Json, times: int | None) -> int | None:
+def _cardinality(schema: Json, times: int | None) -> int | None:
     """Return the maximum cardinality of a schema's children, given its own."""
     match schema.get("type"):
         case "object" if schema.get("additionalProperties") is not None:
-            most = schema.get("maxProperties")
+            limit = schema.get("maxProperties")
         case "array":
-            most = schema.get("maxItems")
+            limit = schema.get("maxItems")
         case _:
-            most = 1
-    return None if most is None or times is None else bounded(times * max(int(most), 0))
+            limit = 1
+    return None if limit is None or times is None else bounded(times * max(int(limit), 0))
 
 
-def _too_dear(what: str, cost: int, most: int) -> str:
-    factor = cost / most
-    shown = "more than 100x" if factor > 100 else f"{factor:.1f}x"
+def _over_budget(label: str, cost: int, limit: int) -> str:
+    factor = cost / limit
+    text = "more than 100x" if factor > 100 else f"{factor:.1f}x"
     if factor < 1.5:
-        shown = f"{factor:f}x"  # avoids reporting a factor of 1.0
-    return f"{what} exceeds budget by factor of {shown} ({_ADVICE})"
+        text = f"{factor:f}x"  # avoids reporting a factor of 1.0
+    return f"{label} exceeds budget by factor of {text} ({_ADVICE})"
 
 
-def _invalid(at: str, said: Json, detail: str) -> Cause:
+def _invalid(at: str, spec: Json, detail: str) -> Cause:
     """Return an Invalid error that shows the rule as Go serializes it to JSON."""
-    whole: dict[str, Any] = {
-        "Rule": said.get("rule") or "",
-        "Message": said.get("message") or "",
-        "MessageExpression": said.get("messageExpression") or "",
-        "Reason": said.get("reason"),
-        "FieldPath": said.get("fieldPath") or "",
-        "OptionalOldSelf": said.get("optionalOldSelf"),
+    go_rule: dict[str, Any] = {
+        "Rule": spec.get("rule") or "",
+        "Message": spec.get("message") or "",
+        "MessageExpression": spec.get("messageExpression") or "",
+        "Reason": spec.get("reason"),
+        "FieldPath": spec.get("fieldPath") or "",
+        "OptionalOldSelf": spec.get("optionalOldSelf"),
     }
-    shown = json.dumps(whole, ensure_ascii=False, separators=(",", ":"))
+    text = json.dumps(go_rule, ensure_ascii=False, separators=(",", ":"))
     for character in "<>&\u2028\u2029":
-        shown = shown.replace(character, f"\\u{ord(character):04x}")
-    return Cause(at, "FieldValueInvalid", f"Invalid value: {shown}: {detail}")
+        text = text.replace(character, f"\\u{ord(character):04x}")
+    return Cause(at, "FieldValueInvalid", f"Invalid value: {text}: {detail}")

@@ -10,10 +10,10 @@ RULES: Final = "x-kubernetes-validations"
 
 def has_rules(schema: Json) -> bool:
     """Return whether a schema has rules, at any depth."""
-    return bool(schema.get(RULES)) or any(has_rules(inner) for _, inner in below(schema))
+    return bool(schema.get(RULES)) or any(has_rules(inner) for _, inner in subschemas(schema))
 
 
-def below(schema: Json) -> Iterator[tuple[str, Json]]:
+def subschemas(schema: Json) -> Iterator[tuple[str, Json]]:
     """Yield the direct subschemas, each with its path segment."""
     if isinstance(schema.get("additionalProperties"), dict):
         yield "additionalProperties", schema["additionalProperties"]

@@ -59,15 +59,15 @@ def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
         may_lack_old = bool(rule.get("optionalOldSelf"))
         old = optional_of(declared.type) if may_lack_old else declared.type
         environment = Environment({_SELF: declared.type, _OLD: old}, KUBERNETES)
-        text, said = rule.get("rule") or "", (rule.get("message") or "").strip()
+        text, static_message = rule.get("rule") or "", (rule.get("message") or "").strip()
         message = rule.get("messageExpression") or ""
         test = _compiled_rule(environment, text)
-        can_speak = message and test.program is not None
+        has_message = message and test.program is not None
         yield Rule(
             test,
-            _compiled_message(environment, message) if can_speak else Compiled(),
-            said or text.strip(),
-            said or f"failed rule: {text.strip()}",
+            _compiled_message(environment, message) if has_message else Compiled(),
+            static_message or text.strip(),
+            static_message or f"failed rule: {text.strip()}",
             field_paths.resolve(rule.get("fieldPath") or "", schema) or "",
             rule.get("reason"),
             test.program is not None and _OLD in test.program.names,

@@ -85,8 +85,11 @@ def properties_of(schema: Json, *, is_resource: bool) -> Json:
     if not is_resource:
         return properties
     metadata = (properties.get("metadata") or {}).get("properties") or {}
-    says_all = {"name", "generateName"} <= metadata.keys() and properties.keys() >= _IDENTITY.keys()
-    return properties if says_all else {**properties, **_IDENTITY}
+    declares_identity = {
+        "name",
+        "generateName",
+    } <= metadata.keys() and properties.keys() >= _IDENTITY.keys()
+    return properties if declares_identity else {**properties, **_IDENTITY}
 
 
 def is_resource(schema: Json) -> bool:
@@ -94,16 +97,16 @@ def is_resource(schema: Json) -> bool:
     return bool(schema.get("x-kubernetes-embedded-resource"))
 
 
-def _below(schema: Json, name: str) -> Declared | None:
+def _declare_child(schema: Json, name: str) -> Declared | None:
     return declare(schema, name, is_resource=is_resource(schema))
 
 
 def _list(schema: Json, name: str) -> Declared | None:
     items = schema.get("items")
-    found = _below(items, f"{name}.@idx") if isinstance(items, dict) else None
+    found = _declare_child(items, f"{name}.@idx") if isinstance(items, dict) else None
     if found is None:
         return None
-    most = _limit(schema, "maxItems", _TEXT_MAX // (found.bytes_min + 1))
+    size_max = _limit(schema, "maxItems", _TEXT_MAX // (found.bytes_min + 1))
     match schema.get("x-kubernetes-list-type"):
         case "set":
             keys: tuple[str, ...] | None = ()
@@ -111,35 +114,35 @@ def _list(schema: Json, name: str) -> Declared | None:
             keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
         case _:
             keys = None
-    return Declared(list_of(found.type, most, keys), 2)
+    return Declared(list_of(found.type, size_max, keys), 2)
 
 
 def _map(schema: Json, name: str) -> Declared | None:
-    found = _below(schema["additionalProperties"], f"{name}.@elem")
+    found = _declare_child(schema["additionalProperties"], f"{name}.@elem")
     if found is None:
         return None
-    most = _limit(schema, "maxProperties", _TEXT_MAX // (found.bytes_min + 6))
-    return Declared(map_of(STRING, found.type, most), 2)
+    size_max = _limit(schema, "maxProperties", _TEXT_MAX // (found.bytes_min + 6))
+    return Declared(map_of(STRING, found.type, size_max), 2)
 
 
 def _object(schema: Json, name: str, *, is_resource: bool) -> Declared:
     properties = properties_of(schema, is_resource=is_resource)
-    known: dict[str, Field | None] = {}
+    cache: dict[str, Field | None] = {}
 
-    def field(spelled: str) -> Field | None:
-        if spelled not in known:
-            known[spelled] = find(spelled)
-        return known[spelled]
+    def field(escaped: str) -> Field | None:
+        if escaped not in cache:
+            cache[escaped] = find(escaped)
+        return cache[escaped]
 
-    def find(spelled: str) -> Field | None:
-        key = spelled if spelled in RESERVED else unescape(spelled)
-        found = _below(properties[key], f"{name}.{spelled}") if key in properties else None
+    def find(escaped: str) -> Field | None:
+        key = escaped if escaped in RESERVED else unescape(escaped)
+        found = _declare_child(properties[key], f"{name}.{escaped}") if key in properties else None
         return Field(key, found.type) if key is not None and found is not None else None
 
     bytes_min = 2
     for key in schema.get("required") or ():
         if key in properties and properties[key].get("default") is None:
-            found = _below(properties[key], name)
+            found = _declare_child(properties[key], name)
             bytes_min += len(key.encode()) + found.bytes_min + 4 if found is not None else 0
     return Declared(object_of(name, field).sized(0), bytes_min)
 
@@ -160,12 +163,12 @@ def _longest(allowed: list[Any] | None) -> int:
     return max((len(each.encode()) for each in allowed if isinstance(each, str)), default=0)
 
 
-def _length(schema: Json, otherwise: int) -> int:
+def _length(schema: Json, default: int) -> int:
     if schema.get("maxLength") is None:
-        return otherwise
+        return default
     return _limit(schema, "maxLength", 0) * _CHARACTER_BYTES_MAX
 
 
-def _limit(schema: Json, key: str, otherwise: int) -> int:
+def _limit(schema: Json, key: str, default: int) -> int:
     found = schema.get(key)
-    return otherwise if found is None else max(int(found), 0)
+    return default if found is None else max(int(found), 0)

@@ -29,17 +29,17 @@ EXPRESSION_COST_MAX: Final = 1_000_000
 OBJECT_COST_MAX: Final = 10_000_000
 """Cost budget for all rules on one object."""
 MESSAGE_BYTES_MAX: Final = 5 * 1024
-NOWHERE: Final = "<nil>"
+ROOT_FIELD: Final = "<nil>"
 """The field name for errors about the object as a whole."""
 
-_SPENT: Final = (
+_OUT_OF_BUDGET: Final = (
     "validation failed due to running out of cost budget, no further validation rules will be run"
 )
-_MESSAGE_SPENT: Final = (
+_MESSAGE_OUT_OF_BUDGET: Final = (
     "messageExpression evaluation failed due to running out of cost budget, no further validation "
     "rules will be run"
 )
-_MESSAGE_DEAR: Final = (
+_MESSAGE_COST_EXCEEDED: Final = (
     "no further validation rules will be run due to call cost exceeds limit for messageExpression: "
 )
 _BLOCKING: Final = {
@@ -50,7 +50,7 @@ _BLOCKING: Final = {
     "FieldValueTypeInvalid",
 }
 _BLOCKED: Final = checks.invalid(
-    NOWHERE,
+    ROOT_FIELD,
     None,
     "some validation rules were not checked because the object was invalid; correct the existing "
     "errors to complete validation",
@@ -64,21 +64,21 @@ class _Stop(Exception):
         self.cause = cause
 
 
-class _Place(NamedTuple):
+class _Location(NamedTuple):
     """A value's location: its parent, its field name or index, and its path segment."""
 
-    around: "_Place | None"
+    parent: "_Place | None"
     step: str | int
     shown: str
 
     def steps(self) -> list[str | int]:
         """Return the field names and indexes that lead here from the root."""
-        before = self.around.steps() if self.around is not None else []
+        before = self.parent.steps() if self.parent is not None else []
         return [*before, self.step]
 
     def path(self) -> str:
         """Return the field path for error messages."""
-        return f"{self.around.path() if self.around is not None else ''}{self.shown}"
+        return f"{self.parent.path() if self.parent is not None else ''}{self.shown}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,11 +121,11 @@ class Rules:
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
         elif self._root is not None:
-            trial = _RuleEvaluation(
+            evaluation = _RuleEvaluation(
                 self._root.schema, new, old, [] if forgiven is None else forgiven
             )
             try:
-                yield from trial.value(self._root, new, old, None)
+                yield from evaluation.value(self._root, new, old, None)
             except _Stop as stop:
                 yield stop.cause
 
@@ -133,11 +133,11 @@ class Rules:
 def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
     named = {
         name: found
-        for name, below in (schema.get("properties") or {}).items()
-        if (found := _node(below)) is not None
+        for name, child in (schema.get("properties") or {}).items()
+        if (found := _node(child)) is not None
     }
-    more, items = schema.get("additionalProperties"), schema.get("items")
-    others = _node(more) if isinstance(more, dict) else None
+    additional, items = schema.get("additionalProperties"), schema.get("items")
+    others = _node(additional) if isinstance(additional, dict) else None
     each = _node(items) if isinstance(items, dict) else None
     if not (schema.get(RULES) or named or others or each):
         return None
@@ -151,45 +151,49 @@ def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
 class _RuleEvaluation:
     """Evaluates the rules on one object and tracks the remaining cost budget."""
 
-    __slots__ = ("_forgiven", "_left", "_new", "_old", "_schema")
+    __slots__ = ("_ratcheted", "_remaining", "_new", "_old", "_schema")
 
     def __init__(self, schema: Json, new: Json, old: Json | None, forgiven: list[Cause]) -> None:
         self._schema = schema
         self._new = new
         self._old = old
-        self._left = OBJECT_COST_MAX
-        self._forgiven = forgiven
+        self._remaining = OBJECT_COST_MAX
+        self._ratcheted = forgiven
 
-    def value(self, node: _Node, new: Any, old: Any, place: _Place | None) -> Causes:
+    def value(self, node: _Node, new: Any, old: Any, location: _Location | None) -> Causes:
         """Yield the rule violations of a value, then those of its children."""
         if new is None:
             return
         if node.rules:
-            yield from self._tried(node, new, old, place)
+            yield from self._evaluate_rules(node, new, old, location)
         if new.__class__ is dict:
             before = old if old.__class__ is dict else {}
-            for name, below in node.named.items():
+            for name, child in node.named.items():
                 if name in new:
-                    shown = name if place is None else f".{name}"
-                    inner = _Place(place, name, shown)
-                    yield from self.value(below, new[name], before.get(name), inner)
+                    segment = name if location is None else f".{name}"
+                    inner = _Location(location, name, segment)
+                    yield from self.value(child, new[name], before.get(name), inner)
             if node.others is not None:
                 for name, part in new.items():
-                    inner = _Place(place, name, f"[{name}]")
+                    inner = _Location(location, name, f"[{name}]")
                     yield from self.value(node.others, part, before.get(name), inner)
         elif new.__class__ is list and node.items is not None:
             find = by_keys(node.schema, old) if old.__class__ is list else None
             for index, item in enumerate(new):
-                twin = find(item) if find is not None else None
-                yield from self.value(node.items, item, twin, _Place(place, index, f"[{index}]"))
+                old_item = find(item) if find is not None else None
+                yield from self.value(
+                    node.items, item, old_item, _Location(location, index, f"[{index}]")
+                )
 
-    def _tried(self, node: _Node, new: Any, old: Any, place: _Place | None) -> Causes:
-        if self._left <= 0:
-            raise _stopped(node, place, _SPENT)
+    def _evaluate_rules(
+        self, node: _Node, new: Any, old: Any, location: _Location | None
+    ) -> Causes:
+        if self._remaining <= 0:
+            raise _stopped(node, location, _OUT_OF_BUDGET)
         for rule in node.rules:
             if rule.test.error:
                 detail = f"rule compile error: {rule.test.error}"
-                yield checks.invalid(_path(place), node.type, detail)
+                yield checks.invalid(_path(location), node.type, detail)
                 continue
             is_new = old is None and not rule.may_lack_old
             if rule.test.program is None or (rule.uses_old and is_new):
@@ -198,36 +202,40 @@ class _RuleEvaluation:
             if rule.may_lack_old:
                 values["oldSelf"] = NONE if old is None else Optional(old)
             try:
-                keeps, cost = inline_budget.evaluate(rule.test.program, values, EXPRESSION_COST_MAX)
+                result, cost = inline_budget.evaluate(
+                    rule.test.program, values, EXPRESSION_COST_MAX
+                )
             except (EvaluationError, CostExceeded) as error:
-                self._spend(error.cost, node, place)
-                yield _failed(node, rule, place, error)
+                self._spend(error.cost, node, location)
+                yield _failed(node, rule, location, error)
                 continue
-            self._spend(cost, node, place)
-            if keeps is not True:
-                yield from self._broken(node, rule, values, place)
+            self._spend(cost, node, location)
+            if result is not True:
+                yield from self._violation(node, rule, values, location)
 
-    def _spend(self, cost: int, node: _Node, place: _Place | None, why: str = _SPENT) -> None:
-        if cost > self._left:
-            raise _stopped(node, place, why)
-        self._left -= cost
+    def _spend(
+        self, cost: int, node: _Node, location: _Location | None, message: str = _OUT_OF_BUDGET
+    ) -> None:
+        if cost > self._remaining:
+            raise _stopped(node, location, message)
+        self._remaining -= cost
 
-    def _broken(
-        self, node: _Node, rule: Rule, values: Mapping[str, Any], place: _Place | None
+    def _violation(
+        self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
     ) -> Causes:
-        detail = self._message(node, rule, values, place) or rule.detail
-        at = place.path() if place is not None else ""
+        detail = self._message(node, rule, values, location) or rule.detail
+        at = location.path() if location is not None else ""
         at = ".".join(part for part in (at, rule.path) if part)
-        cause = _cause(rule.reason, at or NOWHERE, values["self"], detail)
-        steps = place.steps() if place is not None else []
+        cause = _cause(rule.reason, at or ROOT_FIELD, values["self"], detail)
+        steps = location.steps() if location is not None else []
         is_new = rule.uses_old or self._old is None
         if is_new or not is_unchanged(self._schema, self._new, self._old, steps):
             yield cause
         else:
-            self._forgiven.append(cause)
+            self._ratcheted.append(cause)
 
     def _message(
-        self, node: _Node, rule: Rule, values: Mapping[str, Any], place: _Place | None
+        self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
     ) -> str:
         """Evaluate the messageExpression; return "" if it is missing, fails or is unusable."""
         if rule.message.program is None:
@@ -238,44 +246,46 @@ class _RuleEvaluation:
         except EvaluationError as error:
             text, cost = "", error.cost
         except CostExceeded as error:
-            self._spend(error.cost, node, place, _MESSAGE_SPENT)
+            self._spend(error.cost, node, location, _MESSAGE_OUT_OF_BUDGET)
             source = json.dumps(rule.message.source, ensure_ascii=False)
-            raise _stopped(node, place, f"{_MESSAGE_DEAR}{source}") from error
-        self._spend(cost, node, place, _MESSAGE_SPENT)
+            raise _stopped(node, location, f"{_MESSAGE_COST_EXCEEDED}{source}") from error
+        self._spend(cost, node, location, _MESSAGE_OUT_OF_BUDGET)
         text = text.strip()
         return "" if "\n" in text or len(text.encode()) > MESSAGE_BYTES_MAX else text
 
 
-def _path(place: _Place | None) -> str:
-    return NOWHERE if place is None else place.path()
+def _path(location: _Location | None) -> str:
+    return ROOT_FIELD if location is None else location.path()
 
 
-def _stopped(node: _Node, place: _Place | None, why: str) -> _Stop:
-    return _Stop(checks.invalid(_path(place), node.type, why))
+def _stopped(node: _Node, location: _Location | None, message: str) -> _Stop:
+    return _Stop(checks.invalid(_path(location), node.type, message))
 
 
 def _failed(
-    node: _Node, rule: Rule, place: _Place | None, error: EvaluationError | CostExceeded
+    node: _Node, rule: Rule, location: _Location | None, error: EvaluationError | CostExceeded
 ) -> Cause:
     if isinstance(error, CostExceeded):
-        why = "no further validation rules will be run due to call cost exceeds limit for rule"
-        raise _stopped(node, place, f"'{error}': {why}: {rule.name}")
+        message = "no further validation rules will be run due to call cost exceeds limit for rule"
+        raise _stopped(node, location, f"'{error}': {message}: {rule.name}")
     detail = f"{error} evaluating rule: {rule.name}"
     if str(error).startswith("no such overload"):
-        why = "call arguments did not match a supported operator, function or macro signature"
-        detail = f"'{error}': {why} for rule: {rule.name}"
-    return checks.invalid(_path(place), node.type, detail)
+        message = "call arguments did not match a supported operator, function or macro signature"
+        detail = f"'{error}': {message} for rule: {rule.name}"
+    return checks.invalid(_path(location), node.type, detail)
 
 
 def _cause(reason: str | None, at: str, value: Any, detail: str) -> Cause:
-    is_shown = value.__class__ not in (dict, list)
+    is_scalar = value.__class__ not in (dict, list)
     match reason:
         case "FieldValueForbidden":
             return checks.forbidden(at, detail)
         case "FieldValueRequired":
             return checks.required(at, detail)
         case "FieldValueDuplicate":
-            return checks.duplicate(at, value) if is_shown else Cause(at, reason, "Duplicate value")
-    if is_shown:
+            return (
+                checks.duplicate(at, value) if is_scalar else Cause(at, reason, "Duplicate value")
+            )
+    if is_scalar:
         return checks.invalid(at, value, detail)
     return Cause(at, "FieldValueInvalid", f"Invalid value: {detail}")

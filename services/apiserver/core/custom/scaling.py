@@ -44,29 +44,29 @@ class Paths:
         Raises BadRequest.
         """
         try:
-            wanted = _at(obj, self.replicas, int)
-            there = _at(obj, self.status_replicas, int) or 0
+            desired = _at(obj, self.replicas, int)
+            current = _at(obj, self.status_replicas, int) or 0
             selector = _at(obj, self.selector, str) if self.selector else ""
         except WrongTypeError as error:
             raise BadRequest(str(error)) from None
-        return wanted, there, selector or ""
+        return desired, current, selector or ""
 
     def set(self, obj: Json, replicas: int) -> Json:
         """Return a copy of the object with its desired replicas set."""
-        made = tree = dict(obj)
-        *above, last = _steps(self.replicas)
-        for name in above:
-            below = tree.get(name)
-            tree[name] = tree = dict(below) if isinstance(below, dict) else {}
+        result = tree = dict(obj)
+        *parents, last = _steps(self.replicas)
+        for name in parents:
+            child = tree.get(name)
+            tree[name] = tree = dict(child) if isinstance(child, dict) else {}
         tree[last] = replicas
-        return made
+        return result
 
-    def unread(self) -> Internal:
+    def missing_replicas_error(self) -> Internal:
         """Return the error for reading a Scale whose spec replicas field is unset."""
         field = f'the spec replicas field "{self.replicas}" does not exist'
         return Internal(f"Internal error occurred: {field}")
 
-    def unsaid(self) -> BadRequest:
+    def empty_replicas_error(self) -> BadRequest:
         """Return the error for a Scale update that leaves the spec replicas field unset."""
         return BadRequest(f'the spec replicas field "{self.replicas}" cannot be empty')
 
@@ -97,7 +97,7 @@ def _steps(path: str) -> list[str]:
     return path.removeprefix(".").split(".")
 
 
-def _at(obj: Json, path: str, wanted: type) -> Any:
+def _at(obj: Json, path: str, expected: type) -> Any:
     """Return the value at a path, or None if it is missing. Raises WrongTypeError."""
     found: Any = obj
     steps = _steps(path)
@@ -105,17 +105,17 @@ def _at(obj: Json, path: str, wanted: type) -> Any:
         if not isinstance(found, dict):
             if found is None:
                 return None
-            raise _wrong(steps[: depth + 1], found, "map[string]interface{}")
+            raise _wrong_type(steps[: depth + 1], found, "map[string]interface{}")
         if name not in found:
             return None
         found = found[name]
-    if found.__class__ is not wanted:
-        raise _wrong(steps, found, "int64" if wanted is int else "string")
+    if found.__class__ is not expected:
+        raise _wrong_type(steps, found, "int64" if expected is int else "string")
     return found
 
 
-def _wrong(steps: list[str], found: Any, wanted: str) -> WrongTypeError:
-    place, given = ".".join(["", *steps]), "<nil>" if found is None else golang.type_of(found)
+def _wrong_type(steps: list[str], found: Any, expected: str) -> WrongTypeError:
+    path, actual = ".".join(["", *steps]), "<nil>" if found is None else golang.type_of(found)
     return WrongTypeError(
-        f"{place} accessor error: {golang.text(found)} is of the type {given}, expected {wanted}"
+        f"{path} accessor error: {golang.text(found)} is of the type {actual}, expected {expected}"
     )

@@ -64,38 +64,38 @@ class Structural:
 
     def validate(self, obj: Json) -> Iterator[Cause]:
         """Validate a new object, except for its metadata."""
-        found = tuple(self._judged(obj))
+        found = tuple(self._schema_errors(obj))
         yield from found
         if self._rules is not None:
             yield from self._rules.validate(obj, known=found)
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         """Validate an update, with ratcheting for unchanged values."""
-        found = tuple(self._judged_update(new, old, is_status=is_status))
+        found = tuple(self._update_schema_errors(new, old, is_status=is_status))
         yield from found
         if self._rules is not None:
-            forgiven: list[Cause] = []
-            yield from self._rules.validate(new, old, known=found, forgiven=forgiven)
-            for cause in forgiven:
+            ratcheted: list[Cause] = []
+            yield from self._rules.validate(new, old, known=found, forgiven=ratcheted)
+            for cause in ratcheted:
                 request_notes.warn(f"{cause.field}: {cause.message}")
 
-    def _judged(self, obj: Json) -> Iterator[Cause]:
+    def _schema_errors(self, obj: Json) -> Iterator[Cause]:
         if self._test is not None and not self._test(obj):
             yield from faults.faults(self._schema, obj)
-        yield from _seen(self._embedded, obj)
-        yield from _seen(self._unique, obj)
+        yield from _run_check(self._embedded, obj)
+        yield from _run_check(self._unique, obj)
 
-    def _judged_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
+    def _update_schema_errors(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         if not is_status:
             if self._test is not None and not self._test(new):
                 yield from faults.faults(self._schema, new, old)
-            yield from _seen(self._embedded, new)
+            yield from _run_check(self._embedded, new)
         elif _STATUS in new and self._status_test and not self._status_test(new[_STATUS]):
             schema, before = self._schema["properties"][_STATUS], old.get(_STATUS)
             yield from faults.faults(schema, new[_STATUS], before, at=_STATUS)
-        twice = _seen(self._unique, new)
-        if twice and not _seen(self._unique, old):
-            yield from twice
+        duplicates = _run_check(self._unique, new)
+        if duplicates and not _run_check(self._unique, old):
+            yield from duplicates
 
     @cached_property
     def _coerce(self) -> Coerce | None:
@@ -135,7 +135,7 @@ class Structural:
         return parts.unique(self._schema)
 
 
-def _seen(check: parts.Check | None, obj: Any) -> list[Cause]:
+def _run_check(check: parts.Check | None, obj: Any) -> list[Cause]:
     causes: list[Cause] = []
     if check is not None:
         check(obj, "", causes)

@@ -70,7 +70,7 @@ class _SchemaContext:
 
     is_root: bool = False
     is_in_metadata: bool = False
-    why_no_defaults: str = ""
+    no_defaults_reason: str = ""
 
 
 def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
@@ -79,9 +79,9 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
     `has_status`: the status subresource is enabled, and its schema is extracted from this one.
     """
     if has_status and any(tree.get(key) for key in tree if key not in _AT_ROOT):
-        listed = " ".join(_AT_ROOT.values())
+        allowed = " ".join(_AT_ROOT.values())
         detail = (
-            f"only [{listed}] fields are allowed at the root of the schema if the status "
+            f"only [{allowed}] fields are allowed at the root of the schema if the status "
             "subresource is enabled"
         )
         yield checks.invalid(field, tree, detail)
@@ -89,59 +89,59 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
     from . import defaults  # lazy: imports object validation, which only CRDs need
 
-    wrong = [*(tuple(structure(field, tree)) or defaults.validate(field, tree))]
-    wrong += _part(field, tree, _SchemaContext(is_root=True))
-    yield from wrong
-    if not wrong and has_rules(tree):
+    errors = [*(tuple(structure(field, tree)) or defaults.validate(field, tree))]
+    errors += _check_node(field, tree, _SchemaContext(is_root=True))
+    yield from errors
+    if not errors and has_rules(tree):
         from . import rule_definitions  # lazy: imports all of CEL, which few CRDs need
 
         yield from rule_definitions.check(field, tree)
 
 
-def _part(field: str, tree: Json, around: _SchemaContext) -> Causes:
-    yield from _standard(field, tree, around)
+def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
+    yield from _standard(field, tree, context)
     if tree.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         yield checks.forbidden(f"{field}.uniqueItems", detail)
-    more = tree.get("additionalProperties")
-    if tree.get("properties") and more is not None and more is not True:
+    additional = tree.get("additionalProperties")
+    if tree.get("properties") and additional is not None and additional is not True:
         detail = "additionalProperties and properties are mutual exclusive"
         yield checks.forbidden(f"{field}.additionalProperties", detail)
-    for place, below, where in _below(tree, around):
-        yield from _part(f"{field}.{place}", below, where)
+    for subpath, child, child_context in _subschemas(tree, context):
+        yield from _check_node(f"{field}.{subpath}", child, child_context)
     if tree.get(_PRESERVE) is False:
         yield checks.invalid(f"{field}.{_PRESERVE}", False, "must be true or undefined")
     yield from _map(field, tree)
     yield from _list(field, tree)
-    for place, rule in trees.indexed(tree, _RULES, f"{field}."):
-        yield from _rule(place, rule)
+    for subpath, rule in trees.indexed(tree, _RULES, f"{field}."):
+        yield from _rule(subpath, rule)
 
 
-def _below(tree: Json, around: _SchemaContext) -> Iterator[tuple[str, Json, _SchemaContext]]:
-    inner = replace(around, is_root=False)
+def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json, _SchemaContext]]:
+    inner = replace(context, is_root=False)
     if isinstance(tree.get("additionalProperties"), dict):
-        where = inner
-        if around.is_in_metadata:
-            why = "inside additionalProperties applying to object metadata"
-            where = replace(inner, why_no_defaults=why)
-        yield "additionalProperties", tree["additionalProperties"], where
-    for name, below in trees.members(tree, "properties").items():
-        where = inner
-        if name in _IDENTITY and (around.is_root or tree.get(_EMBEDDED)):
-            why = f"in top-level {name}" if around.is_root else inner.why_no_defaults
-            where = _SchemaContext(is_in_metadata=True, why_no_defaults=why)
-        yield f"properties[{name}]", below, where
-    for place, below in junctors(tree):
-        yield place, below, inner
+        child_context = inner
+        if context.is_in_metadata:
+            reason = "inside additionalProperties applying to object metadata"
+            child_context = replace(inner, no_defaults_reason=reason)
+        yield "additionalProperties", tree["additionalProperties"], child_context
+    for name, child in trees.members(tree, "properties").items():
+        child_context = inner
+        if name in _IDENTITY and (context.is_root or tree.get(_EMBEDDED)):
+            reason = f"in top-level {name}" if context.is_root else inner.no_defaults_reason
+            child_context = _SchemaContext(is_in_metadata=True, no_defaults_reason=reason)
+        yield f"properties[{name}]", child, child_context
+    for subpath, child in junctors(tree):
+        yield subpath, child, inner
     if isinstance(tree.get("items"), dict):
         yield "items", tree["items"], inner
 
 
-def _standard(field: str, tree: Json, around: _SchemaContext) -> Causes:
+def _standard(field: str, tree: Json, context: _SchemaContext) -> Causes:
     type_ = tree.get("type") or ""
     yield from checks.one_of(f"{field}.type", type_, _TYPES)
-    if "default" in tree and around.why_no_defaults:
-        yield checks.forbidden(f"{field}.default", f"must not be set {around.why_no_defaults}")
+    if "default" in tree and context.no_defaults_reason:
+        yield checks.forbidden(f"{field}.default", f"must not be set {context.no_defaults_reason}")
     if tree.get("id"):
         yield checks.forbidden(f"{field}.id", "id is not supported")
     for key in _UNSUPPORTED:
@@ -152,15 +152,15 @@ def _standard(field: str, tree: Json, around: _SchemaContext) -> Causes:
         yield checks.forbidden(f"{field}.type", detail)
     if isinstance(tree.get("items"), list):
         yield checks.forbidden(f"{field}.items", "items must be a schema object and not an array")
-    if around.is_in_metadata and tree.get(_EMBEDDED):
+    if context.is_in_metadata and tree.get(_EMBEDDED):
         yield checks.forbidden(f"{field}.{_EMBEDDED}", "must not be used inside of resource meta")
 
 
-def _needs_type(field: str, tree: Json, wanted: str, key: str) -> Causes:
+def _needs_type(field: str, tree: Json, expected: str, key: str) -> Causes:
     type_ = tree.get("type") or ""
-    if tree.get(key) is not None and type_ != wanted:
-        place, detail = f"{field}.type", f"must be {wanted} if {key} is specified"
-        yield checks.invalid(place, type_, detail) if type_ else checks.required(place, detail)
+    if tree.get(key) is not None and type_ != expected:
+        subpath, detail = f"{field}.type", f"must be {expected} if {key} is specified"
+        yield checks.invalid(subpath, type_, detail) if type_ else checks.required(subpath, detail)
 
 
 def _map(field: str, tree: Json) -> Causes:
@@ -181,17 +181,19 @@ def _list(field: str, tree: Json) -> Causes:
     if kind is not None:
         yield from checks.one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))
     if keys and kind != "map":
-        place, detail = f"{field}.{_LIST_TYPE}", f"must be map if {_LIST_KEYS} is non-empty"
+        subpath, detail = f"{field}.{_LIST_TYPE}", f"must be map if {_LIST_KEYS} is non-empty"
         yield (
-            checks.required(place, detail) if kind is None else checks.invalid(place, kind, detail)
+            checks.required(subpath, detail)
+            if kind is None
+            else checks.invalid(subpath, kind, detail)
         )
     if kind == "map":
-        yield from _keyed(field, keys, items)
+        yield from _map_list(field, keys, items)
     if kind in ("set", "map") and isinstance(items, dict):
-        yield from _never_null(field, kind, keys, items)
+        yield from _not_nullable(field, kind, keys, items)
 
 
-def _keyed(field: str, keys: list[Any], items: Any) -> Causes:
+def _map_list(field: str, keys: list[Any], items: Any) -> Causes:
     if not keys:
         detail = f"must not be empty if {_LIST_TYPE} is map"
         yield checks.required(f"{field}.{_LIST_KEYS}", detail)
@@ -218,20 +220,20 @@ def _keyed(field: str, keys: list[Any], items: Any) -> Causes:
             )
 
 
-def _never_null(field: str, kind: str, keys: list[Any], items: Json) -> Causes:
+def _not_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes:
     if items.get("nullable"):
         detail = f"cannot be nullable when {_LIST_TYPE} is {kind}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
     for key in keys if kind == "map" else ():
-        found, place = trees.members(items, "properties").get(key), f"items.properties[{key}]"
+        found, subpath = trees.members(items, "properties").get(key), f"items.properties[{key}]"
         if found is None:
             continue
-        why = f"this property is in {_LIST_KEYS}, so it"
+        reason = f"this property is in {_LIST_KEYS}, so it"
         if key not in trees.items(items, "required") and found.get("default") is None:
-            detail = f"{why} must have a default or be a required property"
-            yield checks.required(f"{field}.{place}.default", detail)
+            detail = f"{reason} must have a default or be a required property"
+            yield checks.required(f"{field}.{subpath}.default", detail)
         if found.get("nullable"):
-            yield checks.forbidden(f"{field}.{place}.nullable", f"{why} cannot be nullable")
+            yield checks.forbidden(f"{field}.{subpath}.nullable", f"{reason} cannot be nullable")
 
 
 def _rule(field: str, rule: Json) -> Causes:

@@ -15,7 +15,7 @@ from pybernetes.machinery import regexps
 from pybernetes.machinery.resource import Json
 
 from . import formats, numbers
-from .json_types import has_twins, is_listed, takes, types_of
+from .json_types import allows_type, has_duplicates, is_in_enum, types_of
 
 Test = Callable[[Any], bool]
 
@@ -39,7 +39,7 @@ def compiled(schema: Json) -> Test | None:
     makers = (_junctors, _string, _number, _items, _enum, _members)
     tests = [made for make in makers if (made := make(schema)) is not None]
     types = types_of(schema)
-    takes_null = takes(schema, None) and not schema.get("enum")
+    takes_null = allows_type(schema, None) and not schema.get("enum")
     if len(types) == 1 and types[0] in _PLAIN and not formats.of(schema) and not takes_null:
         return _typed(types[0], tests)
     if not tests and not types and not formats.of(schema):
@@ -52,7 +52,7 @@ def compiled(schema: Json) -> Test | None:
             return True
         if value is None:
             return takes_null
-        return takes(schema, value) and all(each(value) for each in tests)
+        return allows_type(schema, value) and all(each(value) for each in tests)
 
     return test
 
@@ -175,7 +175,7 @@ def _items(schema: Json) -> Test | None:
             for item in value:
                 if not of_item(item):
                     return False
-        return not is_unique or not has_twins(value)
+        return not is_unique or not has_duplicates(value)
 
     return test
 
@@ -187,7 +187,7 @@ def _enum(schema: Json) -> Test | None:
     texts = frozenset(each for each in allowed if each.__class__ is str)
     if len(texts) == len(allowed):
         return lambda value: value.__class__ is str and value in texts
-    return lambda value: is_listed(value, allowed)
+    return lambda value: is_in_enum(value, allowed)
 
 
 def _members(schema: Json) -> Test | None:

@@ -65,11 +65,11 @@ class Unconverted(MissingInput):
         self.versions = versions
         self.obj = obj
         self.wanted = wanted
-        self.asker = asker
+        self.converter = asker
 
     async def fetch(self) -> None:
         """Ask the webhook."""
-        await self.asker.ask([self])
+        await self.converter.ask([self])
 
 
 class Versions:
@@ -89,7 +89,7 @@ class Versions:
         self._answers_bytes = 0
 
     @property
-    def asks_webhook(self) -> bool:
+    def uses_webhook(self) -> bool:
         """Whether a webhook converts objects."""
         return self.conversion.get("strategy") == "Webhook"
 
@@ -109,7 +109,7 @@ class Versions:
     def is_renamed(self, one: str, other: str) -> bool:
         """Return whether objects of two versions differ in nothing but the version."""
         return one == other or (
-            not self.asks_webhook and self.handling(one) is self.handling(other)
+            not self.uses_webhook and self.handling(one) is self.handling(other)
         )
 
     def restore(self, obj: Json) -> None:
@@ -124,7 +124,7 @@ class Versions:
             return obj
         if _version(obj["apiVersion"]) not in self._schemas:
             raise StorageReadError(f"{INVALID_VERSION}: {obj['apiVersion']}")
-        if not self.asks_webhook:
+        if not self.uses_webhook:
             made = {**obj, "apiVersion": wanted}
             if self.is_renamed(_version(obj["apiVersion"]), _version(wanted)):
                 return made

@@ -59,7 +59,7 @@ def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if that does not say what is wanted."""
     found, paths = view(obj, served), _paths(served)
     if paths is not None and found["spec"]["replicas"] == UNSAID:
-        raise paths.unread()
+        raise paths.missing_replicas_error()
     return found
 
 
@@ -98,7 +98,7 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
             metadata[key] = given[key]
     replicas = trees.count(scale, "spec.replicas")
     if replicas == UNSAID and (paths := _paths(served)) is not None:
-        raise paths.unsaid()
+        raise paths.empty_replicas_error()
     return {**with_replicas(obj, replicas, served), "metadata": metadata}
 
 

@@ -73,7 +73,7 @@ def served(webhook: Renaming, tasks: Any = None) -> CustomResource:
     }
     tree = {"metadata": {"name": "things.a.b", "uid": "u"}, "spec": spec, "status": status}
     catalogue = Catalogue()
-    catalogue.asker = Conversions(webhook, SequentialIds(), tasks)
+    catalogue.converter = Conversions(webhook, SequentialIds(), tasks)
     catalogue.put(Definition(orjson.dumps(tree), 1))
     found = catalogue.at("a.b", "v2", "things")
     assert found is not None

@@ -41,7 +41,7 @@ def definition(
 
 def established(**spec: Any) -> Definition:
     plain = definition(**spec)
-    status = naming.decided(plain.tree(), (set(), set()), NOW)
+    status = naming.compute_status(plain.tree(), (set(), set()), NOW)
     return definition(status=status, **spec)
 
 
@@ -95,7 +95,7 @@ def test_age_is_shown_where_a_definition_asks_for_nothing() -> None:
 
 
 def test_free_names_are_accepted() -> None:
-    status = naming.decided(definition().tree(), (set(), set()), NOW)
+    status = naming.compute_status(definition().tree(), (set(), set()), NOW)
     assert status["acceptedNames"]["plural"] == "gadgets"
     said = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
     assert said == {
@@ -108,14 +108,14 @@ def test_free_names_are_accepted() -> None:
 def test_a_definition_whose_webhook_nobody_could_trust_is_not_established() -> None:
     client = {"url": "https://x", "caBundle": "eA=="}
     wanted = definition(conversion={"strategy": "Webhook", "webhook": {"clientConfig": client}})
-    status = naming.decided(wanted.tree(), (set(), set()), NOW)
+    status = naming.compute_status(wanted.tree(), (set(), set()), NOW)
     said = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
     assert said["Established"] == ("False", "InvalidCABundle")
 
 
 def test_names_that_others_have_are_not_given() -> None:
     wanted = definition(names={"shortNames": ["g", "gd"]})
-    status = naming.decided(wanted.tree(), ({"g", "gadget"}, {"GadgetList"}), NOW)
+    status = naming.compute_status(wanted.tree(), ({"g", "gadget"}, {"GadgetList"}), NOW)
     assert status["acceptedNames"] == {"plural": "gadgets", "kind": "Gadget"}
     said = {each["type"]: each for each in status["conditions"]}
     assert said["NamesAccepted"]["reason"] == "ListKindConflict"
@@ -124,9 +124,9 @@ def test_names_that_others_have_are_not_given() -> None:
 
 
 def test_an_established_definition_stays_so_whatever_it_wants_to_be_called() -> None:
-    status = naming.decided(definition().tree(), (set(), set()), NOW)
+    status = naming.compute_status(definition().tree(), (set(), set()), NOW)
     renamed = definition(names={"shortNames": ["g"]}, status=status)
-    after = naming.decided(renamed.tree(), ({"g"}, set()), NOW)
+    after = naming.compute_status(renamed.tree(), ({"g"}, set()), NOW)
     said = {each["type"]: each["status"] for each in after["conditions"]}
     assert said == {"NamesAccepted": "False", "Established": "True"}
     assert "shortNames" not in after["acceptedNames"]
