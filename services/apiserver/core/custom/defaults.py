@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 
 from ..rules import checks
 from ..rules.checks import Causes
-from . import coercion, faults, parts
+from . import coercion, faults, list_and_embedded_checks
 from .coercion import EMBEDDED, IDENTITY, Mode, Violation
 
 Wrap = Callable[[Any], Any]
@@ -95,7 +95,7 @@ def _coerced(schema: Json, value: Any) -> list[Violation]:
 
 def _embedded(schema: Json, value: Any, field: str) -> list[Cause]:
     causes: list[Cause] = []
-    check = parts.embedded(schema)
+    check = list_and_embedded_checks.embedded(schema)
     if check is not None:
         check(value, field, causes)
     return causes

@@ -18,7 +18,7 @@ from pybernetes.machinery.resource import Json
 
 from ..rules import checks
 from ..rules.checks import Causes
-from .rule_places import RULES, has_rules, subschemas
+from .rule_lookup import RULES, has_rules, subschemas
 from .rule_programs import Rule, compile_rules
 from .rule_types import Declared, declare, is_resource
 from .rules import ROOT_FIELD, Rules

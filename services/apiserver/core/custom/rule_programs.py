@@ -15,7 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from . import field_paths
-from .rule_places import RULES
+from .rule_lookup import RULES
 from .rule_types import Declared
 
 _SELF: Final = "self"

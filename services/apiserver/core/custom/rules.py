@@ -20,7 +20,7 @@ from pybernetes.machinery.resource import Json
 from ..rules import checks
 from ..rules.checks import Causes
 from .correlation import by_keys, is_unchanged
-from .rule_places import RULES
+from .rule_lookup import RULES
 from .rule_programs import Rule, compile_rules
 from .rule_types import declare, is_resource
 

@@ -15,10 +15,10 @@ from pybernetes.schema.normalise import Problem, normalise
 from pybernetes.schema.shapes import Shape
 
 from ... import request_notes
-from . import coercion, faults, ownership, parts, values
+from . import coercion, faults, list_and_embedded_checks, ownership, values
 from .coercion import Coerce, Mode, Violation
 from .ownership import metadata_type
-from .rule_places import has_rules
+from .rule_lookup import has_rules
 
 if TYPE_CHECKING:
     from .rules import Rules
@@ -127,15 +127,15 @@ class Structural:
         return Rules(self._schema)
 
     @cached_property
-    def _embedded(self) -> parts.Check | None:
-        return parts.embedded(self._schema)
+    def _embedded(self) -> list_and_embedded_checks.Check | None:
+        return list_and_embedded_checks.embedded(self._schema)
 
     @cached_property
-    def _unique(self) -> parts.Check | None:
-        return parts.unique(self._schema)
+    def _unique(self) -> list_and_embedded_checks.Check | None:
+        return list_and_embedded_checks.unique(self._schema)
 
 
-def _run_check(check: parts.Check | None, obj: Any) -> list[Cause]:
+def _run_check(check: list_and_embedded_checks.Check | None, obj: Any) -> list[Cause]:
     causes: list[Cause] = []
     if check is not None:
         check(obj, "", causes)

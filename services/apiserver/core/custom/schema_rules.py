@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
-from .rule_places import has_rules
+from .rule_lookup import has_rules
 from .structural import junctors, structure
 
 _LIST_TYPE: Final = "x-kubernetes-list-type"
