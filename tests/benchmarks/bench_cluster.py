@@ -1,6 +1,6 @@
-"""How long a cluster takes to start, what it weighs, and how soon a pod runs: of this machine, now.
+"""Benchmark cluster startup time, memory use and pod start latency on this machine.
 
-Run with `make bench`. Brings clusters of its own up and down; nothing is asserted.
+Run with `make bench`. Starts and stops its own clusters; nothing is asserted.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ STARTS = 6
 KILLS = 3
 SETTLES = 50
 SETTLE_PAUSE_S = 0.1
-"""Heartbeats come in between, as they do in a test."""
+"""Pause so that heartbeats arrive between settles, as they do in a test."""
 
 POD = {
     "apiVersion": "v1",
@@ -40,7 +40,6 @@ POD = {
 
 
 def main() -> None:
-    """Print one table."""
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as scratch:
         for stores, nodes in ((1, 1), (3, 2)):
@@ -48,7 +47,7 @@ def main() -> None:
 
 
 def measure(cluster: LocalCluster) -> None:
-    """Print the figures of one shape."""
+    """Print the measurements for one cluster topology."""
     title = f"{cluster.stores} store(s), {cluster.nodes} node(s)"
     starts, stops = [], []
     for _ in range(STARTS):
@@ -78,14 +77,13 @@ def measure(cluster: LocalCluster) -> None:
 
 
 def duration_s(work: Callable[[], object]) -> float:
-    """Return how long something takes."""
     began_s = time.perf_counter()
     work()
     return time.perf_counter() - began_s
 
 
 def return_s(cluster: LocalCluster, name: str) -> float:
-    """Kill a process that has run for a while; return the seconds until another one serves."""
+    """Kill a stable process; return the seconds until its replacement is ready."""
     time.sleep(STABLE_AFTER_S + 0.1)
     statuses = control.statuses(cluster.spec, timeout_s=60)
     before = child(next(statuses), name)["pid"]
@@ -99,12 +97,12 @@ def return_s(cluster: LocalCluster, name: str) -> float:
 
 
 def child(status: dict[str, Any], name: str) -> dict[str, Any]:
-    """Return what a status says of one process."""
+    """Return the named process's entry in a supervisor status."""
     return next(process for process in status["processes"] if process["name"] == name)
 
 
 async def settle_s(cluster: LocalCluster) -> list[float]:
-    """Return how long it takes to learn that nothing is left to do, once that is so."""
+    """Return the durations of repeated `settle` calls on an idle cluster."""
     found = []
     async with cluster.components() as components:
         await components.settle()
@@ -117,7 +115,7 @@ async def settle_s(cluster: LocalCluster) -> list[float]:
 
 
 def start_latency_s(cluster: LocalCluster, name: str) -> float:
-    """Create a pod; return the seconds from a watcher seeing it to seeing it Running."""
+    """Create a pod; return the seconds from its first watch event until it is Running."""
     pod: dict[str, Any] = {**POD, "metadata": {"name": name}}
     watching = subprocess.Popen(
         [

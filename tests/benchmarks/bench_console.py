@@ -1,7 +1,8 @@
-"""The console in Chromium: first view, idle cost, and response times in a large cluster.
+"""Benchmark the console in Chromium: first view, idle CPU and latency in a large cluster.
 
 Run: .venv/bin/python tests/benchmarks/bench_console.py [--nodes N] [--pods N]
-The peer is kubectl, for the same question in the same run.
+
+The baseline is the equivalent kubectl command in the same run.
 """
 
 import argparse
@@ -44,7 +45,6 @@ TRANSFERRED = "performance.getEntries().reduce((sum, it) => sum + (it.transferSi
 
 
 def main() -> None:
-    """Print one line for each figure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=5_000)
     parser.add_argument("--pods", type=int, default=50_000)
@@ -72,7 +72,7 @@ async def deploy(cluster: LocalCluster, count: int) -> None:
 
 
 def first_view(browser: Browser, cluster: LocalCluster, rounds: int) -> None:
-    """From opening the link of a new console, with an empty browser cache, to the health view."""
+    """Measure the time from opening a new console with a cold cache to the health view."""
     seconds = []
     for _ in range(rounds):
         with (
@@ -126,7 +126,7 @@ def search(page: Page) -> None:
 
 
 def idle(view: str, page: Page, console_pid: int) -> None:
-    """Print the CPU of the console and of all of the browser's processes while nothing changes."""
+    """Print the idle CPU use of the console and of all browser processes."""
     browser = page.context.browser.new_browser_cdp_session()
 
     def used() -> tuple[float, float]:

@@ -1,10 +1,11 @@
-"""The control loops beside Kubernetes' own, and what one change costs them in a large cluster.
+"""Compare the controllers with kube-controller-manager, and measure the cost of a change.
 
 Run: .venv/bin/python tests/benchmarks/bench_controllers.py [--only job,change] [--quick]
-kube-controller-manager is looked for on the PATH, or --kube-controller-manager=PATH names it. Both
-get an API server of ours, new for each turn, and a played node whose pods take no time. They take
-turns, and medians are compared: ours divided by theirs. Both run without leader election, and
-without a limit on requests.
+
+kube-controller-manager is found on the PATH or set with --kube-controller-manager=PATH. Each run
+gets a fresh Pybernetes API server and a fake node whose pods start instantly. The two alternate,
+and the ratio is the Pybernetes median divided by the Kubernetes median. Both run without leader
+election and without client rate limits.
 """
 
 import argparse
@@ -57,7 +58,7 @@ SELECTOR = {"matchLabels": {"app": "bench"}}
 async def until(
     place: Place, kind: type[T], tree: Json, done: Callable[[T], object]
 ) -> tuple[float, T]:
-    """Create an object; return the seconds until it is `done`, and how it is then."""
+    """Create an object; return the seconds until `done` holds, and the object at that time."""
     async with place.events(kind) as events:
         began_s = time.perf_counter()
         await place.client.create(kind, tree, NAMESPACE)
@@ -68,19 +69,17 @@ async def until(
 
 
 def job(name: str, **spec: Any) -> Json:
-    """Return a Job."""
     pods = template(restartPolicy="Never")
     del pods["metadata"]
     return {"metadata": {"name": name}, "spec": {"template": pods, **spec}}
 
 
 def is_complete(found: Job) -> bool:
-    """Whether a Job has said so."""
     return found.status.completion_time is not None
 
 
 async def run_job(place: Place, start: Start) -> tuple[float, float]:
-    """Run a Job of many short pods, after a first one that shows that the controller is up."""
+    """Run a Job of many short pods, after a warm-up Job shows that the controller is up."""
     with running(place, start, "job-controller") as (pid, _):
         async with played_node(place, ends=True):
             await until(place, Job, job("first"), is_complete)
@@ -94,14 +93,13 @@ async def run_job(place: Place, start: Start) -> tuple[float, float]:
 
 
 def ordered(name: str, replicas: int) -> Json:
-    """Return a StatefulSet."""
     spec = {"serviceName": name, "replicas": replicas, "selector": {"matchLabels": {"app": name}}}
     pods = template() | {"metadata": {"labels": {"app": name}}}
     return {"metadata": {"name": name}, "spec": {**spec, "template": pods}}
 
 
 async def run_statefulset(place: Place, start: Start) -> tuple[float, float]:
-    """Run the pods of a StatefulSet, one after the other."""
+    """Start the pods of an OrderedReady StatefulSet."""
     with running(place, start, "statefulset-controller") as (pid, _):
         async with played_node(place, ends=False):
             await until(place, StatefulSet, ordered("first", 1), lambda it: has_ready(it, 1))
@@ -113,12 +111,11 @@ async def run_statefulset(place: Place, start: Start) -> tuple[float, float]:
 
 
 def has_ready(found: StatefulSet, count: int) -> bool:
-    """Whether it has said that so many of its pods are ready."""
     return found.status.ready_replicas == count
 
 
 def cronjob(name: str, **spec: Any) -> Json:
-    """Return a CronJob, due at each minute."""
+    """Return a CronJob that is due every minute."""
     made = {"spec": job(name)["spec"]}
     return {
         "metadata": {"name": name},
@@ -127,7 +124,7 @@ def cronjob(name: str, **spec: Any) -> Json:
 
 
 async def run_cronjobs(place: Place, start: Start) -> tuple[float, float]:
-    """Let the controller find that many CronJobs are due; from the first Job to the last."""
+    """Start the controller with many overdue CronJobs; time the first Job to the last."""
     names = [f"cron-{number}" for number in range(CRONJOBS)]
     await place.fill(CronJob, (cronjob(name, concurrencyPolicy="Forbid") for name in names))
     last = {"lastScheduleTime": timestamps.format(datetime.now(UTC) - timedelta(seconds=90))}
@@ -150,13 +147,13 @@ async def run_cronjobs(place: Place, start: Start) -> tuple[float, float]:
 
 
 def replicaset(name: str) -> Json:
-    """Return a ReplicaSet that wants no pods."""
+    """Return a ReplicaSet with zero replicas."""
     spec = {"replicas": 0, "selector": SELECTOR, "template": template()}
     return {"metadata": {"name": name}, "spec": spec}
 
 
 async def run_idle(place: Place, start: Start) -> tuple[float, float]:
-    """Run all loops on a cluster in which nothing happens; return MiB, and CPU for a while."""
+    """Run all controllers on an idle cluster; return memory in MiB and CPU seconds."""
     with running(place, start, "*") as (pid, _):
         await until(
             place, ReplicaSet, replicaset("first"), lambda it: it.status.observed_generation
@@ -173,11 +170,11 @@ CONTESTS: dict[str, tuple[str, Callable[[Place, Start], Coroutine[Any, Any, Any]
     "cronjob": (f"the Jobs of {CRONJOBS} CronJobs that are due", run_cronjobs),
     "idle": (f"all loops idle, for {IDLE_S:.0f} s", run_idle),
 }
-"""What is done, and what does it: it returns two figures, of which the second is CPU seconds."""
+"""Each scenario's title and function. The function returns a measurement and CPU seconds."""
 
 
 async def compare(scratch: Path, name: str, controllers: Mapping[str, Start], turns: int) -> None:
-    """Let controllers take turns at one thing; print the medians, and their ratio."""
+    """Run a scenario with each controller manager in turn; print the medians and their ratio."""
     title, run = CONTESTS[name]
     found: dict[str, list[tuple[float, float]]] = {who: [] for who in controllers}
     for turn in range(turns):
@@ -215,11 +212,11 @@ IDLE: dict[str, tuple[type[Kind], Callable[[str], Json]]] = {
         },
     ),
 }
-"""Objects about which there is nothing to do."""
+"""Objects that need no action from any controller."""
 
 
 async def change(scratch: Path, what: str) -> None:
-    """Print what one change costs all loops together, beside few objects of a kind and many."""
+    """Print the controllers' CPU time per change, with few and with many objects of a kind."""
     kind, make = IDLE[what]
     async with place(scratch / what) as where:
         told, count = [], 0
@@ -235,13 +232,13 @@ async def change(scratch: Path, what: str) -> None:
                     await change_some(where, kind, f"turn {turn}")
                     await settled(where, port)
                     costs_us.append((cpu_s(pid) - before_s) / CHANGES * 1e6)
-                cost_us = statistics.median(costs_us[1:])  # the first one warms up
+                cost_us = statistics.median(costs_us[1:])  # the first turn is a warm-up
                 told.append(f"{cost_us:.0f} us beside {size:,} ({memory_mib(pid):.0f} MiB)")
     print(f"CPU of our controller for one change among {what}: {', '.join(told)}", flush=True)
 
 
 async def change_some(place: Place, kind: type[Kind], text: str) -> None:
-    """Change some objects, so that their loops look at them."""
+    """Annotate some objects to trigger their reconciliation."""
 
     def patch(number: int) -> Coroutine[Any, Any, Kind]:
         tree = {"metadata": {"annotations": {"changed": f"{text}-{number}"}}}
@@ -251,7 +248,6 @@ async def change_some(place: Place, kind: type[Kind], text: str) -> None:
 
 
 async def main() -> None:
-    """Print one line for each figure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", default=",".join((*CONTESTS, "change")))
     parser.add_argument(

@@ -1,9 +1,10 @@
-"""Custom resources: what an object costs beside a ConfigMap, and a thousand large definitions.
+"""Benchmark custom resources against ConfigMaps, and serving a thousand large CRDs.
 
 Run: .venv/bin/python tests/benchmarks/bench_custom.py [objects] [definitions]    (about a minute)
-Both without an argument. The schema of an object has 200 fields, and the ConfigMap as many keys.
-Ratios are of the API server's CPU in the same run: above 1, the custom resource is the cheaper one.
-DEFINITIONS=100 makes so many in place of 1,000; each has 50 KB.
+
+The default is both phases. The custom resource has 200 fields and the ConfigMap 200 keys. Ratios
+compare API server CPU time within one run: above 1, the custom resource is cheaper. DEFINITIONS=100
+overrides the default of 1,000 CRDs of 50 KB each.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ FIELDS = 200
 OBJECTS = 500
 CLIENTS = 16
 ROUNDS = 3
-"""Of each kind in turn; the least of them counts, as others use this machine."""
+"""Rounds per kind, alternating; the minimum counts, because the machine is shared."""
 LISTS = 40
 COUNT = int(os.environ.get("DEFINITIONS", "1000"))
 DEFINITION_BYTES = 50_000
@@ -51,7 +52,7 @@ class Bench:
     server: ApiServerProcess
 
     async def load(self, clients: int, make: Callable[[int], Iterator[bytes]]) -> float:
-        """Let clients ask; return the API server's CPU for each answer, in microseconds."""
+        """Send each client's requests; return the API server's CPU microseconds per request."""
         loop = asyncio.get_running_loop()
         context = client_ssl_context(self.server.certificates[ADMIN])
         pid = self.server._running["apiserver"].pid
@@ -104,7 +105,8 @@ class Bench:
                 yield request("POST", path, orjson.dumps({**body, "metadata": metadata}))
 
         read = request("GET", f"{path}/t{turn}-7")
-        listed = request("GET", f"{path}?labelSelector=!a")  # nothing of it is at hand
+        # the selector bypasses cached responses
+        listed = request("GET", f"{path}?labelSelector=!a")
         return {
             "create": await self.load(CLIENTS, create),
             "get": await self.load(CLIENTS, lambda _: iter([read] * OBJECTS)),
@@ -112,7 +114,7 @@ class Bench:
         }
 
     async def definitions(self) -> None:
-        """Make many large ones; see when the last is served, and what all of them take."""
+        """Create many large CRDs; measure the time until all are served, and their memory."""
         pid = self.server._running["apiserver"].pid
         before, began, used = memory_mib(pid), time.perf_counter(), cpu_s(pid)
 
@@ -153,7 +155,7 @@ class Bench:
         )
 
     def _wait(self) -> None:
-        """Wait until all of them are served."""
+        """Wait until discovery lists all CRDs."""
         while len(self._kinds()) < COUNT:
             time.sleep(0.01)
 
@@ -173,7 +175,7 @@ def _object(properties: Any) -> dict[str, Any]:
 
 
 def _large(number: int) -> dict[str, Any]:
-    """Return a definition with as many described fields as make its size."""
+    """Return a CRD of about DEFINITION_BYTES."""
     field = {"type": "string", "description": "What the owner of this field wants it to be. " * 3}
     count = DEFINITION_BYTES // (len(orjson.dumps(field)) + 15)
     properties = {f"field-{n:04}": field for n in range(count)}

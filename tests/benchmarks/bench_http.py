@@ -1,8 +1,9 @@
-"""What a GET from memory costs: our front on HTTP/1.1 and HTTP/2, and aiohttp beside it.
+"""Benchmark an in-memory GET on the Pybernetes server (HTTP/1.1, HTTP/2) against aiohttp.
 
 Run: .venv/bin/python tests/benchmarks/bench_http.py    (takes about 10 s)
-Client and server share this machine. The server's CPU is what it says itself; the best of some
-rounds is shown, in turns, so that all meet the same neighbours. No TLS: it costs all the same.
+
+Client and server share this machine, and the server reports its own CPU time. The servers alternate
+to share the same noise; the best round is shown. TLS is off because it costs the same for all.
 """
 
 import asyncio
@@ -51,7 +52,7 @@ def cpu_s() -> float:
 
 
 async def answer_cpu(pipe: Connection) -> None:
-    """Say how much CPU this process has used, whenever asked."""
+    """Report this process's CPU time on each request from the pipe."""
     loop = asyncio.get_running_loop()
     stopped = asyncio.Event()
 
@@ -67,7 +68,7 @@ async def answer_cpu(pipe: Connection) -> None:
 
 
 def ours(pipe: Connection) -> None:
-    """Serve on our front."""
+    """Serve with the Pybernetes HTTP server."""
 
     async def handle(request: Request, reply: Reply) -> None:
         await reply.respond(200, HEADERS, BODY)
@@ -83,7 +84,7 @@ def ours(pipe: Connection) -> None:
 
 
 def aiohttps(pipe: Connection) -> None:
-    """Serve on aiohttp's low-level server, which does least."""
+    """Serve with aiohttp's low-level server, which has the least overhead."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         return web.Response(status=200, body=BODY, headers=HEADERS)
@@ -98,7 +99,7 @@ def aiohttps(pipe: Connection) -> None:
 
 
 class Http1Client(asyncio.Protocol):
-    """Asks again as soon as it is answered."""
+    """Sends the next request as soon as a response arrives."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -166,7 +167,7 @@ class Served:
 
 
 async def measure(served: Served, *, is_http2: bool, concurrency: int) -> tuple[float, float]:
-    """Return answers per second, and microseconds of the server's CPU for each."""
+    """Return responses per second and server CPU microseconds per response."""
     loop = asyncio.get_running_loop()
     clients: list[Any] = (
         [Http2Client(concurrency)] if is_http2 else [Http1Client() for _ in range(concurrency)]

@@ -1,7 +1,8 @@
-"""Pulling and unpacking an image of 150 MB here and by `docker pull`, from the same registry.
+"""Benchmark pulling and unpacking a 150 MB image against `docker pull`, from one registry.
 
 Run: .venv/bin/python tests/benchmarks/bench_images.py    (as root, with Docker; takes about 40 s)
-The image is made of this machine's files. Both take turns, so that they meet the same neighbours.
+
+The image is built from this machine's files. The two alternate to share the same noise.
 """
 
 import gzip
@@ -27,7 +28,7 @@ from tests.support.image_registry import ImageRegistry
 
 SOURCES = ("/usr/lib", "/usr/bin", "/usr/share")
 LAYERS_MB = (75, 45, 20, 8, 2)
-"""As images are: a base, a language, an application, its settings."""
+"""Typical layers: base, language runtime, application and configuration."""
 FILE_BYTES_MAX = 8 << 20
 ROUNDS = 5
 
@@ -52,7 +53,7 @@ def layers() -> Iterator[bytes]:
 
 
 def serve(pipe: Connection) -> None:
-    """Serve the image in a process of its own, until the other side ends."""
+    """Serve the image from a registry until the parent process signals the end."""
     made = list(layers())
     blobs = [gzip.compress(each, 6) for each in made]
     with ImageRegistry() as registry:
@@ -62,12 +63,11 @@ def serve(pipe: Connection) -> None:
 
 
 async def pull(store: Store, name: str) -> None:
-    """Pull once."""
     await Puller(store, platform.machine()).pull(parse(name), ())
 
 
 def ours(name: str) -> float:
-    """Return the seconds that we take, with an empty store."""
+    """Return the seconds that Pybernetes takes to pull into an empty image store."""
     directory = Path(mkdtemp())
     store = Store(directory / "images")
     store.open()
@@ -79,7 +79,7 @@ def ours(name: str) -> float:
 
 
 def docker(name: str) -> float:
-    """Return the seconds that Docker takes without the image."""
+    """Return the seconds that Docker takes to pull the image."""
     began = time.monotonic()
     subprocess.run(["docker", "pull", "--quiet", name], check=True, stdout=subprocess.DEVNULL)
     took = time.monotonic() - began
@@ -88,7 +88,6 @@ def docker(name: str) -> float:
 
 
 def main() -> None:
-    """Print a line for each."""
     pipe, theirs = multiprocessing.Pipe()
     server = multiprocessing.get_context("fork").Process(target=serve, args=(theirs,))
     server.start()

@@ -1,9 +1,10 @@
-"""The scheduler beside Kubernetes' own: thousands of nodes, and pods that wait for one.
+"""Compare the scheduler with kube-scheduler on thousands of nodes and pending pods.
 
 Run: .venv/bin/python tests/benchmarks/bench_kube_scheduler.py [--nodes 5000] [--pods 10000]
-kube-scheduler is looked for on the PATH, or --kube-scheduler=PATH names it. Both get an API server
-of ours, new for each turn, with the same nodes and pods in it, and no limit on requests. Time
-counts from the first pod that gets a node to the last.
+
+kube-scheduler is found on the PATH or set with --kube-scheduler=PATH. Each run gets a fresh
+Pybernetes API server with the same nodes and pods, and no client rate limit. Time is measured from
+the first binding to the last.
 """
 
 import argparse
@@ -31,26 +32,26 @@ from tests.support.local_cluster import memory_mib
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 ZONES = 3
 GROUP = 100
-"""Pods that are of one application."""
+"""Pods per application."""
 
 Start = Callable[[Place], list[str]]
-"""Returns the command of a scheduler."""
+"""Returns a scheduler's command line."""
 
 
 def plain(number: int) -> Json:
-    """Return a pod that wants room only."""
+    """Return a pod with resource requests only."""
     return _pod(number)
 
 
 def apart(number: int) -> Json:
-    """Return a pod that wants none of its own kind on its node."""
+    """Return a pod with required anti-affinity to its own application on the same node."""
     term = {"topologyKey": HOST, "labelSelector": {"matchLabels": _labels(number)}}
     rules = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
     return _pod(number, affinity={"podAntiAffinity": rules})
 
 
 def spread(number: int) -> Json:
-    """Return a pod whose kind is to be spread over zones, and if possible over nodes."""
+    """Return a pod with topology spread constraints: required for zones, preferred for nodes."""
     selector = {"matchLabels": _labels(number)}
     constraints = [
         {"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": when, "labelSelector": selector}
@@ -78,7 +79,7 @@ def node(number: int) -> Json:
 
 
 def ours(place: Place) -> list[str]:
-    """Run our scheduler."""
+    """Return the command line of the Pybernetes scheduler."""
     tls = place.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-scheduler")),
@@ -89,7 +90,7 @@ def ours(place: Place) -> list[str]:
 
 
 def theirs(program: str) -> Start:
-    """Run Kubernetes' own, without the limit that it sets itself: 50 requests a second."""
+    """Return a launcher for kube-scheduler, without its default limit of 50 QPS."""
 
     def start(place: Place) -> list[str]:
         kubeconfig = place.server.environment()["KUBECONFIG"]
@@ -108,7 +109,7 @@ def theirs(program: str) -> Start:
 
 @contextmanager
 def running(place: Place, start: Start) -> Iterator[int]:
-    """Run a scheduler for a while; yield its pid."""
+    """Run a scheduler for the duration of the context; yield its pid."""
     command = start(place)
     with (place.directory / "scheduler.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -120,11 +121,11 @@ def running(place: Place, start: Start) -> Iterator[int]:
 
 
 async def measure(start: Start, pod: Callable[[int], Json], nodes: int, pods: int) -> float:
-    """Print how a scheduler fares; return the pods that it places in a second."""
+    """Print a scheduler's measurements; return its throughput in pods per second."""
     with tempfile.TemporaryDirectory() as directory:
         async with place(Path(directory) / "api") as there:
             await together(there.client.create(Node, node(each)) for each in range(nodes))
-            ready = {"spec": {"taints": []}}  # as a controller would find them
+            ready = {"spec": {"taints": []}}  # remove the not-ready taint, as a controller would
             await together(there.client.patch(Node, f"node-{each}", ready) for each in range(nodes))
             await there.fill(Pod, (pod(each) for each in range(pods)))
             async with there.events(Pod) as events:
@@ -144,7 +145,6 @@ async def measure(start: Start, pod: Callable[[int], Json], nodes: int, pods: in
 
 
 async def main() -> None:
-    """Measure what the flags say."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=5_000)
     parser.add_argument("--pods", type=int, default=10_000)

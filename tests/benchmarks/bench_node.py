@@ -1,4 +1,4 @@
-"""How soon pods run on a node, and what its agent takes once it is full, on each runtime.
+"""Benchmark pod start latency and the node agent's footprint on a full node, per runtime.
 
 Run with `make bench`, as root. Nothing is asserted.
 """
@@ -17,7 +17,7 @@ from tests.support.local_cluster import LocalCluster, running
 
 ONE_BY_ONE = 20
 FULL = 110
-"""Pods on a node: what a kubelet takes at most, unless it is told otherwise."""
+"""The kubelet's default maxPods."""
 IDLE_S = 20.0
 SETTLE_S = 5.0
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -25,7 +25,6 @@ IMAGE = "python:3.11-slim"
 
 
 def main() -> None:
-    """Print a few lines for each runtime."""
     print(f"# {interpreter.machine()}")
     runtimes = ["process"] + (["docker"] if asyncio.run(DockerRuntime.answers()) else [])
     with tempfile.TemporaryDirectory() as scratch:
@@ -35,7 +34,7 @@ def main() -> None:
 
 
 async def measure(cluster: LocalCluster) -> None:
-    """Print the figures of one runtime."""
+    """Print the measurements for one runtime."""
     name = f"{cluster.runtime} runtime"
     async with pods_of(cluster) as pods:
         starts = [await start_s(pods) for _ in range(ONE_BY_ONE)]
@@ -69,13 +68,13 @@ async def start_s(pods: Pods) -> float:
 
 
 def cpu_s(pid: int) -> float:
-    """Return how long a process has computed."""
+    """Return the CPU time of a process."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
 def resident_mib(pid: int) -> float:
-    """Return the proportional set size of a process: shared pages count once among sharers."""
+    """Return the proportional set size (PSS) of a process."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Pss:"):
             return int(line.split()[1]) / 1024

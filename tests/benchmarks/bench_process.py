@@ -1,4 +1,4 @@
-"""How soon a container of the process runtime speaks, and what its shim keeps.
+"""Benchmark the process runtime: time to a container's first output, and shim memory.
 
 Run with `make bench`, as root. Nothing is asserted.
 """
@@ -22,7 +22,6 @@ LOOK_S = 0.0002
 
 
 async def main() -> None:
-    """Print a line for each figure."""
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as name:
         async with running("process", Path(name)) as bench:
@@ -36,7 +35,7 @@ async def main() -> None:
 
 
 async def speak(bench: Bench, attempt: int) -> None:
-    """Start a container; return once something is in its log."""
+    """Start a container and wait for its first log output."""
     config = ContainerConfig(name="says", attempt=attempt, image="", command=["echo", "hello"])
     await bench.runtime.start_container(bench.uid, config)
     log = bench.node.data_dir / "pods" / bench.uid / "containers" / "says" / str(attempt) / "log"
@@ -45,19 +44,18 @@ async def speak(bench: Bench, attempt: int) -> None:
 
 
 def tell(what: str, times_ms: list[float]) -> None:
-    """Print how long something takes."""
+    """Print the median and the minimum of the durations."""
     print(f"{what}: p50 {statistics.median(times_ms):.0f} ms, best {min(times_ms):.0f} ms")
 
 
 async def took_ms(work: Coroutine[Any, Any, object]) -> float:
-    """Return how long something takes."""
     began_s = time.perf_counter()
     await work
     return (time.perf_counter() - began_s) * 1e3
 
 
 def own_mib(bench: Bench) -> float:
-    """Return what one shim does not share with others."""
+    """Return the private memory of one shim."""
     pid, _ = next(shims(bench.node.data_dir.absolute() / "pods", RUN))
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     return sum(int(line.split()[1]) for line in lines if line.startswith("Private_")) / 1024

@@ -1,8 +1,10 @@
-"""What roles cost: the same request of an administrator, and of somebody whom a role lets do it.
+"""Benchmark RBAC: the same request as an administrator and as a user authorized by a role.
 
 Run: .venv/bin/python tests/benchmarks/bench_rbac.py    (about 20 seconds)
+
 There are 500 roles and 1,000 bindings besides the default ones; the user is in three groups with
-bindings of their own. Both ask in turns, over one connection each; the CPU is the API server's.
+bindings of their own. The two users alternate, with one connection each. The API server's CPU time
+is measured.
 """
 
 import statistics
@@ -26,7 +28,7 @@ PATH = "/api/v1/namespaces/default/configmaps/asked"
 
 
 def fill(server: ApiServerProcess) -> None:
-    """Make the roles, the bindings, and what is asked for."""
+    """Create the roles, the bindings and the ConfigMap to read."""
     connection = server.connect()
     rule = {
         "apiGroups": ["", "apps"],
@@ -57,7 +59,7 @@ def fill(server: ApiServerProcess) -> None:
 
 
 def send(connection: HTTPConnection, method: str, path: str, body: Any = None) -> None:
-    """Send a request; it has to succeed."""
+    """Send a request and assert that it succeeds."""
     raw = None if body is None else orjson.dumps(body)
     connection.request(method, path, raw, {"Content-Type": "application/json"})
     answer = connection.getresponse()
@@ -66,7 +68,7 @@ def send(connection: HTTPConnection, method: str, path: str, body: Any = None) -
 
 
 def main() -> int:
-    """Print what a request costs either of them; fail if roles cost too much."""
+    """Print the CPU time per request for both users; fail if the RBAC overhead is too high."""
     print(f"# {interpreter.machine()}")
     with (
         tempfile.TemporaryDirectory() as directory,

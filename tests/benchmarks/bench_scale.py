@@ -1,8 +1,9 @@
-"""The control plane of a large cluster of simulated nodes: what a pod costs it, and what rest does.
+"""Benchmark the control plane with many simulated nodes: CPU time per pod and at idle.
 
 Run: .venv/bin/python tests/benchmarks/bench_scale.py [--nodes 500] [--pods 1000] [--running 0]
-`--running` pods are there before: copies of one, written into the store. Then a Deployment of so
-many `--pods` is created and rolled over.
+
+First `--running` copies of one pod are written directly into the store. Then a Deployment with
+`--pods` replicas is created and restarted with a rolling update.
 """
 
 import argparse
@@ -26,7 +27,6 @@ SETTLE_S = 600.0
 
 
 async def main() -> None:
-    """Print one line for each figure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=500)
     parser.add_argument("--pods", type=int, default=1_000)
@@ -42,7 +42,7 @@ async def main() -> None:
 
 
 async def measure(cluster: LocalCluster, pods: int, before: int) -> None:
-    """Fill the cluster, let it work, and let it rest."""
+    """Fill the cluster, then measure it under load and at idle."""
     spec = cluster.spec
     tls = TlsFiles(spec.pki / "ca.crt", spec.pki / "admin.crt", spec.pki / "admin.key")
     async with dial(f"127.0.0.1:{spec.ports['apiserver-grpc']}", tls) as channel:
@@ -64,7 +64,7 @@ async def measure(cluster: LocalCluster, pods: int, before: int) -> None:
 
 
 async def work(cluster: LocalCluster, client: ObjectsClient, pods: int) -> None:
-    """Create a Deployment and roll it over."""
+    """Create a Deployment and restart it with a rolling update."""
     used, began_s = Used.now(cluster), time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
@@ -79,13 +79,13 @@ async def work(cluster: LocalCluster, client: ObjectsClient, pods: int) -> None:
 
 
 async def settled(cluster: LocalCluster) -> None:
-    """Wait until nothing is left to do."""
+    """Wait until all components are idle."""
     async with cluster.components() as components:
         await components.settle(SETTLE_S)
 
 
 def tell(what: str, began_s: float) -> None:
-    """Print how long something took."""
+    """Print the time elapsed since `started_s`."""
     print(f"{what}: {time.perf_counter() - began_s:.1f} s", flush=True)
 
 

@@ -1,8 +1,9 @@
-"""How fast the scheduler decides: 5,000 nodes with 30 pods each, in process, without an API server.
+"""Benchmark scheduling decisions in process: 5,000 nodes with 30 pods each, no API server.
 
 Run: .venv/bin/python tests/benchmarks/bench_scheduler.py [--nodes 5000]    (about 30 seconds)
-Every decision is carried out: its pod is on its node when the next one is made. Printed for each
-kind of pod: decisions per second of CPU, and what one takes in the middle and at worst.
+
+Each pod is assumed on its node before the next decision. For each kind of pod, prints decisions per
+CPU second and the p50, p99 and maximum latency.
 """
 
 import argparse
@@ -27,7 +28,7 @@ HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 PODS_PER_NODE, APPS = 30, 200
 SMALL = {"cpu": "100m", "memory": "100Mi"}
 P99_MAX_MS = 20.0
-"""What a decision may take at worst, but for one in a hundred."""
+"""The limit on the p99 latency of a decision."""
 
 Spec = dict[str, Any]
 
@@ -50,7 +51,7 @@ def like(app: str) -> Spec:
 
 
 def kinds() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
-    """Yield what pods there are to decide on: name, how many, and what they say."""
+    """Yield the workloads: name, pod count and a function that builds the pod spec."""
     rule = "requiredDuringSchedulingIgnoredDuringExecution"
     yield "plain", 2000, lambda app: {}
     yield (
@@ -95,7 +96,7 @@ def kinds() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
 
 
 def tell(name: str, spent_s: list[float]) -> float:
-    """Print what decisions took; return the 99th percentile in milliseconds."""
+    """Print decision latencies; return the p99 in milliseconds."""
     p50, p99 = (statistics.quantiles(spent_s, n=100)[place] * 1e3 for place in (49, 98))
     rate = len(spent_s) / sum(spent_s)
     worst = max(spent_s) * 1e3
@@ -104,7 +105,7 @@ def tell(name: str, spent_s: list[float]) -> float:
 
 
 def main() -> int:
-    """Print the figures; fail if decisions take too long."""
+    """Print the results; fail if a p99 exceeds the limit."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=5000)
     nodes = parser.parse_args().nodes

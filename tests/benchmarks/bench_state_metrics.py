@@ -30,7 +30,7 @@ SPAWN = multiprocessing.get_context("spawn")
 
 
 async def serve_objects(nodes: int, pods: int, parent: Connection) -> None:
-    """Serve generated objects until the process is ended."""
+    """Serve generated objects until the process is terminated."""
     async with FakeObjects() as fake:
         types = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
         for number in range(nodes):
@@ -56,7 +56,7 @@ async def serve_objects(nodes: int, pods: int, parent: Connection) -> None:
 
 
 def api_server(nodes: int, pods: int, parent: Connection) -> None:
-    """Be the API server's process."""
+    """Entry point of the API server process."""
     asyncio.run(serve_objects(nodes, pods, parent))
 
 

@@ -1,11 +1,13 @@
-"""The store beside Debian's etcd: the same client, the same disk, taking turns.
+"""Compare the store with Debian's etcd, alternating runs with the same client and disk.
 
 Run: .venv/bin/python tests/benchmarks/bench_store.py [--only put,watch] [--members 1] [--quick]
-Client and servers share this machine, so absolute figures say little and ratios much. The client
-is Python on our own transport; what it costs is the same for both. Everything a user has is on:
-fsync, leases, history. Each figure is the better of some rounds, ours and etcd's in turn.
-A single client talks to the leader, except in the section `forwarded`. `--baseline CHECKOUT` also
-runs the store of another checkout, such as a release, and adds the ratio to it.
+
+Client and servers share this machine, so ratios matter more than absolute numbers. The client is
+Python on the Pybernetes transport and costs the same for both. All production features are on:
+fsync, leases, history. Each result is the best of several rounds.
+
+A single client connects to the leader, except in the section `forwarded`. `--baseline CHECKOUT`
+also runs the store of another checkout, such as a release, and adds the ratio to it.
 """
 
 import argparse
@@ -34,7 +36,7 @@ GIGABYTE_KEYS = 400_000
 
 
 Ports = list[tuple[int, int]]
-"""Of each member: the client port and the peer port."""
+"""The client port and peer port of each member."""
 
 
 def ours(
@@ -106,7 +108,7 @@ def _running(
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """One kind of figure."""
+    """One benchmark scenario."""
 
     title: str
     measure: Callable[[Servers, int, bool], Coroutine[Any, Any, Figure]]
@@ -127,11 +129,11 @@ SECTIONS = {
     "restart": Section("restarts/s with 1 GB", load.restart, (64,), (1,), 1),
 }
 FRESH = ("memory", "restart")
-"""These want a store of their own."""
+"""Sections that need a fresh store."""
 
 
 def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds: int) -> None:
-    """Measure all in turns; print the best of each, and the ratio of ours to etcd's."""
+    """Measure the servers in turn; print each one's best result and the ratio to etcd."""
     section = SECTIONS[name]
     for clients in section.clients:
         best: dict[str, Figure] = {}
@@ -155,7 +157,7 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
 
 
 def snapshots(directory: Path) -> None:
-    """Print what a snapshot of a gigabyte does to the writes beside it; etcd takes none."""
+    """Print write performance during a 1 GB snapshot; etcd takes no such snapshots."""
     with ours(directory, 1) as servers:
         figures = uvloop.run(load.snapshot(servers))
         for title, figure in figures.items():
@@ -166,7 +168,6 @@ def snapshots(directory: Path) -> None:
 
 
 def main() -> None:
-    """Print one table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", default=",".join([*SECTIONS, "snapshot"]))
     parser.add_argument("--members", default="1,3")
@@ -187,7 +188,7 @@ def main() -> None:
         groups = [[name for name in names if name not in FRESH]]
         groups += [[name] for name in names if name in FRESH]
         for group in filter(None, groups):
-            # Under the working directory: /tmp may be memory, where a sync costs nothing.
+            # Use the working directory: /tmp may be a tmpfs, where fsync is free.
             with (
                 tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place,
                 ExitStack() as stack,

@@ -1,9 +1,10 @@
-"""What a gRPC call costs on our own transport and on grpc.aio.
+"""Benchmark gRPC calls on the Pybernetes transport against grpc.aio.
 
-    .venv/bin/python tests/benchmarks/bench_transport.py
+Run: .venv/bin/python tests/benchmarks/bench_transport.py
 
-The server is a process of its own; its CPU time is read from the kernel. The client of grpc.aio is
-several times slower than our server, so all servers are also asked by our own client.
+The server runs in its own process, whose CPU time is read from the kernel. The grpc.aio client is
+several times slower than the Pybernetes server, so every server is also measured with the
+Pybernetes client.
 """
 
 import argparse
@@ -82,7 +83,7 @@ def cpu_s(pid: int) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What one call costs."""
+    """Throughput, and CPU time per call."""
 
     per_s: float
     server_us: float
@@ -90,7 +91,7 @@ class Cost:
 
 
 async def unary(channel: Any, pid: int, method: str, *, flying: int, calls: int) -> Cost:
-    """Call a unary method over and over, `flying` at a time."""
+    """Call a unary method repeatedly, with `in_flight` concurrent calls."""
     call = channel.unary_unary(f"/b.B/{method}")
 
     async def worker(count: int) -> None:
@@ -118,7 +119,7 @@ async def stream(channel: Any, pid: int, *, messages: int) -> Cost:
 
 
 async def measured(work: Any, pid: int, count: int) -> Cost:
-    """Do the work; return its cost by the piece."""
+    """Run `work` and return the cost per operation."""
     server, client, began = cpu_s(pid), time.process_time(), time.perf_counter()
     await work
     took = time.perf_counter() - began
@@ -167,7 +168,7 @@ async def compare(scale: float) -> None:
 
 
 def main() -> None:
-    """Measure, or be the server that is measured."""
+    """Run the benchmark, or with --serve the server under test."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--serve", choices=["h2", "grpcio"])
     parser.add_argument("--scale", type=float, default=1.0, help="how many calls, relatively")

@@ -1,4 +1,4 @@
-"""What bench_controllers.py asks of a controller: an API server of its own, and a played node."""
+"""Fixtures for bench_controllers.py: a dedicated API server and a fake node."""
 
 import asyncio
 import subprocess
@@ -28,19 +28,19 @@ SINCE_EVER = "2026-01-01T00:00:00Z"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """An API server on a store, and a client of it."""
+    """An API server with its store, and a client."""
 
     server: ApiServerProcess
     client: ObjectsClient
     directory: Path
 
     async def fill(self, kind: type[Any], trees: Iterable[Json]) -> None:
-        """Create many objects, some at once."""
+        """Create many objects concurrently."""
         await together(self.client.create(kind, tree, NAMESPACE) for tree in trees)
 
     @asynccontextmanager
     async def events(self, kind: type[T]) -> AsyncIterator[AsyncIterator[Event[T]]]:
-        """Follow all objects of a kind from now on."""
+        """Watch all objects of a kind, starting now."""
         since = (await self.client.list(kind, NAMESPACE)).resource_version
         found = self.client.watch(kind, NAMESPACE, resource_version=since)
         async with aclosing(found):
@@ -49,7 +49,7 @@ class Place:
 
 @asynccontextmanager
 async def place(directory: Path) -> AsyncIterator[Place]:
-    """Start both for a while, with nothing in them."""
+    """Run an empty store and an API server for the duration of the context."""
     directory.mkdir(parents=True)
     with running_apiserver(directory, "pybernetes") as server:
         async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
@@ -58,7 +58,7 @@ async def place(directory: Path) -> AsyncIterator[Place]:
 
 
 async def together(calls: Iterable[Any]) -> None:
-    """Await many calls, a few at the same time."""
+    """Await many calls with bounded concurrency."""
     waiting: Iterator[Any] = iter(calls)
 
     async def one_by_one() -> None:
@@ -71,11 +71,11 @@ async def together(calls: Iterable[Any]) -> None:
 
 
 Start = Callable[[Place, str], tuple[list[str], int]]
-"""Returns the command of a controller that runs some loops, and its port."""
+"""Returns the command line and port of a controller manager running the given controllers."""
 
 
 def ours(place: Place, loops: str) -> tuple[list[str], int]:
-    """Run our control loops."""
+    """Return the command line and port of the Pybernetes controller manager."""
     port, tls = free_port(), place.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-controller")),
@@ -86,13 +86,13 @@ def ours(place: Place, loops: str) -> tuple[list[str], int]:
 
 
 def ours_in_a_hurry(place: Place, loops: str) -> tuple[list[str], int]:
-    """Run our control loops, each with many workers: what lies there is soon looked at."""
+    """Like `pybernetes_controller`, with many workers to speed up the initial sync."""
     command, port = ours(place, loops)
     return [*command, f"--concurrent-syncs={2 * TOGETHER}"], port
 
 
 def theirs(program: str) -> Start:
-    """Run Kubernetes' own, without the limit that it sets itself: 20 requests a second."""
+    """Return a launcher for kube-controller-manager, without its default limit of 20 QPS."""
 
     def start(place: Place, loops: str) -> tuple[list[str], int]:
         port, kubeconfig = free_port(), place.server.environment()["KUBECONFIG"]
@@ -109,7 +109,7 @@ def theirs(program: str) -> Start:
 
 @contextmanager
 def running(place: Place, start: Start, loops: str) -> Iterator[tuple[int, int]]:
-    """Run a controller for a while; yield its pid and its port."""
+    """Run a controller manager for the duration of the context; yield its pid and port."""
     command, port = start(place, loops)
     with (place.directory / "controller.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -121,7 +121,7 @@ def running(place: Place, start: Start, loops: str) -> Iterator[tuple[int, int]]
 
 
 async def settled(place: Place, port: int) -> None:
-    """Wait until our controller has nothing left to do."""
+    """Wait until the Pybernetes controller manager is idle."""
     server, tls = place.server, place.server.certificates[ADMIN]
     addresses = {"controller": f"127.0.0.1:{port}"}
     async with components(f"127.0.0.1:{server.grpc_port}", addresses, tls) as cluster:
@@ -130,7 +130,7 @@ async def settled(place: Place, port: int) -> None:
 
 @asynccontextmanager
 async def played_node(place: Place, *, ends: bool) -> AsyncIterator[None]:
-    """Let every pod run at once, or with `ends` have run; and let those that are deleted go."""
+    """Mark pods Running immediately (Succeeded with `completes`), and finish their deletion."""
     since = (await place.client.list(Pod, NAMESPACE)).resource_version
     container = {"name": "main", "ready": not ends, "image": "none", "imageID": "none"}
     state: Json = {"startedAt": SINCE_EVER}
@@ -170,7 +170,7 @@ async def played_node(place: Place, *, ends: bool) -> AsyncIterator[None]:
 
 
 def template(**spec: Any) -> Json:
-    """Return a template of pods that need no scheduler."""
+    """Return a pod template with `nodeName` set, so that no scheduler is needed."""
     container = {"name": "main", "image": "none"}
     return {
         "metadata": {"labels": {"app": "bench"}},

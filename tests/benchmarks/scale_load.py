@@ -1,4 +1,4 @@
-"""What bench_scale.py does to a cluster: Deployments, and pods that were there before."""
+"""Load generation for bench_scale.py: Deployments and preloaded pods."""
 
 import asyncio
 import uuid
@@ -24,22 +24,22 @@ NAMESPACE = "default"
 PODS_KEY = f"/registry/pods/{NAMESPACE}/"
 LOOK_S = 0.1
 PUTS, TOGETHER = 100, 8
-"""In one transaction, and transactions at once."""
+"""Puts per transaction, and concurrent transactions."""
 
 
 @dataclass(frozen=True, slots=True)
 class Used:
-    """CPU seconds of each process of a cluster, at some moment."""
+    """A snapshot of the CPU seconds used by each process of a cluster."""
 
     seconds: dict[str, float]
 
     @classmethod
     def now(cls, cluster: LocalCluster) -> "Used":
-        """Read what has been used up to now."""
+        """Take a snapshot."""
         return cls({name: cpu_s(each["pid"]) for name, each in cluster.processes().items()})
 
     def since(self, before: "Used", *, each: float) -> str:
-        """Tell the differences, divided by `each`, in milliseconds; the most first."""
+        """Format the CPU milliseconds used since `before`, divided by `each`, largest first."""
         spent = {
             name: (now_s - before.seconds.get(name, 0)) / each * 1e3
             for name, now_s in self.seconds.items()
@@ -50,7 +50,7 @@ class Used:
 
 
 def deployment(name: str, replicas: int) -> Json:
-    """Return a Deployment with the strategy that is usual."""
+    """Return a Deployment with the default strategy."""
     labels = {"app": name}
     container = {
         "name": "main",
@@ -63,12 +63,12 @@ def deployment(name: str, replicas: int) -> Json:
 
 
 def restarted(when: str) -> Json:
-    """Return the change that `kubectl rollout restart` makes."""
+    """Return the patch that `kubectl rollout restart` sends."""
     return {"spec": {"template": {"metadata": {"annotations": {"restartedAt": when}}}}}
 
 
 async def rolled_out(client: ObjectsClient, name: str) -> None:
-    """Wait until all pods of a Deployment are available, and of its current template."""
+    """Wait until all pods of a Deployment are updated and available."""
     while True:
         found = await client.get(Deployment, name, NAMESPACE)
         status, wanted = found.status, found.spec.replicas
@@ -79,7 +79,7 @@ async def rolled_out(client: ObjectsClient, name: str) -> None:
 
 
 async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
-    """Have so many pods run, by writing copies of one into the store: the API would take long."""
+    """Write `count` copies of a running pod directly into the store; the API would be slow."""
     container = {"name": "main", "image": "none"}
     tree = {"metadata": {"name": "model"}, "spec": {"containers": [container]}}
     await client.create(Pod, tree, NAMESPACE)
@@ -105,7 +105,7 @@ async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
 
 
 def _copies(model: Json, nodes: list[Node], count: int) -> Iterator[pb.RequestOp]:
-    """Yield the writes of so many pods, spread over the nodes."""
+    """Yield the puts of `count` pods, spread over the nodes."""
     for number in range(count):
         node = nodes[number % len(nodes)]
         name = f"running-{number}"
