@@ -67,10 +67,8 @@ def main() -> None:
         for _ in range(ROUNDS):
             elapsed = map(seconds, (*runs, partial(other.eval, data=values)))
             best = list(map(min, best, elapsed))
-        typed_us, dyn_us, reference_us = (each * 1e6 for each in best)
-        print(
-            f"{typed_us:8.2f} {dyn_us:8.2f} {reference_us:9.2f} {typed_us / reference_us:6.2f}  {text}"
-        )
+        typed_us, dyn_us, ref_us = (each * 1e6 for each in best)
+        print(f"{typed_us:8.2f} {dyn_us:8.2f} {ref_us:9.2f} {typed_us / ref_us:6.2f}  {text}")
 
 
 if __name__ == "__main__":

@@ -57,11 +57,11 @@ def measure(cluster: LocalCluster) -> None:
     print(f"{title}: up to Ready: first {first:.2f} s, again {rest:.2f} s; down {down:.2f} s")
     with running(cluster):
         for name in ("store-1", "apiserver", "controller"):
-            back = statistics.median(return_s(cluster, name) for _ in range(KILLS))
-            print(f"{title}: {name} ready again after kill -9: {back * 1e3:.0f} ms")
+            recovery_s = statistics.median(restart_s(cluster, name) for _ in range(KILLS))
+            print(f"{title}: {name} ready again after kill -9: {recovery_s * 1e3:.0f} ms")
         memory = cluster.memory_mib()
-        told = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
-        print(f"{title}: idle memory MiB: {told}; in all {sum(memory.values()):.0f}")
+        summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
+        print(f"{title}: idle memory MiB: {summary}; in all {sum(memory.values()):.0f}")
         one_by_one = [start_latency_s(cluster, f"one-{i}") for i in range(PODS)]
         print(
             f"{title}: pod created to running (process runtime), one at a time:"
@@ -77,22 +77,22 @@ def measure(cluster: LocalCluster) -> None:
 
 
 def duration_s(work: Callable[[], object]) -> float:
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     work()
-    return time.perf_counter() - began_s
+    return time.perf_counter() - started_s
 
 
-def return_s(cluster: LocalCluster, name: str) -> float:
+def restart_s(cluster: LocalCluster, name: str) -> float:
     """Kill a stable process; return the seconds until its replacement is ready."""
     time.sleep(STABLE_AFTER_S + 0.1)
     statuses = control.statuses(cluster.spec, timeout_s=60)
     before = child(next(statuses), name)["pid"]
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     os.kill(before, signal.SIGKILL)
     for status in statuses:
         now = child(status, name)
         if now["pid"] != before and now["state"] == "ready":
-            return time.perf_counter() - began_s
+            return time.perf_counter() - started_s
     raise AssertionError("the supervisor ended")
 
 
@@ -107,9 +107,9 @@ async def settle_s(cluster: LocalCluster) -> list[float]:
     async with cluster.components() as components:
         await components.settle()
         for _ in range(SETTLES):
-            began_s = time.perf_counter()
+            started_s = time.perf_counter()
             await components.settle()
-            found.append(time.perf_counter() - began_s)
+            found.append(time.perf_counter() - started_s)
             await asyncio.sleep(SETTLE_PAUSE_S)
     return found
 

@@ -48,9 +48,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=5_000)
     parser.add_argument("--pods", type=int, default=50_000)
-    chosen = parser.parse_args()
+    args = parser.parse_args()
     print(f"# {interpreter.machine()}")
-    for nodes, pods in ((3, REPLICAS), (chosen.nodes, chosen.pods)):
+    for nodes, pods in ((3, REPLICAS), (args.nodes, args.pods)):
         with (
             tempfile.TemporaryDirectory() as scratch,
             running(LocalCluster(Path(scratch) / "c", nodes=0, simulated_nodes=nodes)) as cluster,
@@ -115,9 +115,9 @@ def use(browser: Browser, cluster: LocalCluster) -> None:
         print(f"memory of the console: {memory_mib(console.process.pid):.0f} MiB")
 
 
-def click(page: Page, link: str, shown: str) -> None:
+def click(page: Page, link: str, selector: str) -> None:
     page.get_by_role("link", name=link, exact=True).click()
-    page.locator(shown).first.wait_for()
+    page.locator(selector).first.wait_for()
 
 
 def search(page: Page) -> None:
@@ -141,13 +141,13 @@ def idle(view: str, page: Page, console_pid: int) -> None:
 
 
 def timed(work: Callable[[], object]) -> float:
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     work()
-    return time.perf_counter() - began_s
+    return time.perf_counter() - started_s
 
 
-def report(what: str, work: Callable[[], object]) -> None:
-    print(f"{what}: {timed(work):.2f} s", flush=True)
+def report(label: str, work: Callable[[], object]) -> None:
+    print(f"{label}: {timed(work):.2f} s", flush=True)
 
 
 if __name__ == "__main__":

@@ -88,8 +88,8 @@ class Bench:
         }
         costs: dict[str, dict[str, float]] = {"create": {}, "get": {}, "list": {}}
         for turn in range(ROUNDS):
-            for kind, (where, body) in kinds.items():
-                for action, cost in (await self._turn(where, body, turn)).items():
+            for kind, (collection, body) in kinds.items():
+                for action, cost in (await self._turn(collection, body, turn)).items():
                     costs[action][kind] = min(cost, costs[action].get(kind, cost))
         for action, cost in costs.items():
             ratio = cost["ConfigMap"] / cost["custom"]
@@ -116,22 +116,22 @@ class Bench:
     async def definitions(self) -> None:
         """Create many large CRDs; measure the time until all are served, and their memory."""
         pid = self.server._running["apiserver"].pid
-        before, began, used = memory_mib(pid), time.perf_counter(), cpu_s(pid)
+        before, started, used = memory_mib(pid), time.perf_counter(), cpu_s(pid)
 
         def make(number: int) -> Iterator[bytes]:
             for count in range(number, COUNT, CLIENTS):
                 yield request("POST", DEFINITIONS, orjson.dumps(_large(count)))
 
         await self.load(CLIENTS, make)
-        said = condition(
+        established = condition(
             self.server, f"kind{COUNT - 1}s.group{(COUNT - 1) % 50}.{GROUP}", "Established"
         )
-        assert said["status"] == "True"
+        assert established["status"] == "True"
         self._wait()
-        took_s = time.perf_counter() - began
+        elapsed_s = time.perf_counter() - started
         print(
             f"{COUNT} definitions of {len(orjson.dumps(_large(0))) / 1000:.0f} KB: served after "
-            f"{took_s:.1f} s ({cpu_s(pid) - used:.1f} s of CPU), "
+            f"{elapsed_s:.1f} s ({cpu_s(pid) - used:.1f} s of CPU), "
             f"{memory_mib(pid) - before:.0f} MiB more"
         )
         times = []
@@ -140,17 +140,17 @@ class Bench:
             change = {"metadata": {"labels": {"turn": str(count)}}}
             merge = {"Content-Type": "application/merge-patch+json"}
             self.server.request("PATCH", path, change, headers=merge)
-            began = time.perf_counter()
+            started = time.perf_counter()
             self._kinds()
-            times.append((time.perf_counter() - began) * 1000)
+            times.append((time.perf_counter() - started) * 1000)
         print(f"aggregated discovery after a change: {min(times):.0f} ms")
         self.server.stop("apiserver")
-        began = time.perf_counter()
+        started = time.perf_counter()
         self.server.start_apiserver()
         self._wait()
         pid = self.server._running["apiserver"].pid
         print(
-            f"started again: all served after {time.perf_counter() - began:.1f} s, "
+            f"started again: all served after {time.perf_counter() - started:.1f} s, "
             f"{memory_mib(pid):.0f} MiB in all"
         )
 

@@ -51,23 +51,23 @@ def cpu_s() -> float:
     return used.ru_utime + used.ru_stime
 
 
-async def answer_cpu(pipe: Connection) -> None:
+async def report_cpu(pipe: Connection) -> None:
     """Report this process's CPU time on each request from the pipe."""
     loop = asyncio.get_running_loop()
     stopped = asyncio.Event()
 
-    def answer() -> None:
+    def report() -> None:
         try:
             pipe.recv()
             pipe.send(cpu_s())
         except EOFError:
             stopped.set()
 
-    loop.add_reader(pipe.fileno(), answer)
+    loop.add_reader(pipe.fileno(), report)
     await stopped.wait()
 
 
-def ours(pipe: Connection) -> None:
+def serve_pybernetes(pipe: Connection) -> None:
     """Serve with the Pybernetes HTTP server."""
 
     async def handle(request: Request, reply: Reply) -> None:
@@ -77,13 +77,13 @@ def ours(pipe: Connection) -> None:
         async with asyncio.TaskGroup() as tasks:
             front = Front(handle, tasks, SystemClock())
             pipe.send(await front.start("127.0.0.1:0"))
-            await answer_cpu(pipe)
+            await report_cpu(pipe)
 
     configure("bench-http")
     uvloop.run(main())
 
 
-def aiohttps(pipe: Connection) -> None:
+def serve_aiohttp(pipe: Connection) -> None:
     """Serve with aiohttp's low-level server, which has the least overhead."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
@@ -93,7 +93,7 @@ def aiohttps(pipe: Connection) -> None:
         loop = asyncio.get_running_loop()
         server = await loop.create_server(web.Server(handle, access_log=None), "127.0.0.1", 0)
         pipe.send(server.sockets[0].getsockname()[1])
-        await answer_cpu(pipe)
+        await report_cpu(pipe)
 
     uvloop.run(main())
 
@@ -146,14 +146,14 @@ class Http2Client(asyncio.Protocol):
         self.transport.write(self.engine.data_to_send())
 
 
-class Served:
+class ServerProcess:
     """A server in its own process."""
 
     def __init__(self, target: Callable[[Connection], None]) -> None:
-        self._pipe, theirs = multiprocessing.Pipe()
-        self._process = multiprocessing.Process(target=target, args=(theirs,))
+        self._pipe, child_pipe = multiprocessing.Pipe()
+        self._process = multiprocessing.Process(target=target, args=(child_pipe,))
         self._process.start()
-        theirs.close()
+        child_pipe.close()
         self.port: int = self._pipe.recv()
 
     def cpu_s(self) -> float:
@@ -166,19 +166,21 @@ class Served:
         self._process.join()
 
 
-async def measure(served: Served, *, is_http2: bool, concurrency: int) -> tuple[float, float]:
+async def measure(
+    server: ServerProcess, *, is_http2: bool, concurrency: int
+) -> tuple[float, float]:
     """Return responses per second and server CPU microseconds per response."""
     loop = asyncio.get_running_loop()
     clients: list[Any] = (
         [Http2Client(concurrency)] if is_http2 else [Http1Client() for _ in range(concurrency)]
     )
     for client in clients:
-        await loop.create_connection(lambda client=client: client, "127.0.0.1", served.port)
+        await loop.create_connection(lambda client=client: client, "127.0.0.1", server.port)
     await asyncio.sleep(PHASE_S / 5)
-    before, used_s, began_s = sum(c.count for c in clients), served.cpu_s(), time.perf_counter()
+    before, used_s, started_s = sum(c.count for c in clients), server.cpu_s(), time.perf_counter()
     await asyncio.sleep(PHASE_S)
-    elapsed_s = time.perf_counter() - began_s
-    used_s = served.cpu_s() - used_s
+    elapsed_s = time.perf_counter() - started_s
+    used_s = server.cpu_s() - used_s
     count = sum(c.count for c in clients) - before
     for client in clients:
         client.transport.abort()
@@ -186,7 +188,7 @@ async def measure(served: Served, *, is_http2: bool, concurrency: int) -> tuple[
 
 
 def main() -> None:
-    servers = {"ours": Served(ours), "aiohttp": Served(aiohttps)}
+    servers = {"ours": ServerProcess(serve_pybernetes), "aiohttp": ServerProcess(serve_aiohttp)}
     rows = [("ours", False), ("ours", True), ("aiohttp", False)]
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
     for concurrency in (CONCURRENCY, 1):
@@ -209,8 +211,8 @@ def main() -> None:
             label = f"{name}, HTTP/{2 if is_http2 else 1.1}"
             print(f"{label:20}{rate:10.0f}{cpu_us:10.1f}", end="")
             print(f"{rate / peer[0]:14.2f}{cpu_us / peer[1]:14.2f}")
-    for served in servers.values():
-        served.stop()
+    for server in servers.values():
+        server.stop()
 
 
 if __name__ == "__main__":

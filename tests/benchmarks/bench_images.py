@@ -54,11 +54,11 @@ def layers() -> Iterator[bytes]:
 
 def serve(pipe: Connection) -> None:
     """Serve the image from a registry until the parent process signals the end."""
-    made = list(layers())
-    blobs = [gzip.compress(each, 6) for each in made]
+    tarballs = list(layers())
+    blobs = [gzip.compress(each, 6) for each in tarballs]
     with ImageRegistry() as registry:
-        name = registry.add("bench/image:1", image(*made, packed=blobs))
-        pipe.send((name, sum(map(len, made)), sum(map(len, blobs))))
+        name = registry.add("bench/image:1", image(*tarballs, packed=blobs))
+        pipe.send((name, sum(map(len, tarballs)), sum(map(len, blobs))))
         pipe.recv()
 
 
@@ -66,41 +66,41 @@ async def pull(store: Store, name: str) -> None:
     await Puller(store, platform.machine()).pull(parse(name), ())
 
 
-def ours(name: str) -> float:
+def pybernetes_pull_s(name: str) -> float:
     """Return the seconds that Pybernetes takes to pull into an empty image store."""
     directory = Path(mkdtemp())
     store = Store(directory / "images")
     store.open()
-    began = time.monotonic()
+    started = time.monotonic()
     uvloop.run(pull(store, name))
-    took = time.monotonic() - began
+    elapsed = time.monotonic() - started
     rmtree(directory)
-    return took
+    return elapsed
 
 
-def docker(name: str) -> float:
+def docker_pull_s(name: str) -> float:
     """Return the seconds that Docker takes to pull the image."""
-    began = time.monotonic()
+    started = time.monotonic()
     subprocess.run(["docker", "pull", "--quiet", name], check=True, stdout=subprocess.DEVNULL)
-    took = time.monotonic() - began
+    elapsed = time.monotonic() - started
     subprocess.run(["docker", "image", "rm", name], check=True, stdout=subprocess.DEVNULL)
-    return took
+    return elapsed
 
 
 def main() -> None:
-    pipe, theirs = multiprocessing.Pipe()
-    server = multiprocessing.get_context("fork").Process(target=serve, args=(theirs,))
+    pipe, child_pipe = multiprocessing.Pipe()
+    server = multiprocessing.get_context("fork").Process(target=serve, args=(child_pipe,))
     server.start()
     name, size, sent = pipe.recv()
     print(f"{size / 1e6:.0f} MB in {len(LAYERS_MB)} layers, {sent / 1e6:.0f} MB packed")
     times: dict[str, list[float]] = {"pybernetes": [], "docker": []}
     for _ in range(ROUNDS):
-        times["pybernetes"].append(ours(name))
-        times["docker"].append(docker(name))
+        times["pybernetes"].append(pybernetes_pull_s(name))
+        times["docker"].append(docker_pull_s(name))
     pipe.send("done")
     server.join()
-    for who, took in times.items():
-        print(f"{who:<12} best {min(took):5.2f} s   median {median(took):5.2f} s")
+    for puller, elapsed in times.items():
+        print(f"{puller:<12} best {min(elapsed):5.2f} s   median {median(elapsed):5.2f} s")
 
 
 if __name__ == "__main__":

@@ -43,7 +43,7 @@ def plain(number: int) -> Json:
     return _pod(number)
 
 
-def apart(number: int) -> Json:
+def anti_affinity(number: int) -> Json:
     """Return a pod with required anti-affinity to its own application on the same node."""
     term = {"topologyKey": HOST, "labelSelector": {"matchLabels": _labels(number)}}
     rules = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
@@ -60,7 +60,7 @@ def spread(number: int) -> Json:
     return _pod(number, topologySpreadConstraints=constraints)
 
 
-CASES = {"plain": plain, "apart": apart, "spread": spread}
+CASES = {"plain": plain, "apart": anti_affinity, "spread": spread}
 
 
 def _labels(number: int) -> dict[str, str]:
@@ -78,18 +78,18 @@ def node(number: int) -> Json:
     return node_tree(name, labels={HOST: name, ZONE: f"zone-{number % ZONES}"})
 
 
-def ours(place: Place) -> list[str]:
+def pybernetes_scheduler(env: Place) -> list[str]:
     """Return the command line of the Pybernetes scheduler."""
-    tls = place.server.certificates["kube-apiserver"]
+    tls = env.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-scheduler")),
-        *(f"--listen=127.0.0.1:{free_port()}", f"--apiserver=127.0.0.1:{place.server.grpc_port}"),
+        *(f"--listen=127.0.0.1:{free_port()}", f"--apiserver=127.0.0.1:{env.server.grpc_port}"),
         "--leader-elect=false",
         *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
     ]
 
 
-def theirs(program: str) -> Start:
+def kube_scheduler(program: str) -> Start:
     """Return a launcher for kube-scheduler, without its default limit of 50 QPS."""
 
     def start(place: Place) -> list[str]:
@@ -108,10 +108,10 @@ def theirs(program: str) -> Start:
 
 
 @contextmanager
-def running(place: Place, start: Start) -> Iterator[int]:
+def running(env: Place, start: Start) -> Iterator[int]:
     """Run a scheduler for the duration of the context; yield its pid."""
-    command = start(place)
-    with (place.directory / "scheduler.log").open("wb") as log:
+    command = start(env)
+    with (env.directory / "scheduler.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
         try:
             yield process.pid
@@ -123,21 +123,21 @@ def running(place: Place, start: Start) -> Iterator[int]:
 async def measure(start: Start, pod: Callable[[int], Json], nodes: int, pods: int) -> float:
     """Print a scheduler's measurements; return its throughput in pods per second."""
     with tempfile.TemporaryDirectory() as directory:
-        async with place(Path(directory) / "api") as there:
-            await together(there.client.create(Node, node(each)) for each in range(nodes))
+        async with place(Path(directory) / "api") as env:
+            await together(env.client.create(Node, node(each)) for each in range(nodes))
             ready = {"spec": {"taints": []}}  # remove the not-ready taint, as a controller would
-            await together(there.client.patch(Node, f"node-{each}", ready) for each in range(nodes))
-            await there.fill(Pod, (pod(each) for each in range(pods)))
-            async with there.events(Pod) as events:
-                with running(there, start) as pid:
-                    placed, began_s = set[str](), 0.0
+            await together(env.client.patch(Node, f"node-{each}", ready) for each in range(nodes))
+            await env.fill(Pod, (pod(each) for each in range(pods)))
+            async with env.events(Pod) as events:
+                with running(env, start) as pid:
+                    placed, started_s = set[str](), 0.0
                     async for event in events:
                         if event.type != "BOOKMARK" and event.object.spec.node_name:
-                            began_s = began_s or time.perf_counter()
+                            started_s = started_s or time.perf_counter()
                             placed.add(event.object.metadata.name)
                             if len(placed) == pods:
                                 break
-                    rate = pods / (time.perf_counter() - began_s)
+                    rate = pods / (time.perf_counter() - started_s)
                     each_ms = 1000 * cpu_s(pid) / pods
                     memory = memory_mib(pid)
     print(f"  {rate:7.0f} pods/s  {each_ms:6.2f} ms of CPU each, start included  {memory:5.0f} MiB")
@@ -154,9 +154,11 @@ async def main() -> None:
     print(interpreter.build())
     for case in args.only.split(","):
         print(f"{case}: {args.pods} pods in namespace {NAMESPACE}, {args.nodes} nodes")
-        rate = await measure(ours, CASES[case], args.nodes, args.pods)
+        rate = await measure(pybernetes_scheduler, CASES[case], args.nodes, args.pods)
         if args.kube_scheduler:
-            peer = await measure(theirs(args.kube_scheduler), CASES[case], args.nodes, args.pods)
+            peer = await measure(
+                kube_scheduler(args.kube_scheduler), CASES[case], args.nodes, args.pods
+            )
             print(f"  ours divided by theirs: {rate / peer:.2f}")
 
 

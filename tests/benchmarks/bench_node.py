@@ -40,9 +40,9 @@ async def measure(cluster: LocalCluster) -> None:
         starts = [await start_s(pods) for _ in range(ONE_BY_ONE)]
         p50, longest = (round(found(starts) * 1e3) for found in (statistics.median, max))
         print(f"{name}: pod created to ready, one at a time: p50 {p50} ms, max {longest} ms")
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         await asyncio.gather(*(start_s(pods) for _ in range(FULL - ONE_BY_ONE)))
-        print(f"{name}: {FULL - ONE_BY_ONE} more at once: {time.perf_counter() - began_s:.1f} s")
+        print(f"{name}: {FULL - ONE_BY_ONE} more at once: {time.perf_counter() - started_s:.1f} s")
         await asyncio.sleep(SETTLE_S)
         agent = int(cluster.processes()["node-1"]["pid"])
         before_s = cpu_s(agent)
@@ -62,9 +62,9 @@ async def start_s(pods: Pods) -> float:
     """Create a pod; return the seconds until it is ready."""
     container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", "sleep 86400"]}
     tree = {"metadata": {"generateName": "idle-"}, "spec": {"containers": [container]}}
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     await pods.until(await pods.create(tree), is_ready)
-    return time.perf_counter() - began_s
+    return time.perf_counter() - started_s
 
 
 def cpu_s(pid: int) -> float:

@@ -18,7 +18,7 @@ from tests.support.runtime_bench import Bench, running
 
 STARTS = 50
 COMMANDS = 50
-LOOK_S = 0.0002
+POLL_S = 0.0002
 
 
 async def main() -> None:
@@ -26,35 +26,37 @@ async def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         async with running("process", Path(name)) as bench:
             await bench.sandbox()
-            spoke = [await took_ms(speak(bench, attempt)) for attempt in range(STARTS)]
-            tell("from the call to a container's first output", spoke)
+            first_output_ms = [
+                await duration_ms(start_until_output(bench, attempt)) for attempt in range(STARTS)
+            ]
+            report("from the call to a container's first output", first_output_ms)
             await bench.until_it_speaks("echo ready; exec sleep 1000")
-            ran = [await took_ms(bench.command("true")) for _ in range(COMMANDS)]
-            tell("a command in a container that runs", ran)
-            print(f"a shim's own memory: {own_mib(bench):.1f} MiB")
+            exec_ms = [await duration_ms(bench.command("true")) for _ in range(COMMANDS)]
+            report("a command in a container that runs", exec_ms)
+            print(f"a shim's own memory: {shim_private_mib(bench):.1f} MiB")
 
 
-async def speak(bench: Bench, attempt: int) -> None:
+async def start_until_output(bench: Bench, attempt: int) -> None:
     """Start a container and wait for its first log output."""
     config = ContainerConfig(name="says", attempt=attempt, image="", command=["echo", "hello"])
     await bench.runtime.start_container(bench.uid, config)
     log = bench.node.data_dir / "pods" / bench.uid / "containers" / "says" / str(attempt) / "log"
-    while not (log.exists() and log.stat().st_size):  # noqa: ASYNC110 (a file tells nobody)
-        await asyncio.sleep(LOOK_S)
+    while not (log.exists() and log.stat().st_size):  # noqa: ASYNC110 (files must be polled)
+        await asyncio.sleep(POLL_S)
 
 
-def tell(what: str, times_ms: list[float]) -> None:
+def report(label: str, times_ms: list[float]) -> None:
     """Print the median and the minimum of the durations."""
-    print(f"{what}: p50 {statistics.median(times_ms):.0f} ms, best {min(times_ms):.0f} ms")
+    print(f"{label}: p50 {statistics.median(times_ms):.0f} ms, best {min(times_ms):.0f} ms")
 
 
-async def took_ms(work: Coroutine[Any, Any, object]) -> float:
-    began_s = time.perf_counter()
+async def duration_ms(work: Coroutine[Any, Any, object]) -> float:
+    started_s = time.perf_counter()
     await work
-    return (time.perf_counter() - began_s) * 1e3
+    return (time.perf_counter() - started_s) * 1e3
 
 
-def own_mib(bench: Bench) -> float:
+def shim_private_mib(bench: Bench) -> float:
     """Return the private memory of one shim."""
     pid, _ = next(shims(bench.node.data_dir.absolute() / "pods", RUN))
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()

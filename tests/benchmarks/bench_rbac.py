@@ -53,8 +53,8 @@ def fill(server: ApiServerProcess) -> None:
     subjects = [{"kind": "User", "name": BOB}]
     viewer = {"metadata": {"name": "viewer"}, "roleRef": view, "subjects": subjects}
     send(connection, "POST", f"{GROUP}/namespaces/default/rolebindings", viewer)
-    asked = {"metadata": {"name": "asked"}}
-    send(connection, "POST", "/api/v1/namespaces/default/configmaps", asked)
+    config_map = {"metadata": {"name": "asked"}}
+    send(connection, "POST", "/api/v1/namespaces/default/configmaps", config_map)
     connection.close()
 
 
@@ -62,9 +62,9 @@ def send(connection: HTTPConnection, method: str, path: str, body: Any = None) -
     """Send a request and assert that it succeeds."""
     raw = None if body is None else orjson.dumps(body)
     connection.request(method, path, raw, {"Content-Type": "application/json"})
-    answer = connection.getresponse()
-    text = answer.read()
-    assert answer.status < 300, text
+    response = connection.getresponse()
+    text = response.read()
+    assert response.status < 300, text
 
 
 def main() -> int:

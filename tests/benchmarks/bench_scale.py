@@ -31,50 +31,50 @@ async def main() -> None:
     parser.add_argument("--nodes", type=int, default=500)
     parser.add_argument("--pods", type=int, default=1_000)
     parser.add_argument("--running", type=int, default=0)
-    chosen = parser.parse_args()
+    args = parser.parse_args()
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as scratch:
-        cluster = LocalCluster(Path(scratch) / "c", nodes=0, simulated_nodes=chosen.nodes)
-        began_s = time.perf_counter()
+        cluster = LocalCluster(Path(scratch) / "c", nodes=0, simulated_nodes=args.nodes)
+        started_s = time.perf_counter()
         with running(cluster):
-            tell(f"{chosen.nodes:,} nodes are up", began_s)
-            await measure(cluster, chosen.pods, chosen.running)
+            report(f"{args.nodes:,} nodes are up", started_s)
+            await measure(cluster, args.pods, args.running)
 
 
-async def measure(cluster: LocalCluster, pods: int, before: int) -> None:
+async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
     """Fill the cluster, then measure it under load and at idle."""
     spec = cluster.spec
     tls = TlsFiles(spec.pki / "ca.crt", spec.pki / "admin.crt", spec.pki / "admin.key")
     async with dial(f"127.0.0.1:{spec.ports['apiserver-grpc']}", tls) as channel:
         client = ObjectsClient(channel, field_manager="bench")
         await settled(cluster)
-        if before:
-            began_s = time.perf_counter()
-            await fill(client, spec, before)
+        if preloaded:
+            started_s = time.perf_counter()
+            await fill(client, spec, preloaded)
             await settled(cluster)
-            tell(f"{before:,} pods that run are known to all", began_s)
+            report(f"{preloaded:,} pods that run are known to all", started_s)
         await work(cluster, client, pods)
         await settled(cluster)
         used = Used.now(cluster)
         await asyncio.sleep(IDLE_S)
         print(f"idle, CPU in a second: {Used.now(cluster).since(used, each=IDLE_S)}")
     memory = cluster.memory_mib()
-    told = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
-    print(f"memory MiB: {told}; in all {sum(memory.values()):.0f}", flush=True)
+    summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
+    print(f"memory MiB: {summary}; in all {sum(memory.values()):.0f}", flush=True)
 
 
 async def work(cluster: LocalCluster, client: ObjectsClient, pods: int) -> None:
     """Create a Deployment and restart it with a rolling update."""
-    used, began_s = Used.now(cluster), time.perf_counter()
+    used, started_s = Used.now(cluster), time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
-    rate = pods / (time.perf_counter() - began_s)
-    tell(f"{pods:,} pods from created to Running ({rate:.0f}/s)", began_s)
+    rate = pods / (time.perf_counter() - started_s)
+    report(f"{pods:,} pods from created to Running ({rate:.0f}/s)", started_s)
     print(f"CPU for each: {Used.now(cluster).since(used, each=pods)}", flush=True)
-    used, began_s = Used.now(cluster), time.perf_counter()
+    used, started_s = Used.now(cluster), time.perf_counter()
     await client.patch(Deployment, "web", restarted("now"), NAMESPACE)
     await rolled_out(client, "web")
-    tell("rolled over", began_s)
+    report("rolled over", started_s)
     print(f"CPU for each: {Used.now(cluster).since(used, each=pods)}", flush=True)
 
 
@@ -84,9 +84,9 @@ async def settled(cluster: LocalCluster) -> None:
         await components.settle(SETTLE_S)
 
 
-def tell(what: str, began_s: float) -> None:
+def report(label: str, started_s: float) -> None:
     """Print the time elapsed since `started_s`."""
-    print(f"{what}: {time.perf_counter() - began_s:.1f} s", flush=True)
+    print(f"{label}: {time.perf_counter() - started_s:.1f} s", flush=True)
 
 
 if __name__ == "__main__":

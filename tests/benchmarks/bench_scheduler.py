@@ -41,23 +41,25 @@ def world(nodes: int) -> Cluster:
         labels = {HOST: name, ZONE: "abcd"[number % 4]}
         cluster.set_node(node(name, labels=labels, cpu="32", memory="64Gi"))
     for number in range(nodes * PODS_PER_NODE):
-        app, place = f"app-{number % APPS}", f"node-{number % nodes}"
-        cluster.set_pod(pod(f"old-{number}", labels={"app": app}, requests=SMALL, node=place))
+        app, node_name = f"app-{number % APPS}", f"node-{number % nodes}"
+        cluster.set_pod(pod(f"old-{number}", labels={"app": app}, requests=SMALL, node=node_name))
     return cluster
 
 
-def like(app: str) -> Spec:
+def selector_for(app: str) -> Spec:
     return {"labelSelector": {"matchLabels": {"app": app}}}
 
 
-def kinds() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
+def workloads() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
     """Yield the workloads: name, pod count and a function that builds the pod spec."""
     rule = "requiredDuringSchedulingIgnoredDuringExecution"
     yield "plain", 2000, lambda app: {}
     yield (
         "anti-affinity",
         1000,
-        lambda app: {"affinity": {"podAntiAffinity": {rule: [{"topologyKey": HOST, **like(app)}]}}},
+        lambda app: {
+            "affinity": {"podAntiAffinity": {rule: [{"topologyKey": HOST, **selector_for(app)}]}}
+        },
     )
     for name, key in (("spread over zones", ZONE), ("spread over nodes", HOST)):
         yield (
@@ -69,7 +71,7 @@ def kinds() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
                         "maxSkew": 2,
                         "topologyKey": key,
                         "whenUnsatisfiable": "DoNotSchedule",
-                        **like(app),
+                        **selector_for(app),
                     }
                 ]
             },
@@ -88,16 +90,16 @@ def kinds() -> Iterator[tuple[str, int, Callable[[str], Spec]]]:
                     "maxSkew": 2,
                     "topologyKey": HOST,
                     "whenUnsatisfiable": "DoNotSchedule",
-                    **like(app),
+                    **selector_for(app),
                 }
             ],
         },
     )
 
 
-def tell(name: str, spent_s: list[float]) -> float:
+def report(name: str, spent_s: list[float]) -> float:
     """Print decision latencies; return the p99 in milliseconds."""
-    p50, p99 = (statistics.quantiles(spent_s, n=100)[place] * 1e3 for place in (49, 98))
+    p50, p99 = (statistics.quantiles(spent_s, n=100)[index] * 1e3 for index in (49, 98))
     rate = len(spent_s) / sum(spent_s)
     worst = max(spent_s) * 1e3
     print(f"{name:22}{rate:6.0f}/s   p50{p50:7.2f} ms   p99{p99:7.2f} ms   most{worst:7.1f} ms")
@@ -114,7 +116,7 @@ def main() -> int:
     profile, nominations = default_profile(cluster), Nominations(cluster)
     preempting = Preempting(cluster, nominations, rng)
     worst = 0.0
-    for name, count, spec in kinds():
+    for name, count, spec in workloads():
         spent_s = []
         for number in range(count):
             app = f"app-{rng.randrange(APPS)}"
@@ -132,7 +134,7 @@ def main() -> int:
                 for victim in chosen.victims:
                     cluster.remove_pod(victim.uid)
                 cluster.assume(info, chosen.node)
-        worst = max(worst, tell(name, spent_s))
+        worst = max(worst, report(name, spent_s))
     return int(worst > P99_MAX_MS)
 
 

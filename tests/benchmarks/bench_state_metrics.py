@@ -114,11 +114,11 @@ def main() -> None:
     """Print the cost at each size."""
     print(f"# {interpreter.machine()}")
     for nodes, pods in SIZES:
-        ours, theirs = SPAWN.Pipe()
-        server = SPAWN.Process(target=api_server, args=(nodes, pods, theirs))
+        parent_pipe, child_pipe = SPAWN.Pipe()
+        server = SPAWN.Process(target=api_server, args=(nodes, pods, child_pipe))
         server.start()
         try:
-            print(f"{nodes:,} nodes, {pods:,} pods: {asyncio.run(measure(ours.recv()))}")
+            print(f"{nodes:,} nodes, {pods:,} pods: {asyncio.run(measure(parent_pipe.recv()))}")
         finally:
             server.terminate()
             server.join()

@@ -39,17 +39,20 @@ Ports = list[tuple[int, int]]
 """The client port and peer port of each member."""
 
 
-def ours(
+def pybernetes_store(
     directory: Path, members: int, checkout: Path = ROOT, name: str = "ours"
 ) -> AbstractContextManager[Servers]:
     """Run the store of a checkout."""
 
-    def command(at: int, ports: Ports) -> tuple[str, ...]:
+    def command(index: int, ports: Ports) -> tuple[str, ...]:
         cluster = ",".join(f"s{each}=127.0.0.1:{peer}" for each, (_, peer) in enumerate(ports))
         return (
             *("env", f"PYTHONPATH={checkout}", sys.executable, "-Pm", "pybernetes.services.store"),
-            *(f"--name=s{at}", f"--data-dir={directory / f'{name}{at}'}"),
-            *(f"--listen=127.0.0.1:{ports[at][0]}", f"--peer-listen=127.0.0.1:{ports[at][1]}"),
+            *(f"--name=s{index}", f"--data-dir={directory / f'{name}{index}'}"),
+            *(
+                f"--listen=127.0.0.1:{ports[index][0]}",
+                f"--peer-listen=127.0.0.1:{ports[index][1]}",
+            ),
             *(f"--initial-cluster={cluster}", "--quota-backend-bytes=-1"),
         )
 
@@ -59,12 +62,12 @@ def ours(
 def etcd(directory: Path, members: int) -> AbstractContextManager[Servers]:
     """Run Debian's etcd."""
 
-    def command(at: int, ports: Ports) -> tuple[str, ...]:
+    def command(index: int, ports: Ports) -> tuple[str, ...]:
         urls = [[f"http://127.0.0.1:{port}" for port in pair] for pair in ports]
         cluster = ",".join(f"e{each}={peer}" for each, (_, peer) in enumerate(urls))
-        client, peer = urls[at]
+        client, peer = urls[index]
         return (
-            *("etcd", "--name", f"e{at}", "--data-dir", str(directory / f"e{at}")),
+            *("etcd", "--name", f"e{index}", "--data-dir", str(directory / f"e{index}")),
             *("--listen-client-urls", client, "--advertise-client-urls", client),
             *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
             *("--initial-cluster", cluster, "--log-level", "error"),
@@ -81,19 +84,19 @@ def _running(
     ports = [(free_port(), free_port()) for _ in range(members)]
     running: dict[int, subprocess.Popen[bytes]] = {}
 
-    def start(at: int) -> None:
-        running[at] = subprocess.Popen(
-            command(at, ports), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    def start(index: int) -> None:
+        running[index] = subprocess.Popen(
+            command(index, ports), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
 
-    def kill(at: int) -> None:
-        running[at].kill()
-        running.pop(at).wait()
+    def kill(index: int) -> None:
+        running[index].kill()
+        running.pop(index).wait()
 
     with ExitStack() as stack:
-        stack.callback(lambda: [kill(at) for at in list(running)])
-        for at in range(members):
-            start(at)
+        stack.callback(lambda: [kill(index) for index in list(running)])
+        for index in range(members):
+            start(index)
         addresses = [f"127.0.0.1:{client}" for client, _ in ports]
         asyncio.run(load.wait_serving(addresses))
         yield Servers(
@@ -142,23 +145,23 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
                 figure = uvloop.run(section.measure(server, clients, quick))
                 if server.name not in best or figure.rate > best[server.name].rate:
                     best[server.name] = figure
-        mine, other = best["ours"], best["etcd"]
+        store, peer = best["ours"], best["etcd"]
         baseline = best.get("baseline")
         print(
             f"{members} {section.title:32} {clients:5}"
-            f" {mine.rate:10,.1f} {other.rate:10,.1f} {mine.rate / other.rate:6.2f}"
-            f" {mine.p50_ms:8.2f} {other.p50_ms:8.2f} {mine.p50_ms / other.p50_ms:6.2f}"
-            f" {mine.p99_ms:8.2f} {other.p99_ms:8.2f}"
-            f" {mine.cpu_us:8.1f} {other.cpu_us:8.1f}"
-            + (f"  {mine.mib:.0f} and {other.mib:.0f} MiB" if mine.mib else "")
-            + (f"  {mine.rate / baseline.rate:.2f} of the baseline" if baseline else ""),
+            f" {store.rate:10,.1f} {peer.rate:10,.1f} {store.rate / peer.rate:6.2f}"
+            f" {store.p50_ms:8.2f} {peer.p50_ms:8.2f} {store.p50_ms / peer.p50_ms:6.2f}"
+            f" {store.p99_ms:8.2f} {peer.p99_ms:8.2f}"
+            f" {store.cpu_us:8.1f} {peer.cpu_us:8.1f}"
+            + (f"  {store.mib:.0f} and {peer.mib:.0f} MiB" if store.mib else "")
+            + (f"  {store.rate / baseline.rate:.2f} of the baseline" if baseline else ""),
             flush=True,
         )
 
 
 def snapshots(directory: Path) -> None:
     """Print write performance during a 1 GB snapshot; etcd takes no such snapshots."""
-    with ours(directory, 1) as servers:
+    with pybernetes_store(directory, 1) as servers:
         figures = uvloop.run(load.snapshot(servers))
         for title, figure in figures.items():
             print(
@@ -190,18 +193,20 @@ def main() -> None:
         for group in filter(None, groups):
             # Use the working directory: /tmp may be a tmpfs, where fsync is free.
             with (
-                tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place,
+                tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as scratch,
                 ExitStack() as stack,
             ):
-                stores = [ours(Path(place), members), etcd(Path(place), members)]
+                stores = [pybernetes_store(Path(scratch), members), etcd(Path(scratch), members)]
                 if arguments.baseline:
-                    stores.append(ours(Path(place), members, arguments.baseline, "baseline"))
+                    stores.append(
+                        pybernetes_store(Path(scratch), members, arguments.baseline, "baseline")
+                    )
                 servers = [stack.enter_context(store) for store in stores]
                 for name in group:
                     compare(servers, name, members, arguments.quick, arguments.rounds)
     if "snapshot" in only:
-        with tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place:
-            snapshots(Path(place))
+        with tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as scratch:
+            snapshots(Path(scratch))
 
 
 if __name__ == "__main__":

@@ -90,7 +90,7 @@ class Cost:
     client_us: float
 
 
-async def unary(channel: Any, pid: int, method: str, *, flying: int, calls: int) -> Cost:
+async def unary(channel: Any, pid: int, method: str, *, in_flight: int, calls: int) -> Cost:
     """Call a unary method repeatedly, with `in_flight` concurrent calls."""
     call = channel.unary_unary(f"/b.B/{method}")
 
@@ -100,10 +100,10 @@ async def unary(channel: Any, pid: int, method: str, *, flying: int, calls: int)
 
     async def run(count: int) -> None:
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(flying):
-                tasks.create_task(worker(count // flying))
+            for _ in range(in_flight):
+                tasks.create_task(worker(count // in_flight))
 
-    await run(max(flying, WARM_UP // 4))
+    await run(max(in_flight, WARM_UP // 4))
     return await measured(run(calls), pid, calls)
 
 
@@ -120,11 +120,11 @@ async def stream(channel: Any, pid: int, *, messages: int) -> Cost:
 
 async def measured(work: Any, pid: int, count: int) -> Cost:
     """Run `work` and return the cost per operation."""
-    server, client, began = cpu_s(pid), time.process_time(), time.perf_counter()
+    server, client, started = cpu_s(pid), time.process_time(), time.perf_counter()
     await work
-    took = time.perf_counter() - began
+    elapsed = time.perf_counter() - started
     return Cost(
-        count / took,
+        count / elapsed,
         (cpu_s(pid) - server) / count * 1e6,
         (time.process_time() - client) / count * 1e6,
     )
@@ -141,13 +141,13 @@ async def compare(scale: float) -> None:
                 Channel(address) if client == "h2" else grpc.aio.insecure_channel(address)
             )
             calls = int(5_000 * fast * scale)
-            for what, flying, method in (
+            for label, in_flight, method in (
                 ("1 call at a time", 1, "Light"),
                 ("64 at a time", 64, "Light"),
                 ("64, in tasks", 64, "Unary"),
             ):
-                costs[what, server, client] = await unary(
-                    channel, pid, method, flying=flying, calls=calls
+                costs[label, server, client] = await unary(
+                    channel, pid, method, in_flight=in_flight, calls=calls
                 )
             costs["streamed messages", server, client] = await stream(
                 channel, pid, messages=4 * calls
@@ -155,15 +155,15 @@ async def compare(scale: float) -> None:
             await channel.close()
     print(interpreter.machine())
     print(f"{'':20}{'server':>8}{'client':>8}{'a second':>12}{'server us':>11}{'client us':>11}")
-    for what in dict.fromkeys(key[0] for key in costs):
+    for label in dict.fromkeys(key[0] for key in costs):
         for (kind, server, client), cost in costs.items():
-            if kind == what:
+            if kind == label:
                 figures = f"{cost.per_s:12,.0f}{cost.server_us:11.1f}{cost.client_us:11.1f}"
-                print(f"{what:20}{server:>8}{client:>8}{figures}")
-        theirs, ours = costs[what, "grpcio", "grpcio"], costs[what, "h2", "h2"]
+                print(f"{label:20}{server:>8}{client:>8}{figures}")
+        grpcio, h2 = costs[label, "grpcio", "grpcio"], costs[label, "h2", "h2"]
         print(
-            f"{'':20}ours: {ours.per_s / theirs.per_s:.1f} times the calls,"
-            f" {theirs.server_us / max(ours.server_us, 0.1):.1f} times less server CPU"
+            f"{'':20}ours: {h2.per_s / grpcio.per_s:.1f} times the calls,"
+            f" {grpcio.server_us / max(h2.server_us, 0.1):.1f} times less server CPU"
         )
 
 

@@ -21,13 +21,13 @@ from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_api
 
 NAMESPACE = "default"
 NODE = "played"
-TOGETHER = 32
+CONCURRENCY = 32
 SETTLE_S = 300
-SINCE_EVER = "2026-01-01T00:00:00Z"
+FIXED_TIME = "2026-01-01T00:00:00Z"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class BenchEnv:
     """An API server with its store, and a client."""
 
     server: ApiServerProcess
@@ -36,7 +36,7 @@ class Place:
 
     async def fill(self, kind: type[Any], trees: Iterable[Json]) -> None:
         """Create many objects concurrently."""
-        await together(self.client.create(kind, tree, NAMESPACE) for tree in trees)
+        await run_concurrently(self.client.create(kind, tree, NAMESPACE) for tree in trees)
 
     @asynccontextmanager
     async def events(self, kind: type[T]) -> AsyncIterator[AsyncIterator[Event[T]]]:
@@ -48,16 +48,16 @@ class Place:
 
 
 @asynccontextmanager
-async def place(directory: Path) -> AsyncIterator[Place]:
+async def bench_env(directory: Path) -> AsyncIterator[BenchEnv]:
     """Run an empty store and an API server for the duration of the context."""
     directory.mkdir(parents=True)
     with running_apiserver(directory, "pybernetes") as server:
         async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
             await asyncio.to_thread(server.add_namespace, NAMESPACE)
-            yield Place(server, ObjectsClient(channel, field_manager="bench"), directory)
+            yield BenchEnv(server, ObjectsClient(channel, field_manager="bench"), directory)
 
 
-async def together(calls: Iterable[Any]) -> None:
+async def run_concurrently(calls: Iterable[Any]) -> None:
     """Await many calls with bounded concurrency."""
     waiting: Iterator[Any] = iter(calls)
 
@@ -66,39 +66,41 @@ async def together(calls: Iterable[Any]) -> None:
             await call
 
     async with asyncio.TaskGroup() as tasks:
-        for _ in range(TOGETHER):
+        for _ in range(CONCURRENCY):
             tasks.create_task(one_by_one())
 
 
-Start = Callable[[Place, str], tuple[list[str], int]]
+Start = Callable[[BenchEnv, str], tuple[list[str], int]]
 """Returns the command line and port of a controller manager running the given controllers."""
 
 
-def ours(place: Place, loops: str) -> tuple[list[str], int]:
+def pybernetes_controller(env: BenchEnv, controllers: str) -> tuple[list[str], int]:
     """Return the command line and port of the Pybernetes controller manager."""
-    port, tls = free_port(), place.server.certificates["kube-apiserver"]
+    port, tls = free_port(), env.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-controller")),
-        *(f"--listen=127.0.0.1:{port}", f"--apiserver=127.0.0.1:{place.server.grpc_port}"),
-        *("--leader-elect=false", f"--controllers={loops}"),
+        *(f"--listen=127.0.0.1:{port}", f"--apiserver=127.0.0.1:{env.server.grpc_port}"),
+        *("--leader-elect=false", f"--controllers={controllers}"),
         *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
     ], port
 
 
-def ours_in_a_hurry(place: Place, loops: str) -> tuple[list[str], int]:
+def pybernetes_controller_with_many_workers(
+    env: BenchEnv, controllers: str
+) -> tuple[list[str], int]:
     """Like `pybernetes_controller`, with many workers to speed up the initial sync."""
-    command, port = ours(place, loops)
-    return [*command, f"--concurrent-syncs={2 * TOGETHER}"], port
+    command, port = pybernetes_controller(env, controllers)
+    return [*command, f"--concurrent-syncs={2 * CONCURRENCY}"], port
 
 
-def theirs(program: str) -> Start:
+def kube_controller_manager(program: str) -> Start:
     """Return a launcher for kube-controller-manager, without its default limit of 20 QPS."""
 
-    def start(place: Place, loops: str) -> tuple[list[str], int]:
+    def start(place: BenchEnv, controllers: str) -> tuple[list[str], int]:
         port, kubeconfig = free_port(), place.server.environment()["KUBECONFIG"]
         return [
             program,
-            *(f"--kubeconfig={kubeconfig}", "--leader-elect=false", f"--controllers={loops}"),
+            *(f"--kubeconfig={kubeconfig}", "--leader-elect=false", f"--controllers={controllers}"),
             *("--kube-api-qps=100000", "--kube-api-burst=100000"),
             *("--bind-address=127.0.0.1", f"--secure-port={port}"),
             f"--cert-dir={place.directory / 'certificates'}",
@@ -108,10 +110,10 @@ def theirs(program: str) -> Start:
 
 
 @contextmanager
-def running(place: Place, start: Start, loops: str) -> Iterator[tuple[int, int]]:
+def running(env: BenchEnv, start: Start, controllers: str) -> Iterator[tuple[int, int]]:
     """Run a controller manager for the duration of the context; yield its pid and port."""
-    command, port = start(place, loops)
-    with (place.directory / "controller.log").open("wb") as log:
+    command, port = start(env, controllers)
+    with (env.directory / "controller.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
         try:
             yield process.pid, port
@@ -120,30 +122,30 @@ def running(place: Place, start: Start, loops: str) -> Iterator[tuple[int, int]]
             process.wait()
 
 
-async def settled(place: Place, port: int) -> None:
+async def settled(env: BenchEnv, port: int) -> None:
     """Wait until the Pybernetes controller manager is idle."""
-    server, tls = place.server, place.server.certificates[ADMIN]
+    server, tls = env.server, env.server.certificates[ADMIN]
     addresses = {"controller": f"127.0.0.1:{port}"}
     async with components(f"127.0.0.1:{server.grpc_port}", addresses, tls) as cluster:
         await cluster.settle(SETTLE_S)
 
 
 @asynccontextmanager
-async def played_node(place: Place, *, ends: bool) -> AsyncIterator[None]:
+async def fake_node(env: BenchEnv, *, ends: bool) -> AsyncIterator[None]:
     """Mark pods Running immediately (Succeeded with `completes`), and finish their deletion."""
-    since = (await place.client.list(Pod, NAMESPACE)).resource_version
+    since = (await env.client.list(Pod, NAMESPACE)).resource_version
     container = {"name": "main", "ready": not ends, "image": "none", "imageID": "none"}
-    state: Json = {"startedAt": SINCE_EVER}
+    state: Json = {"startedAt": FIXED_TIME}
     if ends:
-        state = {"terminated": state | {"exitCode": 0, "finishedAt": SINCE_EVER}}
+        state = {"terminated": state | {"exitCode": 0, "finishedAt": FIXED_TIME}}
     else:
         state = {"running": state}
     status = {
         "phase": "Succeeded" if ends else "Running",
-        "startTime": SINCE_EVER,
+        "startTime": FIXED_TIME,
         "containerStatuses": [container | {"state": state, "restartCount": 0}],
         "conditions": [
-            {"type": "Ready", "status": str(not ends), "lastTransitionTime": SINCE_EVER}
+            {"type": "Ready", "status": str(not ends), "lastTransitionTime": FIXED_TIME}
         ],
     }
 
@@ -151,22 +153,22 @@ async def played_node(place: Place, *, ends: bool) -> AsyncIterator[None]:
         name = pod.metadata.name
         with suppress(errors.NotFound):
             if pod.metadata.deletion_timestamp is not None:
-                await place.client.delete(Pod, name, NAMESPACE, grace_period_s=0)
+                await env.client.delete(Pod, name, NAMESPACE, grace_period_s=0)
             elif pod.status.phase == "Pending":
                 patch = {"status": status}
-                await place.client.patch(Pod, name, patch, NAMESPACE, subresource="status")
+                await env.client.patch(Pod, name, patch, NAMESPACE, subresource="status")
 
     async def follow(tasks: asyncio.TaskGroup) -> None:
-        events = place.client.watch(Pod, NAMESPACE, resource_version=since)
+        events = env.client.watch(Pod, NAMESPACE, resource_version=since)
         async with aclosing(events):
             async for event in events:
                 if event.type in ("ADDED", "MODIFIED"):
                     tasks.create_task(play(event.object))
 
     async with asyncio.TaskGroup() as tasks:
-        following = tasks.create_task(follow(tasks))
+        watch_task = tasks.create_task(follow(tasks))
         yield
-        following.cancel()
+        watch_task.cancel()
 
 
 def template(**spec: Any) -> Json:

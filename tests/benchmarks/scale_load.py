@@ -22,13 +22,13 @@ from tests.support.local_cluster import LocalCluster
 
 NAMESPACE = "default"
 PODS_KEY = f"/registry/pods/{NAMESPACE}/"
-LOOK_S = 0.1
-PUTS, TOGETHER = 100, 8
+POLL_S = 0.1
+PUTS, CONCURRENCY = 100, 8
 """Puts per transaction, and concurrent transactions."""
 
 
 @dataclass(frozen=True, slots=True)
-class Used:
+class CpuUsage:
     """A snapshot of the CPU seconds used by each process of a cluster."""
 
     seconds: dict[str, float]
@@ -45,8 +45,8 @@ class Used:
             for name, now_s in self.seconds.items()
         }
         ranked = sorted(spent.items(), key=lambda pair: -pair[1])
-        told = ", ".join(f"{name} {ms:.2f}" for name, ms in ranked if ms >= 0.005)
-        return f"{sum(spent.values()):.2f} ms ({told})"
+        details = ", ".join(f"{name} {ms:.2f}" for name, ms in ranked if ms >= 0.005)
+        return f"{sum(spent.values()):.2f} ms ({details})"
 
 
 def deployment(name: str, replicas: int) -> Json:
@@ -75,7 +75,7 @@ async def rolled_out(client: ObjectsClient, name: str) -> None:
         counts = {status.replicas, status.updated_replicas, status.available_replicas}
         if status.observed_generation == found.metadata.generation and counts == {wanted}:
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
 
 async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
@@ -84,11 +84,11 @@ async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
     tree = {"metadata": {"name": "model"}, "spec": {"containers": [container]}}
     await client.create(Pod, tree, NAMESPACE)
     while (await client.get(Pod, "model", NAMESPACE)).status.phase != "Running":  # noqa: ASYNC110
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
     nodes = [node for node in (await client.list(Node)).items if node.spec.provider_id]
-    authority = spec.pki / "etcd"
+    ca_dir = spec.pki / "etcd"
     name = "apiserver-etcd-client"
-    tls = TlsFiles(authority / "ca.crt", authority / f"{name}.crt", authority / f"{name}.key")
+    tls = TlsFiles(ca_dir / "ca.crt", ca_dir / f"{name}.crt", ca_dir / f"{name}.key")
     async with dial(f"127.0.0.1:{spec.ports['store-1']}", tls) as channel:
         store: Any = pb_grpc.KVStub(channel)
         found = await store.Range(pb.RangeRequest(key=f"{PODS_KEY}model".encode()))
@@ -99,7 +99,7 @@ async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
                 await store.Txn(pb.TxnRequest(success=puts))
 
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(TOGETHER):
+            for _ in range(CONCURRENCY):
                 tasks.create_task(put())
     await client.delete(Pod, "model", NAMESPACE, grace_period_s=0)
 
