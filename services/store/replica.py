@@ -41,17 +41,17 @@ STEP_DOWN_S = 0.5
 """How long a stopping leader waits for its successor; an election would take no longer."""
 
 LAST_WORDS_S = 0.2
-"""For what a removed member has still to tell the others."""
+"""Time for a removed member to flush its last messages before it exits."""
 
 log = get_logger("store")
 
 
 class RemovedFromCluster(Fatal):
-    """The others have let us go: there is nothing left to do."""
+    """The member was removed from the cluster, so the process exits."""
 
 
 class Replica:
-    """One member's part in the cluster."""
+    """One member's Raft node, state machine and storage."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class Replica:
         limits: LogLimits,
         space: Space | None = None,
     ) -> None:
-        """Load what is on the disk. Raises CorruptLog or BrokenSnapshot."""
+        """Load the snapshot and the log. Raises CorruptLog or BrokenSnapshot."""
         self._config = config
         self._owner = owner = origin.owner
         self._directory = directory
@@ -87,7 +87,7 @@ class Replica:
         )
         self.node.engine.may_have_lost_data = origin.may_have_lost_data
         if origin.known_members:
-            self.node.engine.configure((), ())  # until we have learned who counts, we do not
+            self.node.engine.configure((), ())  # not a voter until the membership is replicated
         self.node.membership.on_members = self._on_members
         self.node.membership.begin(self.journal)
         self.transfers = Transfers(
@@ -125,13 +125,15 @@ class Replica:
         return self._space.admits(self.journal.unwritten_bytes + size)
 
     def hand_over(self) -> None:
-        """If we lead, let another member do so: its disk may have space."""
+        """Start a leadership transfer if this is the leader: another member's disk may have
+        space.
+        """
         engine = self.node.engine
         if engine.is_leader and (successor := engine.successor()) is not None:
             engine.transfer(successor)
 
     async def step_down(self) -> None:
-        """If we lead, transfer leadership, so that our exit causes no election."""
+        """Transfer leadership if this is the leader, so that its exit causes no election."""
         engine = self.node.engine
         if engine.is_leader and (successor := engine.successor()) is not None:
             with suppress(TimeoutError):
@@ -143,7 +145,7 @@ class Replica:
         self.node.skip()
 
     async def start(self, tasks: asyncio.TaskGroup) -> Callable[[], None]:
-        """Find the other members and work with them; return what closes our listening socket."""
+        """Connect to the peers and start all tasks; return a function that closes the listener."""
         close = await self.peers.start(
             self._config.peer_listen,
             self.node,
@@ -165,7 +167,7 @@ class Replica:
         return close
 
     async def _publish(self) -> None:
-        """Tell all members what we are called and where clients reach us, unless they know."""
+        """Publish this member's name and client URLs, unless they are up to date."""
         identity = self.store.identity
         while True:
             await self.node.leader_known()
@@ -184,9 +186,10 @@ class Replica:
                 await asyncio.sleep(PUBLISH_AGAIN_S)
 
     async def _end_when_removed(self) -> None:
-        """A member that was removed ends, and will not start again.
+        """Exit once this member is removed, and mark its directory so that it cannot restart.
 
-        Not before others say so, too: perhaps we alone know that it is committed.
+        Waits for a peer to confirm the removal: this may be the only member that knows it is
+        committed.
         """
         await self.node.removed.wait()
         if self.machine.members():
@@ -209,7 +212,7 @@ async def open_replica(
     peers: type[Peers] = Peers,
     space: Space | None = None,
 ) -> Replica:
-    """Find out who we are, and load what we have; raises what explains why that cannot be."""
+    """Determine this member's identity and load its data; errors explain why it cannot start."""
     files = SnapshotFiles(disk, directory / "snapshots", limits)
     origin = await identify(config, directory, files, tls)
     owner = origin.owner

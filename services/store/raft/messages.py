@@ -1,4 +1,4 @@
-"""What members tell each other, and how it is framed: length, then MessagePack."""
+"""The messages between members, and their framing: a length prefix, then MessagePack."""
 
 from collections.abc import Callable
 from struct import Struct
@@ -8,18 +8,18 @@ import msgspec
 from ..core.members import Member
 
 PROTOCOL = 2
-"""Raise it with every change below; members of another protocol are turned away."""
+"""Increment on every change below; peers with another protocol version are rejected."""
 
 FRAME_BYTES_MAX = 64 << 20
 LENGTH = Struct("<I")
 
 
 class _Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Base of every message: an array, its tag first."""
+    """Base class of all messages: encoded as an array with the tag first."""
 
 
 class Hello(_Message, frozen=True, tag=1):
-    """The first message each way."""
+    """The handshake: the first message in each direction."""
 
     protocol: int
     cluster: int
@@ -28,7 +28,7 @@ class Hello(_Message, frozen=True, tag=1):
 
 
 class RequestVote(_Message, frozen=True, tag=2):
-    """A candidate asks for a vote. With `is_trial` it is a PreVote, which changes no term."""
+    """A candidate's vote request. With `is_pre_vote` it is a PreVote, which changes no term."""
 
     term: int
     last_index: int
@@ -57,7 +57,9 @@ class Append(_Message, frozen=True, tag=4):
 
 
 class Ack(_Message, frozen=True, tag=5):
-    """Everything before `next_index` is durable here; or, refused, where to go on instead."""
+    """AppendEntries response: entries before `next_index` are durable; on failure, retry
+    from it.
+    """
 
     term: int
     next_index: int
@@ -66,14 +68,14 @@ class Ack(_Message, frozen=True, tag=5):
 
 
 class Heard(_Message, frozen=True, tag=6):
-    """You are still my leader, as of this round; durability follows."""
+    """Confirms the leader for a ReadIndex round without waiting for fsync; an Ack follows."""
 
     term: int
     read_round: int
 
 
 class SnapshotChunk(_Message, frozen=True, tag=7):
-    """A piece of the leader's snapshot."""
+    """A chunk of the leader's snapshot."""
 
     term: int
     index: int
@@ -83,7 +85,7 @@ class SnapshotChunk(_Message, frozen=True, tag=7):
 
 
 class SnapshotWanted(_Message, frozen=True, tag=8):
-    """The next piece, please."""
+    """A follower's request for the snapshot chunk at `offset`."""
 
     term: int
     index: int
@@ -91,17 +93,17 @@ class SnapshotWanted(_Message, frozen=True, tag=8):
 
 
 class Propose(_Message, frozen=True, tag=9):
-    """Replicate this, if you are the leader in this term."""
+    """A proposal forwarded to the leader; valid only in `term`."""
 
     term: int
     sequence: int
     command: bytes
     is_change: bool = False
-    """It changes the members."""
+    """The command is a membership change."""
 
 
 class Refused(_Message, frozen=True, tag=10):
-    """A proposal was not taken, and never will be."""
+    """The leader rejected a proposal; it will never be committed."""
 
     sequence: int
     is_overload: bool
@@ -110,32 +112,32 @@ class Refused(_Message, frozen=True, tag=10):
 
 
 class AskIndex(_Message, frozen=True, tag=11):
-    """ReadIndex: a follower asks for the index that it must apply before it reads."""
+    """ReadIndex: a follower requests the index that it must apply before it reads."""
 
     sequence: int
 
 
 class Index(_Message, frozen=True, tag=12):
-    """The answer to `AskIndex`."""
+    """The response to `ReadIndexRequest`."""
 
     sequence: int
     index: int
 
 
 class StandNow(_Message, frozen=True, tag=13):
-    """TimeoutNow: the leader tells a follower to start an election."""
+    """Leadership transfer: makes a follower start an election immediately."""
 
     term: int
 
 
 class AskMembers(_Message, frozen=True, tag=14):
-    """Who are you all? From who wants to join, or to whoever calls and is not known."""
+    """Requests the member list; sent by a joining member, or to an unknown inbound peer."""
 
     protocol: int
 
 
 class MembersAre(_Message, frozen=True, tag=15):
-    """The answer."""
+    """The response to `MembersRequest`."""
 
     cluster: int
     members: tuple[Member, ...]
@@ -143,7 +145,7 @@ class MembersAre(_Message, frozen=True, tag=15):
 
 
 class Removed(_Message, frozen=True, tag=16):
-    """The answer to the hello of a member that is none any more."""
+    """The response to the Hello of a removed member."""
 
 
 Message = (
@@ -173,23 +175,23 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 class MalformedFrame(Exception):
-    """A peer sent what no member sends."""
+    """A peer sent a frame that is too large or cannot be decoded."""
 
 
 def encode(message: Message) -> bytes:
-    """Return a whole frame."""
+    """Encode a message as a length-prefixed frame."""
     payload = _encoder.encode(message)
     return LENGTH.pack(len(payload)) + payload
 
 
 class Frames:
-    """Cuts a stream of bytes into messages."""
+    """Splits a byte stream into messages."""
 
     def __init__(self) -> None:
         self._rest = b""
 
     def feed(self, data: bytes) -> list[Message]:
-        """Return the messages that are complete now; MalformedFrame for what is none."""
+        """Add data and return the complete messages; raise MalformedFrame for a bad frame."""
         data = self._rest + data if self._rest else data
         view = memoryview(data)
         at, found = 0, []

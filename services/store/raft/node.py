@@ -1,12 +1,12 @@
-"""A member at work: proposals, reads and applying, on top of the engine.
+"""A running Raft member: proposals, reads and applying entries, on top of the engine.
 
-Any member takes requests; followers pass them to the leader. A command is tagged with the member
-that waits for it and a number of its own, and *every* member applies it: so the one that waits
-finds the outcome in its own state, and a command that came twice is never sent twice.
+Any member accepts requests; followers forward them to the leader. A command is tagged with its
+proposing member and a sequence number, and *every* member applies it. The proposer therefore gets
+the outcome from its own state, and a command is never resent while it could still commit.
 
-A proposal ends in one of three ways: with its outcome; refused for certain, then it is tried
-again until its deadline; or unknown at the deadline. It is refused for certain when the leader
-says so, or when an entry of a later term is applied here: the old leader's log holds it no more.
+A proposal ends with its outcome, with a definite rejection (it is then retried until its deadline),
+or as unknown at the deadline. A rejection is definite when the leader reports it, or when an entry
+of a later term is applied here, since the old leader's entry can no longer commit.
 """
 
 import asyncio
@@ -35,39 +35,41 @@ from .messages import AskIndex, Index, Message, Propose, Refused, SnapshotChunk,
 from .reads import Reads
 
 PROPOSE_S = 5.0
-"""Longer than an election, as etcd's."""
+"""The proposal timeout; longer than an election, as in etcd."""
 
 QUEUE_MAX = 10_000
-"""Proposals that wait here; beyond, clients are told to slow down."""
+"""Maximum pending proposals; further ones fail with TooManyRequests."""
 
 TURN_COMMANDS = 32
-"""Applied before the loop turns: their answers go out, and while clients read those and ask again,
-the next are applied."""
+"""Commands applied per event loop iteration, so that their responses go out and clients can prepare
+new requests while the next commands are applied.
+"""
 
 BATCH_COMMANDS = TURN_COMMANDS
 BATCH_BYTES = 1 << 20
-"""One Raft entry, unless a single command is larger."""
+"""Maximum size of one Raft entry, unless a single command is larger."""
 
 COMMIT_NOTICE_S = 0.005
-"""In a stream of writes a commit index waits this long for the next AppendEntries to carry it,
-before it gets a message of its own. A follower whose client waits for a write is told at once."""
+"""Under steady writes, how long a commit index waits for the next AppendEntries before it is sent
+on its own. A follower whose client is waiting for a write gets it immediately.
+"""
 
 RETRY_S = 0.05
-"""Wait for a better leader at most so long before asking again."""
+"""Maximum wait for a leader change before a rejected proposal is retried."""
 
 TRANSFER_S = 3.0
-"""Longer than two elections."""
+"""The leadership transfer timeout; longer than two elections."""
 
 EXPIRE_S = 0.25
-"""How late a deadline may be noticed."""
+"""Interval of deadline checks."""
 
 LEADERLESS_S = 3.0
-"""Long enough for two elections that nobody wins."""
+"""Long enough for two elections without a winner."""
 
 Outcome = TypeVar("Outcome")
 
 REGULAR = b"\0"
-"""pysyncobj's mark of a command that is applied; its own entries have others."""
+"""pysyncobj's prefix for a regular command; its internal entries use others."""
 
 
 class Node(Generic[Outcome]):
@@ -102,9 +104,9 @@ class Node(Generic[Outcome]):
         self._machine = machine
         self._clock = clock
         self.leader_changes = 0
-        self._sequence = rng.getrandbits(31) << 32  # never one of an earlier life
+        self._sequence = rng.getrandbits(31) << 32  # must not repeat after a restart
         self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._wake)
-        # Who waits (for None: refused for certain), since which term, and until when in seconds.
+        # By sequence: the future (None means rejected), the proposal's term, and its deadline.
         self._pending: dict[int, tuple[asyncio.Future[Outcome | None], int, float]] = {}
         self._queue: list[tuple[str, int, bytes]] = []
         self._encoder = msgspec.msgpack.Encoder()
@@ -117,18 +119,18 @@ class Node(Generic[Outcome]):
         self._applied_term = 0
         self._changes: dict[asyncio.Future[bool], None] = {}
         journal.on_synced = self._on_synced
-        self._work.set()  # perhaps the log knows what is committed
+        self._work.set()  # the log may hold a persisted commit index
 
     def _wake(self) -> None:
         self._work.set()
 
     async def run(self) -> None:
-        """Replicate, confirm reads and apply, for ever."""
+        """Replicate, confirm reads and apply entries, until cancelled."""
         while True:
             await self._work.wait()
             self._work.clear()
             self._flush()
-            if self.engine.is_alone:  # else our messages to the others go out before
+            if self.engine.is_alone:  # with peers, send to them before syncing
                 self._journal.write_inline()
             self._reads.begin()
             self._apply()
@@ -136,7 +138,9 @@ class Node(Generic[Outcome]):
             await asyncio.sleep(0)
 
     def _tell_commit(self) -> None:
-        """Tell the followers a new commit index: at once, unless the last one was just now."""
+        """Send followers a new commit index: immediately, unless the last commit was very
+        recent.
+        """
         if self._noticed_index == self.engine.commit_index or not self.engine.has_followers:
             return
         before_s, self._committed_s = self._committed_s, self._clock.monotonic_s()
@@ -147,7 +151,7 @@ class Node(Generic[Outcome]):
             self._notice_due.set()
 
     async def run_commit_notices(self) -> None:
-        """Send the commit indexes that `_tell_commit` has put off, for ever."""
+        """Send the commit indexes that `_notify_commit` has deferred, until cancelled."""
         while True:
             await self._notice_due.wait()
             await asyncio.sleep(COMMIT_NOTICE_S)
@@ -155,26 +159,25 @@ class Node(Generic[Outcome]):
             self.engine.send_commit()
 
     async def run_clock(self) -> None:
-        """Tell the engine the time, for ever."""
+        """Tick the engine and expire deadlines, until cancelled."""
         while True:
             await asyncio.sleep(min(self.engine.tick(), EXPIRE_S))
             now_s = self._clock.monotonic_s()
             self._expire(now_s)
             self._reads.tick(now_s)
             if self._queue or self._changes_queued:
-                self._work.set()  # perhaps nobody took over from us
+                self._work.set()  # a leadership transfer may have timed out
 
     # Proposals.
 
     async def propose(
         self, command: bytes, *, only_here: bool = False, is_change: bool = False
     ) -> Outcome:
-        """Replicate a command; return its outcome here.
+        """Replicate a command and return the outcome of applying it on this member.
 
-        With `only_here` it is not passed on, nor tried again: it is for this leader to say.
-        `is_change` says that it changes the members: it waits for earlier changes.
-        Raises NoLeader or TooManyRequests when it certainly did not and will not happen, TimedOut
-        when that is unknown.
+        With `leader_only` it is neither forwarded nor retried. `is_change` marks a membership
+        change, which waits for earlier ones. Raises NoLeader or TooManyRequests if the command will
+        never be applied, and TimedOut if that is unknown.
         """
         if len(self._pending) + len(self._changes) >= QUEUE_MAX:
             raise TooManyRequests
@@ -182,7 +185,7 @@ class Node(Generic[Outcome]):
         while not only_here or self.engine.is_leader:
             if self.engine.leader is None and not await self._leader_changes(deadline_s):
                 raise NoLeader
-            self._sequence += 1  # a new one each time: a late refusal means the old one
+            self._sequence += 1  # new on each attempt, so that a late rejection is ignored
             sequence = self._sequence
             done: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
             self._pending[sequence] = (done, self.engine.term, deadline_s)
@@ -203,17 +206,17 @@ class Node(Generic[Outcome]):
 
     @property
     def pending(self) -> int:
-        """How many proposals wait here for their outcome."""
+        """The number of proposals waiting for their outcome."""
         return len(self._pending)
 
     async def leader_known(self) -> None:
-        """Wait until somebody leads."""
+        """Wait until a leader is known."""
         while self.engine.leader is None:
             self._leader_changed.clear()
             await self._leader_changed.wait()
 
     async def leader_lost(self) -> None:
-        """Wait until nobody has led for longer than an election takes."""
+        """Wait until there has been no leader for longer than an election takes."""
         while True:
             await self.leader_known()
             self._leader_gone.clear()
@@ -225,7 +228,7 @@ class Node(Generic[Outcome]):
                 return
 
     async def _leader_changes(self, deadline_s: float) -> bool:
-        """Wait for another leader; say whether there was one in time."""
+        """Wait for a new leader; return False if the deadline passes first."""
         loop = asyncio.get_running_loop()
         change: asyncio.Future[bool] = loop.create_future()
         self._changes[change] = None
@@ -238,7 +241,7 @@ class Node(Generic[Outcome]):
             del self._changes[change]
 
     def _offer(self, sequence: int, command: bytes, is_change: bool) -> None:
-        """Queue a proposal here, or pass it to the leader."""
+        """Queue a proposal if this member is the leader, else forward it."""
         if self.engine.is_leader:
             self._take(self.name, sequence, command, is_change)
             return
@@ -267,10 +270,10 @@ class Node(Generic[Outcome]):
             self._peers.send(origin, Refused(sequence, is_overload=False, is_not_ready=True))
 
     def _gives_way(self) -> bool:
-        """Let somebody else lead, who then lets us go; say whether anybody can.
+        """Start a leadership transfer before our own removal; return whether there is a successor.
 
-        When a leader goes, it may take with it that this is committed: with two members, the
-        other would wait for it for ever.
+        A leader that removes itself may be the only member to know that the change is committed. In
+        a two-member cluster the other member would then wait forever.
         """
         if self.engine.transferee is None:
             successor = self.engine.successor()
@@ -299,7 +302,7 @@ class Node(Generic[Outcome]):
         self._take(peer, proposal.sequence, proposal.command, proposal.is_change)
 
     def _flush(self) -> None:
-        """Make entries of what is queued, unless the disk is busy: then more will gather."""
+        """Append queued proposals as entries; while the disk is busy, let them accumulate."""
         if not self.membership.may_append():
             return
         if self._changes_queued and self.membership.may_change():
@@ -319,7 +322,7 @@ class Node(Generic[Outcome]):
             self.engine.append(REGULAR + self._encoder.encode(batch))
 
     def now_ms(self) -> int:
-        """Return the time by which leases are judged while we lead."""
+        """Return the clock that lease deadlines use while this member is the leader."""
         return int(self._clock.monotonic_s() * 1_000)
 
     def _on_synced(self) -> None:
@@ -345,7 +348,7 @@ class Node(Generic[Outcome]):
             self._work.set()
 
     def _apply_entry(self, command: bytes, index: int, term: int) -> int:
-        """Do what one entry says; return for how many commands to count it."""
+        """Apply one entry; return the number of commands that it counts as."""
         if term > self._applied_term:
             self._begin_term(term)
         kind, commands = command[:1], 1
@@ -375,7 +378,7 @@ class Node(Generic[Outcome]):
             self._refuse(sequence)
 
     def skip(self) -> None:
-        """A snapshot took us further: what became of entries that it covers is unknown."""
+        """Handle an installed snapshot: the outcome of pending proposals is now unknown."""
         self._members = self._machine.members()
         self.membership.replaced()
         pending, self._pending = self._pending, {}
@@ -386,7 +389,7 @@ class Node(Generic[Outcome]):
         self._work.set()
 
     async def move_leader(self, peer: str) -> None:
-        """Let another member lead; returns when it does. Raises NotLeader or TransferTimedOut."""
+        """Transfer leadership and wait for it. Raises NotLeader or TransferTimedOut."""
         if not self.engine.is_leader:
             raise NotLeader
         if peer == self.name:
@@ -398,19 +401,19 @@ class Node(Generic[Outcome]):
                 raise TransferTimedOut
 
     def read_barrier(self) -> Coroutine[Any, Any, None]:
-        """Wait until our state holds everything that was committed when this was called."""
+        """Wait until everything committed before this call has been applied locally."""
         return self._reads.barrier()
 
     def _expire(self, now_s: float) -> None:
-        """End what has waited too long: whether a proposal happens is unknown then."""
+        """Fail proposals past their deadline with TimedOut; their outcome is unknown."""
         for done, _, deadline_s in self._pending.values():
             if deadline_s <= now_s and not done.done():
                 done.set_exception(TimedOut())
 
-    # What the engine and the peers tell us.
+    # Callbacks from the engine and the peers.
 
     def on_leader(self) -> None:
-        """Lead, follow another, or wait."""
+        """Handle a leader change: reject queued proposals if deposed, and wake waiters."""
         if not self.engine.is_leader:
             queue, self._queue = self._queue + self._changes_queued, []
             self._changes_queued = []
@@ -432,14 +435,13 @@ class Node(Generic[Outcome]):
         self._work.set()
 
     def on_round(self, round: int) -> None:
-        """A majority confirmed us."""
         self._reads.on_round(round)
 
     def on_commit(self) -> None:
-        """There is something to apply.
+        """Schedule the newly committed entries to be applied.
 
-        That a change is committed is noted before anybody hears it from us: who goes with it may
-        be the only other one that knows.
+        A committed membership change is persisted before this member announces it, because the
+        removed member may be the only other one that knows.
         """
         change = self.membership.newest_up_to(self.engine.commit_index)
         if change > self._journal.committed_index:
@@ -447,29 +449,26 @@ class Node(Generic[Outcome]):
         self._work.set()
 
     def on_stored(self, entries: list[Entry]) -> None:
-        """Our leader's entries are in our log."""
         self.membership.stored(entries)
 
     def on_snapshot_needed(self, peer: str) -> None:
-        """Help a peer that is too far behind."""
         self.snapshots.needed(peer)
 
     def on_connected(self, peer: str) -> None:
-        """A peer can be reached."""
         self.engine.on_connected(peer)
 
     def on_removed(self) -> None:
-        """Others say that we are a member no more."""
+        """Record that a peer has reported this member's removal."""
         self.removed.set()
         self.told_removed.set()
 
     def on_disconnected(self, peer: str) -> None:
-        """A peer cannot be reached; answers of our leader may be lost."""
+        """Restart the ReadIndex round if the peer was the leader: its response may be lost."""
         if peer == self.engine.leader:
             self._reads.restart()
 
     def on_message(self, peer: str, message: Message) -> None:
-        """A peer said something."""
+        """Dispatch a peer's message."""
         match message:
             case Propose():
                 self._on_propose(peer, message)

@@ -1,8 +1,7 @@
 """Connections between the members: one for each pair, opened by the one whose ID sorts last.
 
-A peer proves its name with its certificate, when there are certificates. Who the members are
-changes with time: who is none any more is told so, and cut off. A connection that takes
-nothing in is cut, and everything lost with it is repaired by the protocol above.
+With TLS, a peer is authenticated by its certificate. A removed member is notified and disconnected.
+A connection whose peer stops reading is aborted; Raft recovers the lost messages.
 """
 
 import asyncio
@@ -39,24 +38,26 @@ from .messages import (
 )
 
 CONNECT_S = 2.0
-"""How long opening a connection, and its first message, may take."""
+"""Timeout for opening a connection, and for its first message."""
 
 ASK_S = 2.0
-"""How often a member that knows of no leader asks who the members are."""
+"""Interval at which a member without a leader requests the member list."""
 
 REDIAL_S = 0.1
-"""How often an absent peer is tried: far below an election."""
+"""Interval between reconnection attempts; far shorter than an election timeout."""
 
 SILENT_S = 3
-"""A connection ends when the peer acknowledges nothing, or its receive window is full, for so long.
-Otherwise a peer that vanished would count as connected, and TCP's backoff would outlast a partition
-by minutes."""
+"""A connection is closed after this long without a TCP ACK, or with a full receive window.
+
+Otherwise a vanished peer would count as connected, and TCP's backoff would outlast a partition by
+minutes.
+"""
 
 OVERLAP_S = 1.0
 """A replaced connection is read this much longer, so that no forwarded write is lost."""
 
 UNSENT_BYTES_MAX = 64 << 20
-"""What may wait for one peer; beyond, it is cut off and catches up later."""
+"""Maximum send buffer per peer; beyond it the peer is disconnected and catches up later."""
 
 READ_BYTES = 256 << 10
 
@@ -64,27 +65,27 @@ log = get_logger("peers")
 
 
 class Listener(Protocol):
-    """Who is told; its exceptions end the process."""
+    """Receives peer events. An exception in a callback is fatal to the process."""
 
     def on_connected(self, peer: str) -> None:
-        """Messages reach this peer now."""
+        """Handle a new connection to a peer."""
 
     def on_disconnected(self, peer: str) -> None:
-        """They no longer do; some that were sent may be lost."""
+        """Handle a lost connection; messages in flight may be lost."""
 
     def on_message(self, peer: str, message: Message) -> None:
-        """A peer said something."""
+        """Handle a peer's message."""
 
     def on_removed(self) -> None:
-        """The others say that we are a member no more."""
+        """Handle a peer's report that this member has been removed."""
 
 
 class Peers:
-    """The other members of the cluster, by what they are called in Raft."""
+    """Connections to the other members, keyed by Raft name."""
 
     def __init__(self, id: str, name: str, cluster: int, tls: TlsFiles | None) -> None:
         self.accepts: Callable[[Message], bool] = lambda message: True
-        """Other messages are dropped."""
+        """A filter for incoming messages; rejected ones are dropped."""
         self.configured: Mapping[str, str] = {}
         """The addresses in --initial-cluster, by name."""
         self._id = id
@@ -102,15 +103,15 @@ class Peers:
         self._tasks: asyncio.TaskGroup | None = None
 
     def be(self, members: tuple[Member, ...]) -> None:
-        """From now on the members are these, as far as we have applied what happened."""
+        """Set the members from the local Raft state."""
         self._members = members
         self._know()
 
     def meet(self, members: tuple[Member, ...]) -> None:
-        """Call and hear these, too: others say that they are members, or will be told otherwise.
+        """Also connect to these members, as reported by a peer, until they are known to be removed.
 
-        Whoever learns the history from before it was added, or from while it was away, finds
-        members in it that are long gone, and not yet those that could tell it the rest.
+        A member that replays history from before it joined, or from its downtime, sees members that
+        were removed long ago, and not yet the ones that could send it the rest.
         """
         self._met = {**self._met, **{it.id: it for it in members}}
         self._know()
@@ -125,7 +126,7 @@ class Peers:
         self._dial()
 
     def _dial(self) -> None:
-        """Call whom we must."""
+        """Start or cancel dial tasks so that every peer with a lower ID has one."""
         if self._tasks is None:
             return
         for peer in [peer for peer in self._dialing if peer not in self._known]:
@@ -135,7 +136,7 @@ class Peers:
                 self._dialing[peer] = self._tasks.create_task(self._keep_dialing(peer))
 
     def _addresses(self, member: Member) -> list[str]:
-        """Return where a member may be: while we catch up, our state may have an old address."""
+        """Return a member's possible addresses; the local state may be stale while catching up."""
         told = address(self._met.get(member.id, member))
         return list(dict.fromkeys([address(member), told, self.configured.get(member.name, told)]))
 
@@ -146,7 +147,7 @@ class Peers:
         tasks: asyncio.TaskGroup,
         removed: Callable[[], tuple[int, ...]],
     ) -> Callable[[], None]:
-        """Listen, and call whom we must; return what closes the listening socket."""
+        """Start listening and dialing; return a function that closes the listening socket."""
         self._listener = listener
         self._removed = removed
         self._tasks = tasks
@@ -171,9 +172,9 @@ class Peers:
         return server.close
 
     async def _keep_asking(self) -> None:
-        """While nobody leads us, and we nobody: others may know of members that we do not know.
+        """While there is no Raft traffic, poll the peers for the member list.
 
-        Or we were removed, and nobody calls us any more.
+        This discovers unknown members, and this member's own removal, after which no peer dials it.
         """
         assert self._listener is not None
         while True:
@@ -181,14 +182,17 @@ class Peers:
             if asyncio.get_running_loop().time() - self._led_s < ASK_S:
                 continue
             for writer in self._writers.values():
-                _write(writer, self._hello)  # or we never see that a peer is gone
+                _write(writer, self._hello)  # a write detects a dead peer
             for at in dict.fromkeys(chain(*map(self._addresses, self._known.values()))):
                 answer = await ask_members((at,), self._tls)
                 if answer is not None and self._learn(answer):
                     return
 
     def send(self, peer: str, message: Message) -> bool:
-        """Send if connected; say whether it was. Sent does not mean received."""
+        """Send if connected, and return whether the peer was connected.
+
+        Delivery is not guaranteed.
+        """
         writer = self._writers.get(peer)
         if writer is None or writer.is_closing():
             return False
@@ -200,7 +204,7 @@ class Peers:
         return True
 
     def is_connected(self, peer: str) -> bool:
-        """Say whether messages reach a peer, as far as we know."""
+        """Return whether there is a connection to a peer."""
         return peer in self._writers
 
     async def _keep_dialing(self, peer: str) -> None:
@@ -231,7 +235,9 @@ class Peers:
             await asyncio.sleep(REDIAL_S)
 
     async def _is_outdated(self, talk: asyncio.Task[bool], version: object) -> bool:
-        """Wait until a connection ends, or our TLS files change: then another must replace it."""
+        """Wait until a connection ends or the TLS files change; return True if it must be
+        replaced.
+        """
         tls = self._client_tls
         while not talk.done() and version == (tls and tls.version()):
             await asyncio.wait([talk], timeout=CHECK_S if tls else None)
@@ -240,7 +246,7 @@ class Peers:
     async def _talk(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, dialed: str | None
     ) -> bool:
-        """Serve a connection until it ends; return whether it led to a member."""
+        """Serve a connection until it ends; return whether the peer was a member."""
         peer = None
         try:
             end_when_unacknowledged(writer.transport, SILENT_S, probes=True)
@@ -278,9 +284,10 @@ class Peers:
         writer: asyncio.StreamWriter,
         frames: Frames,
     ) -> None:
-        """Ask a caller that we do not know who belongs to its cluster, if that is ours.
+        """Request the member list from an unknown inbound peer of the same cluster.
 
-        It may have come after those that we know, and they be gone before they told us.
+        The peer may have joined recently, and the known members may have left before replicating
+        that.
         """
         if (first.protocol, first.cluster) != (self._hello.protocol, self._hello.cluster):
             return
@@ -293,7 +300,7 @@ class Peers:
                         raise _Stranger("it has told us who belongs to us")
 
     def _learn(self, answer: MembersAre) -> bool:
-        """Take what a peer says of the members; say whether we were removed."""
+        """Merge a peer's member list; return whether this member has been removed."""
         if answer.cluster != self._hello.cluster:
             return False
         if int(self._id, 16) in answer.removed:
@@ -326,7 +333,7 @@ class Peers:
         return first.id
 
     def _answer(self, first: Message | None) -> Message | None:
-        """Return what somebody is told who is no member, or not yet."""
+        """Return the final response for a non-member's first message, or None."""
         if isinstance(first, AskMembers):
             return self._members_are()
         if isinstance(first, Hello) and first.cluster == self._hello.cluster:
@@ -363,7 +370,7 @@ class Peers:
             _write(writer, self._members_are())
         elif self._writers.get(peer) is writer or (
             isinstance(message, Propose | Refused) and peer in self._writers
-        ):  # nothing else of a superseded connection counts: it is sent again
+        ):  # other messages on a replaced connection are ignored: they are resent
             if isinstance(message, Append | Heard) or (
                 isinstance(message, Ack) and message.is_success
             ):
@@ -373,21 +380,21 @@ class Peers:
 
 
 class _Broken(Exception):
-    """A connection ended. Not an OSError: the listener's own must not be taken for one."""
+    """A connection ended. Not an OSError, to keep it distinct from the listener's errors."""
 
 
 class _Stranger(Exception):
-    """Whoever is connected is not a member of ours."""
+    """The remote end is not a member of this cluster."""
 
 
 def _write(writer: asyncio.StreamWriter, message: Message) -> None:
-    """Send unless the connection has closed: uvloop would raise. Its reader sees the end."""
+    """Send unless the connection has closed, where uvloop would raise. The reader gets EOF."""
     if not writer.is_closing():
         writer.write(messages.encode(message))
 
 
 async def _send_last(writer: asyncio.StreamWriter, message: Message) -> None:
-    """Send a message, and end the connection when it has gone out."""
+    """Send a message, flush it and close the connection."""
     _write(writer, message)
     with suppress(OSError, ssl.SSLError):
         async with asyncio.timeout(CONNECT_S):
@@ -397,7 +404,7 @@ async def _send_last(writer: asyncio.StreamWriter, message: Message) -> None:
 
 
 async def _some(reader: asyncio.StreamReader, frames: Frames) -> list[Message]:
-    """Return at least one message; nothing at the end of the stream."""
+    """Read at least one message; return an empty list at EOF."""
     while True:
         try:
             data = await reader.read(READ_BYTES)
@@ -424,7 +431,7 @@ def _names(certificate: Mapping[str, object] | None) -> set[str]:
 
 
 async def ask_members(addresses: Iterable[str], tls: TlsFiles | None) -> MembersAre | None:
-    """Return what the first that answers says; None if nobody does."""
+    """Return the member list from the first address that responds, or None."""
     _, client_tls = _contexts(tls)
     for at in addresses:
         host, _, port = at.rpartition(":")
@@ -446,7 +453,7 @@ async def ask_members(addresses: Iterable[str], tls: TlsFiles | None) -> Members
 
 
 async def _all(reader: asyncio.StreamReader) -> list[Message]:
-    """Return everything up to the end of the stream."""
+    """Read all messages until EOF."""
     frames, found = Frames(), []
     while more := await _some(reader, frames):
         found += more

@@ -1,7 +1,7 @@
 """Linearizable reads by ReadIndex: a quorum confirms the leader, then we apply up to its commit.
 
-All reads that arrive while a round is under way share the next one. A follower asks its leader
-how far it must be. A round whose answers are lost, or that belongs to another term, begins anew.
+All reads that arrive during a round share the next one. A follower requests the read index from the
+leader. A round is restarted if its responses are lost or the term changes.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from .messages import AskIndex, Index, Send
 
 READ_S = 5.0
 ASK_AGAIN_S = 0.3
-"""An unanswered read index was lost: ask again."""
+"""A round with no response for this long is restarted."""
 
 Waiter = asyncio.Future[None]
 
@@ -35,7 +35,7 @@ class _Round:
 
 
 class Reads:
-    """The reads of one member, and those that followers ask it about."""
+    """One member's pending reads, and the ReadIndex requests from its followers."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class Reads:
         self._behind: list[tuple[int, list[Waiter]]] = []
 
     async def barrier(self) -> None:
-        """Return when our state holds everything that was committed when this was called."""
+        """Wait until everything committed before this call has been applied locally."""
         engine = self._engine
         if engine.is_alone and engine.may_read and engine.applied_index == engine.commit_index:
             return
@@ -71,7 +71,7 @@ class Reads:
             del self._deadlines[waiter]
 
     def tick(self, now_s: float) -> None:
-        """End what has waited too long, and ask again what nobody answers."""
+        """Fail reads past their deadline, and restart a stalled round."""
         for waiter, deadline_s in self._deadlines.items():
             if deadline_s <= now_s and not waiter.done():
                 waiter.set_exception(TimedOut() if self._engine.leader else NoLeader())
@@ -79,7 +79,7 @@ class Reads:
             self.restart()
 
     def begin(self) -> None:
-        """Begin a round, if there is none and somebody waits for one."""
+        """Start a round if reads are waiting and none is running."""
         if self._round is not None:
             return
         self._waiting = [waiter for waiter in self._waiting if not waiter.done()]
@@ -100,13 +100,13 @@ class Reads:
                 self._waiting = []
 
     def on_ask(self, peer: str, ask: AskIndex) -> None:
-        """A follower wants to know how far it must be."""
+        """Queue a follower's ReadIndex request."""
         if self._engine.is_leader:
             self._remote.append((peer, ask.sequence))
             self._wake()
 
     def on_round(self, round: int) -> None:
-        """A majority confirmed us: the reads of this round may be answered."""
+        """Complete a round that a quorum has confirmed."""
         if self._round is None or self._round.number > round or not self._engine.is_leader:
             return
         for peer, sequence in self._round.remote:
@@ -114,23 +114,23 @@ class Reads:
         self._confirm(self._round.index)
 
     def on_index(self, message: Index) -> None:
-        """Our leader says how far we must be."""
+        """Complete a round with the read index from the leader."""
         if self._round is not None and self._round.number == message.sequence:
             self._confirm(message.index)
 
     def forget_remote(self) -> None:
-        """We do not lead: whoever asked us asks another."""
+        """Drop the followers' requests after losing leadership; they retry with the new leader."""
         self._remote = []
 
     def restart(self) -> None:
-        """Begin an unfinished round anew: its answers are lost, or come from another term."""
+        """Restart an unfinished round whose responses are lost or from another term."""
         if self._round is not None:
             self._waiting += self._round.waiters
             self._round = None
             self._wake()
 
     def applied(self) -> None:
-        """More is applied: let those go on who waited for it."""
+        """Release the reads whose read index has been applied."""
         applied = self._engine.applied_index
         still = []
         for index, waiters in self._behind:

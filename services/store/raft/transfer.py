@@ -1,7 +1,8 @@
-"""Snapshots between members, and when to take one.
+"""Snapshot transfer between members, and the decision when to take a snapshot.
 
-The follower drives: it asks for the piece it lacks, so a lost piece or a leader that starts over
-costs nothing. What has arrived whole is checked and decoded in a thread before it counts.
+The follower drives the transfer by requesting the next chunk, so a lost chunk or a restart by the
+leader costs nothing. A complete snapshot is verified and decoded in a thread before it is
+installed.
 """
 
 import asyncio
@@ -24,8 +25,10 @@ from .journal import Journal
 from .messages import Send, SnapshotChunk, SnapshotWanted
 
 AGAIN_S = 1.0
-"""A member that has asked for no piece for so long is offered the beginning again: every append
-finds that it needs a snapshot, also while it gets one, or installs it."""
+"""Minimum time after the last chunk before a transfer is restarted.
+
+Every append reports that the peer needs a snapshot, even while it is receiving or installing one.
+"""
 
 POSTPONED_S = 10.0
 """A snapshot that did not fit on the disk is not tried again for this long."""
@@ -36,13 +39,13 @@ log = get_logger("snapshots")
 @dataclass(slots=True)
 class _Incoming:
     index: int
-    term: int  # of the leader that sends: another one's bytes differ
+    term: int  # the sending leader's term: another leader's snapshot has different bytes
     file: File
     received: int = 0
 
 
 class Transfers:
-    """Keeps the log short, and helps members that are far behind."""
+    """Takes snapshots to compact the log, and sends them to lagging members."""
 
     def __init__(
         self,
@@ -75,7 +78,7 @@ class Transfers:
         self._wake = asyncio.Event()
 
     def needed(self, peer: str) -> None:
-        """Begin at the beginning; a peer that has some of it asks for the rest."""
+        """Send a peer the first chunk; a peer with a partial snapshot requests the rest."""
         now_s = asyncio.get_running_loop().time()
         if now_s - self._sent_s.get(peer, float("-inf")) < AGAIN_S:
             return
@@ -84,7 +87,7 @@ class Transfers:
         self._send_chunk(peer, newest, 0)
 
     def on_message(self, peer: str, message: SnapshotChunk | SnapshotWanted) -> None:
-        """A peer sends or asks for a piece."""
+        """Handle a peer's snapshot chunk or chunk request."""
         if isinstance(message, SnapshotChunk):
             self._on_chunk(peer, message)
             return
@@ -101,7 +104,7 @@ class Transfers:
             total = disk.size(snapshot.path)
             data = disk.read(snapshot.path, offset, self._limits.chunk_bytes)
         except FileNotFoundError:
-            return  # a newer one replaces it at this moment; the peer is helped with that
+            return  # a newer snapshot is replacing it and will be sent instead
         self._send(peer, SnapshotChunk(self._engine.term, snapshot.index, offset, total, data))
 
     def _on_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
@@ -122,7 +125,7 @@ class Transfers:
                 incoming.file.write(chunk.data)
             incoming.received += len(chunk.data)
         elif chunk.offset:
-            return  # an answer to an older question
+            return  # a response to an earlier request
         if incoming.received < chunk.total_bytes:
             self._send(peer, SnapshotWanted(engine.term, chunk.index, incoming.received))
             return
@@ -141,13 +144,13 @@ class Transfers:
         return self._incoming
 
     def applied(self, size_bytes: int) -> None:
-        """Entries were applied: perhaps the log is long enough for a snapshot."""
+        """Count applied bytes, and trigger a snapshot if the log is long enough."""
         self._applied_bytes += size_bytes
         if self._is_long():
             self._wake.set()
 
     async def take(self) -> SnapshotFile:
-        """Take a snapshot of all that is applied, and shorten the log. Raises DiskFull."""
+        """Snapshot the applied state and compact the log. Raises DiskFull."""
         taken: asyncio.Future[SnapshotFile] = asyncio.get_running_loop().create_future()
         self._asked.append(taken)
         self._wake.set()
@@ -168,7 +171,7 @@ class Transfers:
         self._newest_bytes = 0 if newest is None else self._files.disk.size(newest.path)
 
     async def run(self) -> None:
-        """Take and install snapshots, one at a time, for ever."""
+        """Take and install snapshots, one at a time, until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -238,18 +241,20 @@ class Transfers:
         log.info("snapshot installed", index=head.index, revision=head.revision)
 
     def _has(self, peer: str, head: Head) -> bool:
-        """Say whether we need no snapshot any more: the log brought us as far in the meantime."""
+        """Return whether the log has reached the snapshot's index meanwhile, making it
+        redundant.
+        """
         engine = self._engine
         if engine.commit_index >= head.index:
-            engine.acknowledge_committed(peer)  # perhaps we have even forgotten that entry
+            engine.acknowledge_committed(peer)  # that entry may even be compacted
             return True
         if self._journal.term_at(head.index) == head.term:
-            engine.mark_committed(peer, head.index)  # what follows it may be acknowledged
+            engine.mark_committed(peer, head.index)  # later entries may have been acknowledged
             return True
         return False
 
     def _load(self, path: Path) -> tuple[Head, State]:
-        """In a thread: make a received file durable, and decode it."""
+        """Sync a received file and decode it; runs in a thread."""
         with writing(path):
             self._files.disk.sync(path)
         return self._files.read(path)

@@ -22,16 +22,16 @@ FULL_NAME = pb.DESCRIPTOR.services_by_name["Auth"].full_name
 A = TypeVar("A")
 
 FREE = frozenset({"Authenticate"})
-"""Whoever asks for a token need not have one, and may come with an old one."""
+"""Methods that need no token, and ignore an expired one."""
 
 ADMIN = frozenset({"AuthStatus", "UserList", "RoleList"})
-"""What only root may read. What only root may change is looked at when it is applied."""
+"""Read methods that require root. Writes that require root are checked when applied."""
 
 log = get_logger("auth")
 
 
 class Auth(rpc_auth_pb2_grpc.AuthServicer):
-    """Users, roles and what they may do."""
+    """The Auth service: users, roles and permissions."""
 
     def __init__(self, store: Store, tokens: Tokens) -> None:
         self._store = store
@@ -46,21 +46,21 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def AuthEnable(
         self, request: pb.AuthEnableRequest, context: Context
     ) -> pb.AuthEnableResponse:
-        """From now on, ask who calls."""
+        """Enable authentication."""
         return await self._change(c.AuthEnable(), pb.AuthEnableResponse)
 
     @refusing
     async def AuthDisable(
         self, request: pb.AuthDisableRequest, context: Context
     ) -> pb.AuthDisableResponse:
-        """Let anybody do anything again."""
+        """Disable authentication."""
         return await self._change(c.AuthDisable(), pb.AuthDisableResponse)
 
     @refusing
     async def AuthStatus(
         self, request: pb.AuthStatusRequest, context: Context
     ) -> pb.AuthStatusResponse:
-        """Say whether callers are asked."""
+        """Return whether authentication is enabled, and the auth revision."""
         await self._store.node.read_barrier()
         auth = self._tokens.auth
         return pb.AuthStatusResponse(
@@ -71,7 +71,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def Authenticate(
         self, request: pb.AuthenticateRequest, context: Context
     ) -> pb.AuthenticateResponse:
-        """Give a token to whoever knows the password."""
+        """Verify a password and issue a token."""
         await self._store.node.read_barrier()
         loop = asyncio.get_running_loop()
         while True:
@@ -87,7 +87,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
                 raise
             token = self._tokens.new()
             _, revision = await self._store.write(c.Authenticate(request.name, token))
-            if self._tokens.auth.revision == checked:  # else perhaps the password is another one
+            if self._tokens.auth.revision == checked:  # else the password may have changed
                 return pb.AuthenticateResponse(header=self._store.header(revision), token=token)
 
     @refusing
@@ -104,7 +104,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def UserGet(
         self, request: pb.AuthUserGetRequest, context: Context
     ) -> pb.AuthUserGetResponse:
-        """List a user's roles, to root and to itself."""
+        """List a user's roles; allowed for root and for that user."""
         auth = self._tokens.auth
         who = await self._caller(context)
         if who != request.name:
@@ -132,7 +132,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def UserChangePassword(
         self, request: pb.AuthUserChangePasswordRequest, context: Context
     ) -> pb.AuthUserChangePasswordResponse:
-        """Give a user another password; its tokens are worth nothing any more."""
+        """Change a user's password and invalidate the user's tokens."""
         command = c.UserChangePassword(request.name, await _hashed(request.password))
         return await self._change(command, pb.AuthUserChangePasswordResponse)
 
@@ -140,7 +140,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def UserGrantRole(
         self, request: pb.AuthUserGrantRoleRequest, context: Context
     ) -> pb.AuthUserGrantRoleResponse:
-        """Give a user a role."""
+        """Grant a role to a user."""
         command = c.UserGrantRole(request.user, request.role)
         return await self._change(command, pb.AuthUserGrantRoleResponse)
 
@@ -148,7 +148,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def UserRevokeRole(
         self, request: pb.AuthUserRevokeRoleRequest, context: Context
     ) -> pb.AuthUserRevokeRoleResponse:
-        """Take a role from a user."""
+        """Revoke a role from a user."""
         command = c.UserRevokeRole(request.name, request.role)
         return await self._change(command, pb.AuthUserRevokeRoleResponse)
 
@@ -163,7 +163,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def RoleGet(
         self, request: pb.AuthRoleGetRequest, context: Context
     ) -> pb.AuthRoleGetResponse:
-        """List a role's permissions, to root and to those who have it."""
+        """List a role's permissions; allowed for root and for users with that role."""
         auth = self._tokens.auth
         who = await self._caller(context)
         if auth.is_enabled and not (who and request.role in auth.user(who).roles):
@@ -188,14 +188,14 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def RoleDelete(
         self, request: pb.AuthRoleDeleteRequest, context: Context
     ) -> pb.AuthRoleDeleteResponse:
-        """Delete a role, and take it from all users."""
+        """Delete a role and revoke it from all users."""
         return await self._change(c.RoleDelete(request.role), pb.AuthRoleDeleteResponse)
 
     @refusing
     async def RoleGrantPermission(
         self, request: pb.AuthRoleGrantPermissionRequest, context: Context
     ) -> pb.AuthRoleGrantPermissionResponse:
-        """Let a role do something with a range of keys."""
+        """Grant a role a permission on a key range."""
         if not request.HasField("perm"):
             raise PermissionNotGiven
         wanted = request.perm
@@ -210,12 +210,12 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     async def RoleRevokePermission(
         self, request: pb.AuthRoleRevokePermissionRequest, context: Context
     ) -> pb.AuthRoleRevokePermissionResponse:
-        """Let a role do nothing more with a range of keys."""
+        """Revoke a role's permission on a key range."""
         command = c.RoleRevokePermission(request.role, request.key, request.range_end)
         return await self._change(command, pb.AuthRoleRevokePermissionResponse)
 
     async def _caller(self, context: Context) -> str:
-        """Return who calls, after everything that was acknowledged is known here."""
+        """Return the caller's user name, after a linearizable read barrier."""
         await self._store.node.read_barrier()
         return (await self._tokens.identify(context)).user if self._tokens.auth.is_enabled else ""
 

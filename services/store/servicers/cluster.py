@@ -15,11 +15,11 @@ from ..store import Store
 from .errors import Context, refusing
 
 NO_REVISION = 0
-"""Members have none: etcd's answers about them do not name the keys' revision either."""
+"""As in etcd, membership responses carry no revision."""
 
 
 class Cluster(rpc_pb2_grpc.ClusterServicer):
-    """Who the members are, and who shall be."""
+    """The Cluster service: lists and changes the members."""
 
     def __init__(self, store: Store, peers: Peers, rng: random.Random) -> None:
         self._store = store
@@ -40,7 +40,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def MemberAdd(
         self, request: pb.MemberAddRequest, context: Context
     ) -> pb.MemberAddResponse:
-        """Take in a member that will start later, as a learner or at once as one that counts."""
+        """Add a member that will start later, as a learner or a voter."""
         urls = tuple(request.peerURLs)
         check_urls(urls)
         id = self._rng.getrandbits(63) or 1
@@ -55,7 +55,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def MemberRemove(
         self, request: pb.MemberRemoveRequest, context: Context
     ) -> pb.MemberRemoveResponse:
-        """Let a member go, unless too few would be left that can be reached."""
+        """Remove a member unless quorum would be lost."""
         voters = self._voters()
         gone = next((member for member in voters if member.id == request.ID), None)
         if gone is not None and len(voters) > 1 and self._reaches(gone):
@@ -73,7 +73,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def MemberUpdate(
         self, request: pb.MemberUpdateRequest, context: Context
     ) -> pb.MemberUpdateResponse:
-        """Let a member be reached elsewhere."""
+        """Change a member's peer URLs."""
         await self._change(MemberUpdate(request.ID, tuple(request.peerURLs)))
         return pb.MemberUpdateResponse(header=self._header(), members=self._members())
 
@@ -81,7 +81,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def MemberPromote(
         self, request: pb.MemberPromoteRequest, context: Context
     ) -> pb.MemberPromoteResponse:
-        """Let a learner count that has caught up."""
+        """Promote a learner that has caught up."""
         await self._change(MemberPromote(request.ID))
         return pb.MemberPromoteResponse(header=self._header(), members=self._members())
 
@@ -93,7 +93,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         await self._store.write(change)
 
     async def _leave(self) -> None:
-        """Have ourselves removed; who is not told of the outcome, but that it is out, knows it."""
+        """Remove this member. A peer's removal notice also counts as success."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 told = tasks.create_task(self._store.node.removed.wait())

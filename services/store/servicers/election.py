@@ -18,7 +18,7 @@ FULL_NAME = pb.DESCRIPTOR.services_by_name["Election"].full_name
 
 
 class Election(election_pb2_grpc.ElectionServicer):
-    """Elections: whoever stands first leads, until it resigns or its lease ends."""
+    """The Election service: the oldest candidate leads until it resigns or its lease expires."""
 
     def __init__(self, store: Store, hub: Hub, candidates: Candidates) -> None:
         self._store = store
@@ -27,7 +27,7 @@ class Election(election_pb2_grpc.ElectionServicer):
 
     @refusing
     async def Campaign(self, request: pb.CampaignRequest, context: Context) -> pb.CampaignResponse:
-        """Wait until elected; a call that ends before stands no more."""
+        """Wait until elected; a cancelled call withdraws the candidate."""
         candidate = await self._candidates.enter(request.name, request.lease, request.value)
         revision: int | None = candidate.revision
         if candidate.value != request.value:
@@ -50,7 +50,7 @@ class Election(election_pb2_grpc.ElectionServicer):
 
     @refusing
     async def Proclaim(self, request: pb.ProclaimRequest, context: Context) -> pb.ProclaimResponse:
-        """Let the leader say something else."""
+        """Update the leader's value."""
         leader = _leader(request)
         revision = await self._candidates.change(
             leader.key, leader.rev, request.value, leader.lease
@@ -61,7 +61,7 @@ class Election(election_pb2_grpc.ElectionServicer):
 
     @refusing
     async def Leader(self, request: pb.LeaderRequest, context: Context) -> pb.LeaderResponse:
-        """Say who leads."""
+        """Return the current leader."""
         record, revision = await self._candidates.first(request.name)
         if record is None:
             raise NoElectionLeader
@@ -70,7 +70,7 @@ class Election(election_pb2_grpc.ElectionServicer):
     async def Observe(
         self, request: pb.LeaderRequest, context: Context
     ) -> AsyncGenerator[pb.LeaderResponse, None]:
-        """Tell every leader from now on, and what it proclaims."""
+        """Stream the current and all future leaders, and their proclaimed values."""
         try:
             while True:
                 async with aclosing(self._observe_one(request.name)) as responses:
@@ -80,7 +80,7 @@ class Election(election_pb2_grpc.ElectionServicer):
             await abort(context, error)
 
     async def _observe_one(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse, None]:
-        """Wait for a leader; tell what it says until it leads no more."""
+        """Wait for a leader, or stream the current one's values until its key is deleted."""
         record, revision = await self._candidates.first(name)
         if record is None:
             key, end = prefix(name)
@@ -99,7 +99,7 @@ class Election(election_pb2_grpc.ElectionServicer):
 
     @refusing
     async def Resign(self, request: pb.ResignRequest, context: Context) -> pb.ResignResponse:
-        """Lead, or stand, no more."""
+        """Give up leadership or withdraw a candidate."""
         leader = _leader(request)
         revision = await self._candidates.leave(leader.key, leader.rev)
         return pb.ResignResponse(header=self._store.header(revision))
@@ -112,7 +112,7 @@ def _leader(request: pb.ProclaimRequest | pb.ResignRequest) -> pb.LeaderKey:
 
 
 def _at(header: ResponseHeader, kv: kv_pb2.KeyValue) -> ResponseHeader:
-    """Return a header as of one of several events that came together."""
+    """Set a header's revision to that of one event in a batch."""
     header.revision = kv.mod_revision
     return header
 

@@ -73,14 +73,14 @@ CODES: dict[type[errors.StoreError], grpc.StatusCode] = {
 
 
 async def abort(context: Context, error: errors.StoreError) -> None:
-    """End a call with a refusal."""
+    """Abort a call with a StoreError's gRPC status."""
     await context.abort(CODES[type(error)], error.text)
 
 
 def refusing(
     method: Callable[[S, Q, Context], Awaitable[A]],
 ) -> Callable[[S, Q, Context], Awaitable[A]]:
-    """Let a unary method raise StoreErrors."""
+    """Decorate a unary method so that its StoreErrors become gRPC statuses."""
 
     @wraps(method)
     async def guarded(self: S, request: Q, context: Context) -> A:

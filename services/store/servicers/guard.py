@@ -13,7 +13,7 @@ from .errors import Context, abort
 
 
 class Guarded:
-    """A servicer like the one it is made of; each caller meets one that acts in its name."""
+    """Wraps a servicer so that each call runs with its caller's permissions."""
 
     def __init__(
         self,
@@ -24,9 +24,10 @@ class Guarded:
         admin: frozenset[str] = frozenset(),
         free: frozenset[str] = frozenset(),
     ) -> None:
-        """`make` returns a servicer on a store.
+        """`make` builds a servicer for a store.
 
-        `admin` names the methods that only root may call, `free` those that anybody may.
+        `admin` names the methods that require root, `unauthenticated` those that need no
+        credentials.
         """
         self._make = make
         self._servicer = make(store)
@@ -36,7 +37,7 @@ class Guarded:
         self._free = free
 
     def __getattr__(self, name: str) -> Any:
-        """Return a method, guarded."""
+        """Return a servicer method wrapped with authentication."""
         method = getattr(self._servicer, name)
         if name in self._free:
             return method

@@ -19,7 +19,7 @@ FULL_NAME = "etcdserverpb.KV"
 
 
 class KV:
-    """Keys and values. Its answers are bytes already, so it is registered by hand."""
+    """The KV service. Its responses are pre-encoded bytes, so it is registered by hand."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -74,7 +74,7 @@ class KV:
     @light
     @refusing
     async def txn(self, request: pb.TxnRequest, context: Context) -> bytes:
-        """Compare, then do one thing or another; what cannot write is not replicated."""
+        """Run a transaction; a read-only one is not replicated."""
         wanted = txn_command(request)
         check(wanted, operations_max=self._store.limits.txn_operations)
         if is_write(wanted):
@@ -87,7 +87,7 @@ class KV:
     @light
     @refusing
     async def compact(self, request: pb.CompactionRequest, context: Context) -> bytes:
-        """Forget history; when it must be physical, wait until it is gone."""
+        """Compact the history; with `physical`, wait until it has been freed."""
         _, revision = await self._store.write(c.Compact(request.revision))
         if request.physical:
             await self._store.machine.wait_swept()
@@ -102,7 +102,7 @@ _RESULTS: dict[int, c.CompareResult] = {int(it): it for it in c.CompareResult}
 
 
 def range_command(request: pb.RangeRequest) -> c.Range:
-    """Translate; InvalidSortOption for numbers that nobody knows."""
+    """Convert a RangeRequest; raise InvalidSortOption for unknown enum values."""
     order, target = _ORDERS.get(request.sort_order), _SORTED.get(request.sort_target)
     if order is None or target is None:
         raise InvalidSortOption
@@ -123,7 +123,6 @@ def range_command(request: pb.RangeRequest) -> c.Range:
 
 
 def put_command(request: pb.PutRequest) -> c.Put:
-    """Translate."""
     return c.Put(
         request.key,
         request.value,
@@ -144,7 +143,7 @@ _OPERANDS = {
 
 
 def txn_command(request: pb.TxnRequest) -> c.Txn:
-    """Translate; InvalidCompare for numbers that nobody knows."""
+    """Convert a TxnRequest; raise InvalidCompare for unknown enum values."""
     compare = []
     for comparison in request.compare:
         target, result = _TARGETS.get(comparison.target), _RESULTS.get(comparison.result)
@@ -167,4 +166,4 @@ def _operation(request: pb.RequestOp) -> c.Operation:
             return c.DeleteRange(delete.key, delete.range_end, delete.prev_kv)
         case "request_txn":
             return txn_command(request.request_txn)
-    return c.Txn((), (), ())  # as etcd: an operation that says nothing does nothing
+    return c.Txn((), (), ())  # as in etcd: an empty operation is a no-op

@@ -15,7 +15,7 @@ from .errors import Context, abort, refusing
 
 
 class Lease(rpc_pb2_grpc.LeaseServicer):
-    """Keys with a time to live."""
+    """The Lease service."""
 
     def __init__(self, store: Store, rng: random.Random) -> None:
         self._store = store
@@ -26,7 +26,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
     async def LeaseGrant(
         self, request: pb.LeaseGrantRequest, context: Context
     ) -> pb.LeaseGrantResponse:
-        """Create a lease, with an ID of our choice if none is given."""
+        """Create a lease, with a random ID if none is given."""
         id = request.ID or self._rng.getrandbits(63) or 1
         result, revision = await self._store.write(LeaseGrant(id, request.TTL))
         assert isinstance(result, LeaseResult)
@@ -37,14 +37,14 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
     async def LeaseRevoke(
         self, request: pb.LeaseRevokeRequest, context: Context
     ) -> pb.LeaseRevokeResponse:
-        """End a lease."""
+        """Revoke a lease."""
         _, revision = await self._store.write(LeaseRevoke(request.ID))
         return pb.LeaseRevokeResponse(header=self._store.header(revision))
 
     async def LeaseKeepAlive(
         self, request_iterator: AsyncIterator[pb.LeaseKeepAliveRequest], context: Context
     ) -> AsyncIterator[pb.LeaseKeepAliveResponse]:
-        """Renew leases, one for each request; a time to live of 0 means that it is gone."""
+        """Renew one lease per request; a TTL of 0 in the response means that it does not exist."""
         async for request in request_iterator:
             try:
                 result, revision = await self._store.write(LeaseRenew(request.ID))
@@ -64,7 +64,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
     async def LeaseTimeToLive(
         self, request: pb.LeaseTimeToLiveRequest, context: Context
     ) -> pb.LeaseTimeToLiveResponse:
-        """Say what is left of a lease; -1: it does not exist."""
+        """Return a lease's remaining TTL, or -1 if it does not exist."""
         try:
             result, revision = await self._store.write(LeaseTimeToLive(request.ID, request.keys))
         except LeaseNotFound:

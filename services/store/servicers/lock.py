@@ -14,7 +14,7 @@ FULL_NAME = pb.DESCRIPTOR.services_by_name["Lock"].full_name
 
 
 class Lock(lock_pb2_grpc.LockServicer):
-    """Locks: one holder at a time, and whoever asked first is next."""
+    """The Lock service: exclusive locks, granted in FIFO order."""
 
     def __init__(self, store: Store, candidates: Candidates) -> None:
         self._store = store
@@ -22,7 +22,7 @@ class Lock(lock_pb2_grpc.LockServicer):
 
     @refusing
     async def Lock(self, request: pb.LockRequest, context: Context) -> pb.LockResponse:
-        """Wait for a lock; a call that ends before lets go of its place."""
+        """Wait for a lock; a cancelled call leaves the queue."""
         candidate = await self._candidates.enter(request.name, request.lease, b"")
         revision: int | None = candidate.revision
         if not candidate.is_first:
@@ -33,7 +33,7 @@ class Lock(lock_pb2_grpc.LockServicer):
 
     @refusing
     async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.UnlockResponse:
-        """Let go of a lock, or of a place in its queue."""
+        """Release a lock, or leave its queue."""
         wanted = DeleteRange(request.key)
         check(wanted)
         _, revision = await self._store.write(wanted)
