@@ -76,9 +76,9 @@ async def _notify_progress(hub: Hub, interval_s: float) -> None:
 async def _report_health(node: Node[Applied], rpc: RpcServer) -> None:
     """Report SERVING on the gRPC health service while the cluster has a leader."""
     while True:
-        await node.leader_known()
+        await node.wait_for_leader()
         log.info("leader known", leader=node.engine.leader, term=node.engine.term)
         rpc.set_serving(True)
-        await node.leader_lost()
+        await node.wait_for_leader_loss()
         log.warning("no leader", term=node.engine.term)
         rpc.set_serving(False)

@@ -19,8 +19,8 @@ from .core.state import State
 from .directory import FORMAT, Owner, WrongDirectory, read_owner, write_owner
 from .raft.journal import FIRST_INDEX
 from .raft.membership import member_name
-from .raft.messages import MembersAre
-from .raft.peers import ask_members
+from .raft.messages import MembersResponse
+from .raft.peers import fetch_members
 from .snapshots import SnapshotFiles
 
 FETCH_RETRY_S = 1.0
@@ -32,12 +32,12 @@ log = get_logger("store")
 
 
 class CannotJoin(Exception):
-    """This member cannot join the cluster. The message explains how to fix that."""
+    """The member cannot join the cluster. The message explains how to fix that."""
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """This member's identity, as determined at startup."""
+    """The local member's identity, as determined at startup."""
 
     owner: Owner
     known_members: tuple[Member, ...] = ()
@@ -114,7 +114,7 @@ async def _is_confirmed_new(
     """
     is_confirmed = False
     for name, peer_address in config.members().items():
-        response = None if name == config.name else await ask_members((peer_address,), tls)
+        response = None if name == config.name else await fetch_members((peer_address,), tls)
         if response is None or response.cluster != cluster:
             continue
         for member in response.members:
@@ -158,10 +158,10 @@ def _data_lost_error(member: Member) -> CannotJoin:
     )
 
 
-async def _fetch_members(config: Config, tls: TlsFiles | None) -> MembersAre:
+async def _fetch_members(config: Config, tls: TlsFiles | None) -> MembersResponse:
     others = [at for name, at in config.members().items() if name != config.name]
     for _ in range(FETCH_ATTEMPTS):
-        response = await ask_members(others, tls)
+        response = await fetch_members(others, tls)
         if response is not None:
             return response
         await asyncio.sleep(FETCH_RETRY_S)

@@ -49,7 +49,7 @@ class Machine:
         self.on_replaced(before)
 
     @property
-    def settled_revision(self) -> int:
+    def notified_revision(self) -> int:
         """The revision up to which watchers have been notified."""
         return self._notified
 

@@ -35,12 +35,12 @@ from .space import Space
 from .store import Identity, Store
 from .watching import Hub
 
-PUBLISH_AGAIN_S = 0.2
+PUBLISH_RETRY_S = 0.2
 
 STEP_DOWN_S = 0.5
 """How long a stopping leader waits for its successor; an election would take no longer."""
 
-LAST_WORDS_S = 0.2
+EXIT_DELAY_S = 0.2
 """Time for a removed member to flush its last messages before it exits."""
 
 log = get_logger("store")
@@ -80,7 +80,7 @@ class Replica:
         self.machine = Machine(state)
         self.peers = peers
         peers.configured = config.members()
-        peers.meet(origin.known_members)
+        peers.add_discovered(origin.known_members)
         peers.accepts = self._has_space_for
         self.node = Node(
             owner.id, peers, (), self.journal, self.machine, clock, rng=rng, applied=head.index
@@ -105,7 +105,7 @@ class Replica:
         self.hub = Hub(self.store)
 
     def _on_members(self, members: tuple[Member, ...]) -> None:
-        self.peers.be(members)
+        self.peers.set_members(members)
         if self.machine.state.members.is_removed(int(self._owner.id, 16)):
             self.node.removed.set()
 
@@ -142,7 +142,7 @@ class Replica:
                 log.info("leadership transferred", to=successor)
 
     def _on_installed(self) -> None:
-        self.node.skip()
+        self.node.on_snapshot_installed()
 
     async def start(self, tasks: asyncio.TaskGroup) -> Callable[[], None]:
         """Connect to the peers and start all tasks; return a function that closes the listener."""
@@ -161,7 +161,7 @@ class Replica:
             self.transfers.run(),
             LeaderTasks(self.store, self._config.compaction()).run(),
             self._publish(),
-            self._end_when_removed(),
+            self._exit_when_removed(),
         ):
             tasks.create_task(work)
         return close
@@ -170,22 +170,22 @@ class Replica:
         """Publish this member's name and client URLs, unless they are up to date."""
         identity = self.store.identity
         while True:
-            await self.node.leader_known()
-            ours = self.machine.state.members.get(identity.member_id)
-            known = (ours.name, ours.client_urls) if ours else ("", ())
-            if known == (identity.name, identity.client_urls):
+            await self.node.wait_for_leader()
+            local_member = self.machine.state.members.get(identity.member_id)
+            published = (local_member.name, local_member.client_urls) if local_member else ("", ())
+            if published == (identity.name, identity.client_urls):
                 return
-            wanted = MemberPublish(identity.member_id, identity.name, identity.client_urls)
+            command = MemberPublish(identity.member_id, identity.name, identity.client_urls)
             try:
-                await self.store.write(wanted)
+                await self.store.write(command)
                 return
             except TimedOut:
                 continue  # as when a new member installs its first snapshot
             except StoreError as error:
                 log.warning("cannot publish our URLs", reason=error.text)
-                await asyncio.sleep(PUBLISH_AGAIN_S)
+                await asyncio.sleep(PUBLISH_RETRY_S)
 
-    async def _end_when_removed(self) -> None:
+    async def _exit_when_removed(self) -> None:
         """Exit once this member is removed, and mark its directory so that it cannot restart.
 
         Waits for a peer to confirm the removal: this may be the only member that knows it is
@@ -193,10 +193,10 @@ class Replica:
         """
         await self.node.removed.wait()
         if self.machine.members():
-            await self.node.told_removed.wait()
+            await self.node.removal_confirmed.wait()
         owner = msgspec.structs.replace(self._owner, is_removed=True)
         write_owner(self._files.disk, self._directory, owner)
-        await asyncio.sleep(LAST_WORDS_S)
+        await asyncio.sleep(EXIT_DELAY_S)
         raise RemovedFromCluster(f"member {owner.name} was removed from its cluster")
 
 
@@ -216,5 +216,5 @@ async def open_replica(
     files = SnapshotFiles(disk, directory / "snapshots", limits)
     origin = await identify(config, directory, files, tls)
     owner = origin.owner
-    others = peers(owner.id, config.name, int(owner.cluster, 16), tls)
-    return Replica(config, origin, directory, files, others, clock, rng, limits, space)
+    peer_connections = peers(owner.id, config.name, int(owner.cluster, 16), tls)
+    return Replica(config, origin, directory, files, peer_connections, clock, rng, limits, space)

@@ -45,7 +45,10 @@ def register(
     kv.KV.register(keys, rpc.server)
     watch.Watch(hub, tokens).register(rpc.server)
     servicer: Any = Guarded(
-        lambda store: lease.Lease(store, rng), store, tokens, free=frozenset({"LeaseKeepAlive"})
+        lambda store: lease.Lease(store, rng),
+        store,
+        tokens,
+        unauthenticated=frozenset({"LeaseKeepAlive"}),
     )
     rpc_pb2_grpc.add_LeaseServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
@@ -53,7 +56,7 @@ def register(
         store,
         tokens,
         admin=frozenset({"MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"}),
-        free=frozenset({"MemberList"}),
+        unauthenticated=frozenset({"MemberList"}),
     )
     rpc_pb2_grpc.add_ClusterServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
@@ -61,11 +64,15 @@ def register(
         store,
         tokens,
         admin=maintenance.ADMIN,
-        free=maintenance.FREE,
+        unauthenticated=maintenance.FREE,
     )
     rpc_pb2_grpc.add_MaintenanceServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: auth.Auth(store, tokens), store, tokens, admin=auth.ADMIN, free=auth.FREE
+        lambda store: auth.Auth(store, tokens),
+        store,
+        tokens,
+        admin=auth.ADMIN,
+        unauthenticated=auth.UNAUTHENTICATED,
     )
     rpc_auth_pb2_grpc.add_AuthServicer_to_server(servicer, rpc.server)
     servicer = Guarded(lambda store: lock.Lock(store, candidates.with_store(store)), store, tokens)

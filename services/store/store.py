@@ -75,7 +75,7 @@ class Store:
         self.proposals_failed = 0
         self._proposed_bytes = 0
         node.judge = self._judge
-        node.removes_us = self._removes_us
+        node.is_self_removal = self._removes_us
         self._directory = directory
         self._stored_bytes_max = limits.stored_bytes_max
         self._headers = Headers(identity.cluster_id, identity.member_id)
@@ -101,7 +101,7 @@ class Store:
         is_change = isinstance(wanted, MembershipChange)
         self._proposed_bytes += size
         try:
-            applied = await self.node.propose(encoded, only_here=only_here, is_change=is_change)
+            applied = await self.node.propose(encoded, leader_only=only_here, is_change=is_change)
         except StoreError:
             self.proposals_failed += 1
             raise

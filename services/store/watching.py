@@ -88,7 +88,7 @@ class Stream:
             reason = "etcdserver: mvcc: duplicate watch ID provided on the WatchStream"
             self.refuse(reason)
             return
-        revision = self._hub.settled_revision
+        revision = self._hub.notified_revision
         watcher = Watcher(
             id,
             request.key or b"\0",
@@ -198,7 +198,7 @@ class Stream:
             return
         self._hub.events += len(records)
         self._put_events(watcher, records)
-        if watcher.next_revision > self._hub.settled_revision:
+        if watcher.next_revision > self._hub.notified_revision:
             del self._lagging[watcher]
             self._hub.join(watcher, self)
         else:
@@ -217,7 +217,7 @@ class Stream:
             self._put(self._response(watcher.id, fragment=is_part) + part)
 
     def _response(self, id: int, **fields: object) -> bytes:
-        header = self._hub.store.header_field(self._hub.settled_revision)
+        header = self._hub.store.header_field(self._hub.notified_revision)
         response = pb.WatchResponse(watch_id=id, **fields)  # type: ignore[arg-type]
         return header + response.SerializeToString()
 
@@ -273,9 +273,9 @@ class Hub:
         return self.store.machine.state.mvcc
 
     @property
-    def settled_revision(self) -> int:
+    def notified_revision(self) -> int:
         """Everything up to here was published."""
-        return self.store.machine.settled_revision
+        return self.store.machine.notified_revision
 
     @property
     def watchers(self) -> int:
@@ -323,7 +323,7 @@ class Hub:
         """
         for group, found in self._watchers.match(records):
             self.events += len(found) * len(group.watchers)
-            shared = Shared(self.store.header_field(self.settled_revision), found)
+            shared = Shared(self.store.header_field(self.notified_revision), found)
             self._due.append((iter(list(group.watchers)), found, shared))
         if self._due and not self._is_scheduled:
             self._publish_some()

@@ -74,8 +74,8 @@ def votes_for_shorter_logs(patch: Patch) -> None:
             request.term,
             max(request.last_index, index),
             max(request.last_term, term),
-            request.is_trial,
-            request.is_told,
+            request.is_pre_vote,
+            request.is_transfer,
         )
         original(self, peer, longest)
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from .host import Host
 from .journal import FIRST_INDEX, Entry, Journal
 from .library import ELECTION_MAX_S, ELECTION_MIN_S, HEARTBEAT_S, Library
-from .messages import Ack, Append, Heard, Message, RequestVote, Send, StandNow, Vote
+from .messages import Ack, Append, HeartbeatAck, Message, RequestVote, Send, TimeoutNow, Vote
 from .replication import batch_end, conflict_hint, without_known_entries
 
 IDLE_S = 1.0
@@ -51,7 +51,7 @@ class Engine(Library):
         self._campaign: str | None = None
         self._leader_contact_s = -math.inf
         self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
-        self._held: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
+        self._pending_ack: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
         self._last_ack: Ack | None = None
         self._pipelined: set[str] = set()  # the other followers are probed, one message at a time
         self._sent_commit: dict[str, int] = {}
@@ -108,13 +108,13 @@ class Engine(Library):
                 self._on_append(peer, message)
             case Ack():
                 self._on_ack(peer, message)
-            case Heard(term, read_round):
+            case HeartbeatAck(term, read_round):
                 self._on_ack(peer, Ack(term, 0, False, read_round))
             case RequestVote():
                 self._on_request_vote(peer, message)
             case Vote():
                 self._on_vote(peer, message)
-            case StandNow(term) if term == self.term and self.is_voter and peer == self.leader:
+            case TimeoutNow(term) if term == self.term and self.is_voter and peer == self.leader:
                 self._receive(peer, message)
                 self._start_election("transfer")
         self._announce_leader()
@@ -159,13 +159,13 @@ class Engine(Library):
                 self._sent_commit[peer] = message.commit_index
                 message = replace(message, read_round=self._round)
             case Ack() if message.is_success:
-                self._held = peer, message
+                self._pending_ack = peer, message
                 return
             case Ack():
                 hint = conflict_hint(self._journal, message.next_index, self.commit_index)
                 message = Ack(message.term, hint, False, self._leader_round[1])
             case RequestVote():
-                message = replace(message, is_told=self._campaign == "transfer")
+                message = replace(message, is_transfer=self._campaign == "transfer")
         self._send(peer, message)
 
     def _reject_stale(self, peer: str) -> None:
@@ -182,7 +182,7 @@ class Engine(Library):
         _, index, term = self._journal[-1]
         for voter in self._voters:
             if voter != self.name:
-                self._send(voter, RequestVote(self.term + 1, index, term, is_trial=True))
+                self._send(voter, RequestVote(self.term + 1, index, term, is_pre_vote=True))
         return False
 
     def _start_election(self, reason: str) -> None:
@@ -193,31 +193,31 @@ class Engine(Library):
 
     def _on_request_vote(self, peer: str, request: RequestVote) -> None:
         has_leader = self.is_leader or self._leader_contact_s > self._now_s() - ELECTION_MIN_S
-        if has_leader and not request.is_told:
+        if has_leader and not request.is_transfer:
             return
         _, index, term = self._journal[-1]
-        if request.term < self.term + request.is_trial:
+        if request.term < self.term + request.is_pre_vote:
             self._reject_stale(peer)
         elif self.may_have_lost_data and index == FIRST_INDEX and request.last_term > 0:
             return  # our log may have been wiped: do not vote until a leader has refilled it
-        elif not request.is_trial:
+        elif not request.is_pre_vote:
             self._receive(peer, request)
         elif (request.last_term, request.last_index) >= (term, index):
             # If both won their PreVote, they would split the vote and wait another timeout.
             self._has_yielded |= peer > self.name
-            self._send(peer, Vote(request.term, is_trial=True))
+            self._send(peer, Vote(request.term, is_pre_vote=True))
 
     def _on_vote(self, peer: str, vote: Vote) -> None:
         is_in_pre_vote = self.is_voter and self.leader is None and not self.is_candidate
         is_expected = (
-            is_in_pre_vote and not self._has_yielded if vote.is_trial else self.is_candidate
+            is_in_pre_vote and not self._has_yielded if vote.is_pre_vote else self.is_candidate
         )
-        if not is_expected or vote.term != self.term + vote.is_trial:
+        if not is_expected or vote.term != self.term + vote.is_pre_vote:
             return
         if peer in self._votes or peer not in self._voters:
             return
         self._votes.add(peer)
-        if not vote.is_trial:
+        if not vote.is_pre_vote:
             self._receive(peer, vote)
         elif len(self._votes.intersection(self._voters)) >= self._quorum:
             self._start_election("PreVote")
@@ -236,11 +236,11 @@ class Engine(Library):
             and self.commit_index == append.commit_index
             and repeated == self._last_ack
         ):
-            self._held = None  # only a commit index update: the leader needs no response
+            self._pending_ack = None  # only a commit index update: the leader needs no response
         self._release_ack()
-        if self._held and (not append.entries or self._echoed_round < self._leader_round):
+        if self._pending_ack and (not append.entries or self._echoed_round < self._leader_round):
             self._echoed_round = self._leader_round  # reads and the quorum check need no fsync
-            self._send(peer, Heard(append.term, append.read_round))
+            self._send(peer, HeartbeatAck(append.term, append.read_round))
 
     def _follow(self, peer: str, append: Append) -> None:
         assert not (self.is_leader and append.term == self.term), f"{peer} leads our term"
@@ -250,9 +250,12 @@ class Engine(Library):
 
     def _release_ack(self) -> None:
         """Send the held acknowledgement once its entries are durable, unless its term has ended."""
-        if self._held is None or self._held[1].next_index > self._journal.synced_index + 1:
+        if (
+            self._pending_ack is None
+            or self._pending_ack[1].next_index > self._journal.synced_index + 1
+        ):
             return
-        (leader, ack), self._held = self._held, None
+        (leader, ack), self._pending_ack = self._pending_ack, None
         if ack.term == self.term:
             self._acknowledge(leader, ack.next_index - 1)
 
@@ -366,16 +369,16 @@ class Engine(Library):
         self.applied_index += 1
         return self._journal.entries(self.applied_index, 1)[0]
 
-    def hear_leader(self, peer: str, term: int) -> None:
+    def follow_leader(self, peer: str, term: int) -> None:
         """Become a follower of the leader that is sending a snapshot."""
         self._follow(peer, Append(term, 0, 0, [], 0, 0))
-        self._held = None
+        self._pending_ack = None
         self._announce_leader()
 
     def install(self, peer: str, index: int, term: int) -> None:
         """Reset the log to the leader's snapshot, which is already durable and loaded."""
         self._journal.reset(index, term)
-        self.applied_index, self._held = index, None
+        self.applied_index, self._pending_ack = index, None
         self._set_commit(index)
         self._acknowledge(peer, index)
 

@@ -4,7 +4,7 @@ from typing import Protocol, TypeVar
 
 from ..core.members import Member
 from .journal import Entry
-from .messages import Message, SnapshotChunk, SnapshotWanted
+from .messages import Message, SnapshotChunk, SnapshotRequest
 
 ResultT = TypeVar("Made", covariant=True)
 
@@ -62,5 +62,5 @@ class Snapshots(Protocol):
     def needed(self, peer: str) -> None:
         """Start a transfer to a peer that is too far behind for the log."""
 
-    def on_message(self, peer: str, message: SnapshotChunk | SnapshotWanted) -> None:
+    def on_message(self, peer: str, message: SnapshotChunk | SnapshotRequest) -> None:
         """Handle a peer's snapshot chunk or chunk request."""

@@ -235,7 +235,7 @@ class Journal:
         self._record(Record(Kind.VOTE, 0, term, self._vote.encode()))
         self._sync_now()
 
-    def note_committed(self, index: int) -> None:
+    def persist_commit(self, index: int) -> None:
         """Persist the commit index; durable on return.
 
         Used for membership changes, after which no remaining member may know that they are

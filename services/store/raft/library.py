@@ -16,7 +16,7 @@ from pybernetes.transport.imports import without
 
 from .host import Host
 from .journal import Entry, Journal
-from .messages import Ack, Append, Message, RequestVote, StandNow, Vote
+from .messages import Ack, Append, Message, RequestVote, TimeoutNow, Vote
 
 with without("cryptography"):  # for pysyncobj's own transport, which is not used
     from pysyncobj import SyncObj, SyncObjConf, syncobj
@@ -239,7 +239,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self._show(self._journal.last_index, self._journal.last_index)
         self.transferLeadership(_node(peer))
 
-    def _receive(self, peer: str, message: Append | Ack | RequestVote | Vote | StandNow) -> None:
+    def _receive(self, peer: str, message: Append | Ack | RequestVote | Vote | TimeoutNow) -> None:
         """Pass a message to pysyncobj's handler."""
         first = last = self._journal.last_index
         fields: dict[str, Any]
@@ -265,7 +265,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
                 fields["last_log_term"] = message.last_term
             case Vote():
                 fields = {"type": "response_vote"}
-            case StandNow():
+            case TimeoutNow():
                 fields = {"type": "timeout_now"}
         fields["term"] = message.term
         self._show(first, last)
@@ -282,11 +282,11 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
                 message = Ack(self.term, fields["next_node_idx"], fields["success"], 0)
             case "request_vote":
                 last = fields["last_log_index"], fields["last_log_term"]
-                message = RequestVote(self.term, *last, is_trial=False)
+                message = RequestVote(self.term, *last, is_pre_vote=False)
             case "response_vote":
-                message = Vote(self.term, is_trial=False)
+                message = Vote(self.term, is_pre_vote=False)
             case "timeout_now":
-                message = StandNow(self.term)
+                message = TimeoutNow(self.term)
         self._on_outgoing(node.id, message)
 
 

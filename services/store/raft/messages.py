@@ -33,8 +33,8 @@ class RequestVote(_Message, frozen=True, tag=2):
     term: int
     last_index: int
     last_term: int
-    is_trial: bool
-    is_told: bool = False
+    is_pre_vote: bool
+    is_transfer: bool = False
     """A leadership transfer: vote even though the leader is alive."""
 
 
@@ -42,7 +42,7 @@ class Vote(_Message, frozen=True, tag=3):
     """A vote or a PreVote is granted."""
 
     term: int
-    is_trial: bool
+    is_pre_vote: bool
 
 
 class Append(_Message, frozen=True, tag=4):
@@ -67,7 +67,7 @@ class Ack(_Message, frozen=True, tag=5):
     read_round: int
 
 
-class Heard(_Message, frozen=True, tag=6):
+class HeartbeatAck(_Message, frozen=True, tag=6):
     """Confirms the leader for a ReadIndex round without waiting for fsync; an Ack follows."""
 
     term: int
@@ -84,7 +84,7 @@ class SnapshotChunk(_Message, frozen=True, tag=7):
     data: bytes
 
 
-class SnapshotWanted(_Message, frozen=True, tag=8):
+class SnapshotRequest(_Message, frozen=True, tag=8):
     """A follower's request for the snapshot chunk at `offset`."""
 
     term: int
@@ -111,32 +111,32 @@ class Refused(_Message, frozen=True, tag=10):
     """A learner cannot be promoted yet."""
 
 
-class AskIndex(_Message, frozen=True, tag=11):
+class ReadIndexRequest(_Message, frozen=True, tag=11):
     """ReadIndex: a follower requests the index that it must apply before it reads."""
 
     sequence: int
 
 
-class Index(_Message, frozen=True, tag=12):
+class ReadIndexResponse(_Message, frozen=True, tag=12):
     """The response to `ReadIndexRequest`."""
 
     sequence: int
     index: int
 
 
-class StandNow(_Message, frozen=True, tag=13):
+class TimeoutNow(_Message, frozen=True, tag=13):
     """Leadership transfer: makes a follower start an election immediately."""
 
     term: int
 
 
-class AskMembers(_Message, frozen=True, tag=14):
+class MembersRequest(_Message, frozen=True, tag=14):
     """Requests the member list; sent by a joining member, or to an unknown inbound peer."""
 
     protocol: int
 
 
-class MembersAre(_Message, frozen=True, tag=15):
+class MembersResponse(_Message, frozen=True, tag=15):
     """The response to `MembersRequest`."""
 
     cluster: int
@@ -154,16 +154,16 @@ Message = (
     | Vote
     | Append
     | Ack
-    | Heard
+    | HeartbeatAck
     | SnapshotChunk
-    | SnapshotWanted
+    | SnapshotRequest
     | Propose
     | Refused
-    | AskIndex
-    | Index
-    | StandNow
-    | AskMembers
-    | MembersAre
+    | ReadIndexRequest
+    | ReadIndexResponse
+    | TimeoutNow
+    | MembersRequest
+    | MembersResponse
     | Removed
 )
 

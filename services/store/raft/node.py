@@ -31,7 +31,15 @@ from .engine import Engine
 from .host import Machine, Peers, Snapshots
 from .journal import Entry, Journal
 from .membership import CHANGE, Batch, Membership, decode
-from .messages import AskIndex, Index, Message, Propose, Refused, SnapshotChunk, SnapshotWanted
+from .messages import (
+    Message,
+    Propose,
+    ReadIndexRequest,
+    ReadIndexResponse,
+    Refused,
+    SnapshotChunk,
+    SnapshotRequest,
+)
 from .reads import Reads
 
 PROPOSE_S = 5.0
@@ -94,9 +102,9 @@ class Node(Generic[Outcome]):
         self.snapshots: Snapshots  # set before anything runs
         self.membership = Membership(self.engine, machine.members)
         self.judge: Callable[[bytes], StoreError | None] = lambda command: None
-        self.removes_us: Callable[[bytes], bool] = lambda command: False
+        self.is_self_removal: Callable[[bytes], bool] = lambda command: False
         self.removed = asyncio.Event()
-        self.told_removed = asyncio.Event()
+        self.removal_confirmed = asyncio.Event()
         self._members = machine.members()
         self._changes_queued: list[tuple[str, int, bytes]] = []
         self._peers = peers
@@ -113,11 +121,11 @@ class Node(Generic[Outcome]):
         self._decoder = msgspec.msgpack.Decoder(Batch)
         self._work = asyncio.Event()
         self._notice_due = asyncio.Event()
-        self._noticed_index, self._committed_s = 0, float("-inf")
+        self._notified_index, self._committed_s = 0, float("-inf")
         self._leader_changed = asyncio.Event()
         self._leader_gone = asyncio.Event()
         self._applied_term = 0
-        self._changes: dict[asyncio.Future[bool], None] = {}
+        self._leader_waiters: dict[asyncio.Future[bool], None] = {}
         journal.on_synced = self._on_synced
         self._work.set()  # the log may hold a persisted commit index
 
@@ -134,17 +142,17 @@ class Node(Generic[Outcome]):
                 self._journal.write_inline()
             self._reads.begin()
             self._apply()
-            self._tell_commit()
+            self._notify_commit()
             await asyncio.sleep(0)
 
-    def _tell_commit(self) -> None:
+    def _notify_commit(self) -> None:
         """Send followers a new commit index: immediately, unless the last commit was very
         recent.
         """
-        if self._noticed_index == self.engine.commit_index or not self.engine.has_followers:
+        if self._notified_index == self.engine.commit_index or not self.engine.has_followers:
             return
         before_s, self._committed_s = self._committed_s, self._clock.monotonic_s()
-        self._noticed_index = self.engine.commit_index
+        self._notified_index = self.engine.commit_index
         if self._committed_s - before_s >= COMMIT_NOTICE_S:
             self.engine.send_commit()
         else:
@@ -171,7 +179,7 @@ class Node(Generic[Outcome]):
     # Proposals.
 
     async def propose(
-        self, command: bytes, *, only_here: bool = False, is_change: bool = False
+        self, command: bytes, *, leader_only: bool = False, is_change: bool = False
     ) -> Outcome:
         """Replicate a command and return the outcome of applying it on this member.
 
@@ -179,27 +187,27 @@ class Node(Generic[Outcome]):
         change, which waits for earlier ones. Raises NoLeader or TooManyRequests if the command will
         never be applied, and TimedOut if that is unknown.
         """
-        if len(self._pending) + len(self._changes) >= QUEUE_MAX:
+        if len(self._pending) + len(self._leader_waiters) >= QUEUE_MAX:
             raise TooManyRequests
         deadline_s = self._clock.monotonic_s() + PROPOSE_S
-        while not only_here or self.engine.is_leader:
-            if self.engine.leader is None and not await self._leader_changes(deadline_s):
+        while not leader_only or self.engine.is_leader:
+            if self.engine.leader is None and not await self._wait_for_leader_change(deadline_s):
                 raise NoLeader
             self._sequence += 1  # new on each attempt, so that a late rejection is ignored
             sequence = self._sequence
-            done: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
-            self._pending[sequence] = (done, self.engine.term, deadline_s)
-            self._offer(sequence, command, is_change)
+            future: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
+            self._pending[sequence] = (future, self.engine.term, deadline_s)
+            self._submit(sequence, command, is_change)
             try:
-                outcome = await done
+                outcome = await future
             finally:
                 self._pending.pop(sequence, None)
             if outcome is not None:
                 return outcome
-            if only_here:
+            if leader_only:
                 break
             now_s = self._clock.monotonic_s()
-            await self._leader_changes(min(deadline_s, now_s + RETRY_S))
+            await self._wait_for_leader_change(min(deadline_s, now_s + RETRY_S))
             if now_s >= deadline_s:
                 break
         raise NoLeader
@@ -209,56 +217,56 @@ class Node(Generic[Outcome]):
         """The number of proposals waiting for their outcome."""
         return len(self._pending)
 
-    async def leader_known(self) -> None:
+    async def wait_for_leader(self) -> None:
         """Wait until a leader is known."""
         while self.engine.leader is None:
             self._leader_changed.clear()
             await self._leader_changed.wait()
 
-    async def leader_lost(self) -> None:
+    async def wait_for_leader_loss(self) -> None:
         """Wait until there has been no leader for longer than an election takes."""
         while True:
-            await self.leader_known()
+            await self.wait_for_leader()
             self._leader_gone.clear()
             await self._leader_gone.wait()
             try:
                 async with asyncio.timeout(LEADERLESS_S):
-                    await self.leader_known()
+                    await self.wait_for_leader()
             except TimeoutError:
                 return
 
-    async def _leader_changes(self, deadline_s: float) -> bool:
+    async def _wait_for_leader_change(self, deadline_s: float) -> bool:
         """Wait for a new leader; return False if the deadline passes first."""
         loop = asyncio.get_running_loop()
         change: asyncio.Future[bool] = loop.create_future()
-        self._changes[change] = None
-        left_s = deadline_s - self._clock.monotonic_s()
-        timer = loop.call_later(max(0.0, left_s), _give_up, change)
+        self._leader_waiters[change] = None
+        remaining_s = deadline_s - self._clock.monotonic_s()
+        timer = loop.call_later(max(0.0, remaining_s), _time_out, change)
         try:
             return await change
         finally:
             timer.cancel()
-            del self._changes[change]
+            del self._leader_waiters[change]
 
-    def _offer(self, sequence: int, command: bytes, is_change: bool) -> None:
+    def _submit(self, sequence: int, command: bytes, is_change: bool) -> None:
         """Queue a proposal if this member is the leader, else forward it."""
         if self.engine.is_leader:
-            self._take(self.name, sequence, command, is_change)
+            self._enqueue(self.name, sequence, command, is_change)
             return
         leader = self.engine.leader
         proposal = Propose(self.engine.term, sequence, command, is_change)
         if leader is None or not self._peers.send(leader, proposal):
-            self._refuse(sequence)
+            self._reject(sequence)
 
-    def _take(self, origin: str, sequence: int, command: bytes, is_change: bool) -> None:
+    def _enqueue(self, origin: str, sequence: int, command: bytes, is_change: bool) -> None:
         if not is_change:
             self._queue.append((origin, sequence, command))
             self._work.set()
             return
         refusal = self.judge(command)
-        if self.removes_us(command) and self._gives_way():
+        if self.is_self_removal(command) and self._start_handover():
             if origin == self.name:
-                self._refuse(sequence)
+                self._reject(sequence)
             else:
                 self._peers.send(origin, Refused(sequence, is_overload=False))
         elif refusal is None:
@@ -269,7 +277,7 @@ class Node(Generic[Outcome]):
         else:
             self._peers.send(origin, Refused(sequence, is_overload=False, is_not_ready=True))
 
-    def _gives_way(self) -> bool:
+    def _start_handover(self) -> bool:
         """Start a leadership transfer before our own removal; return whether there is a successor.
 
         A leader that removes itself may be the only member to know that the change is committed. In
@@ -282,7 +290,7 @@ class Node(Generic[Outcome]):
             self.engine.transfer(successor)
         return True
 
-    def _refuse(self, sequence: int) -> None:
+    def _reject(self, sequence: int) -> None:
         pending = self._pending.pop(sequence, None)
         if pending is not None and not pending[0].done():
             pending[0].set_result(None)
@@ -292,14 +300,14 @@ class Node(Generic[Outcome]):
         if refused.is_not_ready and pending is not None and not pending[0].done():
             pending[0].set_exception(LearnerNotReady())
         else:
-            self._refuse(refused.sequence)
+            self._reject(refused.sequence)
 
     def _on_propose(self, peer: str, proposal: Propose) -> None:
         is_overload = len(self._queue) + len(self._changes_queued) >= QUEUE_MAX
         if is_overload or not self.engine.is_leader or proposal.term != self.engine.term:
             self._peers.send(peer, Refused(proposal.sequence, is_overload))
             return
-        self._take(peer, proposal.sequence, proposal.command, proposal.is_change)
+        self._enqueue(peer, proposal.sequence, proposal.command, proposal.is_change)
 
     def _flush(self) -> None:
         """Append queued proposals as entries; while the disk is busy, let them accumulate."""
@@ -375,16 +383,16 @@ class Node(Generic[Outcome]):
     def _begin_term(self, term: int) -> None:
         self._applied_term = term
         for sequence in [at for at, pending in self._pending.items() if pending[1] < term]:
-            self._refuse(sequence)
+            self._reject(sequence)
 
-    def skip(self) -> None:
+    def on_snapshot_installed(self) -> None:
         """Handle an installed snapshot: the outcome of pending proposals is now unknown."""
         self._members = self._machine.members()
         self.membership.replaced()
         pending, self._pending = self._pending, {}
-        for done, _, _ in pending.values():
-            if not done.done():
-                done.set_exception(TimedOut())
+        for future, _, _ in pending.values():
+            if not future.done():
+                future.set_exception(TimedOut())
         self._reads.applied()
         self._work.set()
 
@@ -397,7 +405,7 @@ class Node(Generic[Outcome]):
         self.engine.transfer(peer)
         deadline_s = self._clock.monotonic_s() + TRANSFER_S
         while self.engine.leader != peer:
-            if not await self._leader_changes(deadline_s):
+            if not await self._wait_for_leader_change(deadline_s):
                 raise TransferTimedOut
 
     def read_barrier(self) -> Coroutine[Any, Any, None]:
@@ -406,9 +414,9 @@ class Node(Generic[Outcome]):
 
     def _expire(self, now_s: float) -> None:
         """Fail proposals past their deadline with TimedOut; their outcome is unknown."""
-        for done, _, deadline_s in self._pending.values():
-            if deadline_s <= now_s and not done.done():
-                done.set_exception(TimedOut())
+        for future, _, deadline_s in self._pending.values():
+            if deadline_s <= now_s and not future.done():
+                future.set_exception(TimedOut())
 
     # Callbacks from the engine and the peers.
 
@@ -419,17 +427,17 @@ class Node(Generic[Outcome]):
             self._changes_queued = []
             for origin, sequence, _ in queue:
                 if origin == self.name:
-                    self._refuse(sequence)
+                    self._reject(sequence)
                 else:
                     self._peers.send(origin, Refused(sequence, is_overload=False))
-            self._reads.forget_remote()
+            self._reads.drop_remote()
         self._reads.restart()
         self._leader_changed.set()
         if self.engine.leader is None:
             self._leader_gone.set()
         else:
             self.leader_changes += 1
-            for change in self._changes:
+            for change in self._leader_waiters:
                 if not change.done():
                     change.set_result(True)
         self._work.set()
@@ -445,7 +453,7 @@ class Node(Generic[Outcome]):
         """
         change = self.membership.newest_up_to(self.engine.commit_index)
         if change > self._journal.committed_index:
-            self._journal.note_committed(change)
+            self._journal.persist_commit(change)
         self._work.set()
 
     def on_stored(self, entries: list[Entry]) -> None:
@@ -460,7 +468,7 @@ class Node(Generic[Outcome]):
     def on_removed(self) -> None:
         """Record that a peer has reported this member's removal."""
         self.removed.set()
-        self.told_removed.set()
+        self.removal_confirmed.set()
 
     def on_disconnected(self, peer: str) -> None:
         """Restart the ReadIndex round if the peer was the leader: its response may be lost."""
@@ -474,16 +482,16 @@ class Node(Generic[Outcome]):
                 self._on_propose(peer, message)
             case Refused():
                 self._on_refused(message)
-            case AskIndex():
-                self._reads.on_ask(peer, message)
-            case Index():
+            case ReadIndexRequest():
+                self._reads.on_index_request(peer, message)
+            case ReadIndexResponse():
                 self._reads.on_index(message)
-            case SnapshotChunk() | SnapshotWanted():
+            case SnapshotChunk() | SnapshotRequest():
                 self.snapshots.on_message(peer, message)
             case _:
                 self.engine.on_message(peer, message)
 
 
-def _give_up(change: "asyncio.Future[bool]") -> None:
+def _time_out(change: "asyncio.Future[bool]") -> None:
     if not change.done():
         change.set_result(False)

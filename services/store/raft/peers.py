@@ -25,12 +25,12 @@ from . import messages
 from .messages import (
     Ack,
     Append,
-    AskMembers,
     Frames,
-    Heard,
+    HeartbeatAck,
     Hello,
     MalformedFrame,
-    MembersAre,
+    MembersRequest,
+    MembersResponse,
     Message,
     Propose,
     Refused,
@@ -40,13 +40,13 @@ from .messages import (
 CONNECT_S = 2.0
 """Timeout for opening a connection, and for its first message."""
 
-ASK_S = 2.0
+MEMBERS_POLL_S = 2.0
 """Interval at which a member without a leader requests the member list."""
 
 REDIAL_S = 0.1
 """Interval between reconnection attempts; far shorter than an election timeout."""
 
-SILENT_S = 3
+ACK_TIMEOUT_S = 3
 """A connection is closed after this long without a TCP ACK, or with a full receive window.
 
 Otherwise a vanished peer would count as connected, and TCP's backoff would outlast a partition by
@@ -93,35 +93,37 @@ class Peers:
         self._tls = tls
         self._server_tls, self._client_tls = _contexts(tls)
         self._members: tuple[Member, ...] = ()
-        self._met: dict[int, Member] = {}
-        self._led_s = float("-inf")
+        self._discovered: dict[int, Member] = {}
+        self._raft_traffic_s = float("-inf")
         self._removed: Callable[[], tuple[int, ...]] = tuple
-        self._known: dict[str, Member] = {}
+        self._peers: dict[str, Member] = {}
         self._dialing: dict[str, asyncio.Task[None]] = {}
         self._writers: dict[str, asyncio.StreamWriter] = {}
         self._listener: Listener | None = None
         self._tasks: asyncio.TaskGroup | None = None
 
-    def be(self, members: tuple[Member, ...]) -> None:
+    def set_members(self, members: tuple[Member, ...]) -> None:
         """Set the members from the local Raft state."""
         self._members = members
-        self._know()
+        self._update_peers()
 
-    def meet(self, members: tuple[Member, ...]) -> None:
+    def add_discovered(self, members: tuple[Member, ...]) -> None:
         """Also connect to these members, as reported by a peer, until they are known to be removed.
 
         A member that replays history from before it joined, or from its downtime, sees members that
         were removed long ago, and not yet the ones that could send it the rest.
         """
-        self._met = {**self._met, **{it.id: it for it in members}}
-        self._know()
+        self._discovered = {**self._discovered, **{member.id: member for member in members}}
+        self._update_peers()
 
-    def _know(self) -> None:
+    def _update_peers(self) -> None:
         removed = self._removed()
-        self._met = {id: it for id, it in self._met.items() if id not in removed}
-        both = {**self._met, **{it.id: it for it in self._members}}
-        self._known = {f"{id:x}": it for id, it in both.items() if f"{id:x}" != self._id}
-        for peer in [peer for peer in self._writers if peer not in self._known]:
+        self._discovered = {
+            id: member for id, member in self._discovered.items() if id not in removed
+        }
+        merged = {**self._discovered, **{member.id: member for member in self._members}}
+        self._peers = {f"{id:x}": member for id, member in merged.items() if f"{id:x}" != self._id}
+        for peer in [peer for peer in self._writers if peer not in self._peers]:
             self._writers[peer].transport.abort()
         self._dial()
 
@@ -129,16 +131,18 @@ class Peers:
         """Start or cancel dial tasks so that every peer with a lower ID has one."""
         if self._tasks is None:
             return
-        for peer in [peer for peer in self._dialing if peer not in self._known]:
+        for peer in [peer for peer in self._dialing if peer not in self._peers]:
             self._dialing.pop(peer).cancel()
-        for peer in self._known:
+        for peer in self._peers:
             if self._id > peer and peer not in self._dialing:
-                self._dialing[peer] = self._tasks.create_task(self._keep_dialing(peer))
+                self._dialing[peer] = self._tasks.create_task(self._run_dialer(peer))
 
     def _addresses(self, member: Member) -> list[str]:
         """Return a member's possible addresses; the local state may be stale while catching up."""
-        told = address(self._met.get(member.id, member))
-        return list(dict.fromkeys([address(member), told, self.configured.get(member.name, told)]))
+        reported = address(self._discovered.get(member.id, member))
+        return list(
+            dict.fromkeys([address(member), reported, self.configured.get(member.name, reported)])
+        )
 
     async def start(
         self,
@@ -153,7 +157,7 @@ class Peers:
         self._tasks = tasks
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            tasks.create_task(self._talk(reader, writer, None))
+            tasks.create_task(self._serve(reader, writer, None))
 
         def protocol() -> asyncio.Protocol:
             return asyncio.StreamReaderProtocol(asyncio.StreamReader(), accept)
@@ -168,24 +172,24 @@ class Peers:
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
         self._dial()
-        tasks.create_task(self._keep_asking())
+        tasks.create_task(self._poll_members())
         return server.close
 
-    async def _keep_asking(self) -> None:
+    async def _poll_members(self) -> None:
         """While there is no Raft traffic, poll the peers for the member list.
 
         This discovers unknown members, and this member's own removal, after which no peer dials it.
         """
         assert self._listener is not None
         while True:
-            await asyncio.sleep(ASK_S)
-            if asyncio.get_running_loop().time() - self._led_s < ASK_S:
+            await asyncio.sleep(MEMBERS_POLL_S)
+            if asyncio.get_running_loop().time() - self._raft_traffic_s < MEMBERS_POLL_S:
                 continue
             for writer in self._writers.values():
                 _write(writer, self._hello)  # a write detects a dead peer
-            for at in dict.fromkeys(chain(*map(self._addresses, self._known.values()))):
-                answer = await ask_members((at,), self._tls)
-                if answer is not None and self._learn(answer):
+            for peer_address in dict.fromkeys(chain(*map(self._addresses, self._peers.values()))):
+                response = await fetch_members((peer_address,), self._tls)
+                if response is not None and self._merge_members(response):
                     return
 
     def send(self, peer: str, message: Message) -> bool:
@@ -207,15 +211,15 @@ class Peers:
         """Return whether there is a connection to a peer."""
         return peer in self._writers
 
-    async def _keep_dialing(self, peer: str) -> None:
-        async with asyncio.TaskGroup() as talks:
-            await self._redial(peer, talks)
+    async def _run_dialer(self, peer: str) -> None:
+        async with asyncio.TaskGroup() as connections:
+            await self._redial(peer, connections)
 
-    async def _redial(self, peer: str, talks: asyncio.TaskGroup) -> None:
+    async def _redial(self, peer: str, connections: asyncio.TaskGroup) -> None:
         loop = asyncio.get_running_loop()
         failures = 0
         while True:
-            addresses = self._addresses(self._known[peer])
+            addresses = self._addresses(self._peers[peer])
             host, _, port = addresses[failures % len(addresses)].rpartition(":")
             version = self._client_tls and self._client_tls.version()
             try:
@@ -227,57 +231,57 @@ class Peers:
                 log.debug("peer does not answer", peer=peer, error=str(error))
                 failures += 1
             else:
-                talk = talks.create_task(self._talk(reader, writer, peer))
-                if await self._is_outdated(talk, version):
+                connection = connections.create_task(self._serve(reader, writer, peer))
+                if await self._is_outdated(connection, version):
                     loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
-                elif not talk.result():
+                elif not connection.result():
                     failures += 1
             await asyncio.sleep(REDIAL_S)
 
-    async def _is_outdated(self, talk: asyncio.Task[bool], version: object) -> bool:
+    async def _is_outdated(self, connection: asyncio.Task[bool], version: object) -> bool:
         """Wait until a connection ends or the TLS files change; return True if it must be
         replaced.
         """
         tls = self._client_tls
-        while not talk.done() and version == (tls and tls.version()):
-            await asyncio.wait([talk], timeout=CHECK_S if tls else None)
-        return not talk.done()
+        while not connection.done() and version == (tls and tls.version()):
+            await asyncio.wait([connection], timeout=CHECK_S if tls else None)
+        return not connection.done()
 
-    async def _talk(
+    async def _serve(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, dialed: str | None
     ) -> bool:
         """Serve a connection until it ends; return whether the peer was a member."""
         peer = None
         try:
-            end_when_unacknowledged(writer.transport, SILENT_S, probes=True)
+            end_when_unacknowledged(writer.transport, ACK_TIMEOUT_S, probes=True)
             _write(writer, self._hello)
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):
-                first, *early = await _some(reader, frames) or (None,)
-            answer = self._answer(first)
-            if answer is not None:
-                await _send_last(writer, answer)
+                first, *pipelined = await _read_messages(reader, frames) or (None,)
+            response = self._non_member_response(first)
+            if response is not None:
+                await _send_last(writer, response)
                 return False
-            if dialed is None and isinstance(first, Hello) and first.id not in self._known:
-                await self._ask_back(first, reader, writer, frames)
-            peer = self._recognise(first, writer, dialed)
-            self._up(peer, writer)
-            for message in early:
-                self._hear(peer, writer, message)
-            while found := await _some(reader, frames):
-                for message in found:
-                    self._hear(peer, writer, message)
-        except (_Broken, TimeoutError, MalformedFrame, _Stranger) as error:
+            if dialed is None and isinstance(first, Hello) and first.id not in self._peers:
+                await self._query_unknown_peer(first, reader, writer, frames)
+            peer = self._verify_hello(first, writer, dialed)
+            self._register(peer, writer)
+            for message in pipelined:
+                self._receive(peer, writer, message)
+            while received := await _read_messages(reader, frames):
+                for message in received:
+                    self._receive(peer, writer, message)
+        except (_ConnectionLost, TimeoutError, MalformedFrame, _NotAMember) as error:
             log.info("peer connection ended", peer=peer or dialed or "unknown", reason=str(error))
         finally:
             if peer is not None:
-                self._down(peer, writer)
+                self._unregister(peer, writer)
             writer.transport.abort()
             with suppress(OSError, ssl.SSLError):
                 await writer.wait_closed()
         return peer is not None
 
-    async def _ask_back(
+    async def _query_unknown_peer(
         self,
         first: Hello,
         reader: asyncio.StreamReader,
@@ -291,99 +295,99 @@ class Peers:
         """
         if (first.protocol, first.cluster) != (self._hello.protocol, self._hello.cluster):
             return
-        _write(writer, AskMembers(messages.PROTOCOL))
+        _write(writer, MembersRequest(messages.PROTOCOL))
         async with asyncio.timeout(CONNECT_S):
-            while found := await _some(reader, frames):
-                for answer in found:
-                    if isinstance(answer, MembersAre):
-                        self._learn(answer)
-                        raise _Stranger("it has told us who belongs to us")
+            while received := await _read_messages(reader, frames):
+                for response in received:
+                    if isinstance(response, MembersResponse):
+                        self._merge_members(response)
+                        raise _NotAMember("it has told us who belongs to us")
 
-    def _learn(self, answer: MembersAre) -> bool:
+    def _merge_members(self, response: MembersResponse) -> bool:
         """Merge a peer's member list; return whether this member has been removed."""
-        if answer.cluster != self._hello.cluster:
+        if response.cluster != self._hello.cluster:
             return False
-        if int(self._id, 16) in answer.removed:
+        if int(self._id, 16) in response.removed:
             assert self._listener is not None
             self._listener.on_removed()
             return True
-        if any(self._id == f"{it.id:x}" for it in answer.members):
-            self.meet(answer.members)
+        if any(self._id == f"{member.id:x}" for member in response.members):
+            self.add_discovered(response.members)
         return False
 
-    def _recognise(
+    def _verify_hello(
         self, first: Message | None, writer: asyncio.StreamWriter, dialed: str | None
     ) -> str:
         if not isinstance(first, Hello):
-            raise _Stranger("it did not say hello")
+            raise _NotAMember("it did not say hello")
         if first.protocol != self._hello.protocol:
-            raise _Stranger(f"it speaks protocol {first.protocol}, we {self._hello.protocol}")
+            raise _NotAMember(f"it speaks protocol {first.protocol}, we {self._hello.protocol}")
         if first.cluster != self._hello.cluster:
-            raise _Stranger(
+            raise _NotAMember(
                 f"{first.name} was started with another --initial-cluster: it is of cluster"
                 f" {first.cluster:x}, we are of {self._hello.cluster:x}"
             )
-        known = self._known.get(first.id)
-        if known is None or (dialed and first.id != dialed):
-            raise _Stranger(f"it says that it is {first.name!r}, {first.id}")
+        member = self._peers.get(first.id)
+        if member is None or (dialed and first.id != dialed):
+            raise _NotAMember(f"it says that it is {first.name!r}, {first.id}")
         certificate = writer.get_extra_info("peercert")
-        name = known.name or first.name
+        name = member.name or first.name
         if self._server_tls is not None and name not in _names(certificate):
-            raise _Stranger(f"its certificate is not that of {name!r}")
+            raise _NotAMember(f"its certificate is not that of {name!r}")
         return first.id
 
-    def _answer(self, first: Message | None) -> Message | None:
+    def _non_member_response(self, first: Message | None) -> Message | None:
         """Return the final response for a non-member's first message, or None."""
-        if isinstance(first, AskMembers):
-            return self._members_are()
+        if isinstance(first, MembersRequest):
+            return self._members_response()
         if isinstance(first, Hello) and first.cluster == self._hello.cluster:
             is_hex = first.id and set(first.id) <= set("0123456789abcdef")
-            if is_hex and first.id not in self._known and int(first.id, 16) in self._removed():
+            if is_hex and first.id not in self._peers and int(first.id, 16) in self._removed():
                 return Removed()
         return None
 
-    def _members_are(self) -> MembersAre:
-        return MembersAre(self._hello.cluster, self._members, self._removed())
+    def _members_response(self) -> MembersResponse:
+        return MembersResponse(self._hello.cluster, self._members, self._removed())
 
-    def _up(self, peer: str, writer: asyncio.StreamWriter) -> None:
+    def _register(self, peer: str, writer: asyncio.StreamWriter) -> None:
         assert self._listener is not None
-        before = self._writers.pop(peer, None)
-        if before is not None:
-            asyncio.get_running_loop().call_later(OVERLAP_S, before.transport.abort)
+        previous = self._writers.pop(peer, None)
+        if previous is not None:
+            asyncio.get_running_loop().call_later(OVERLAP_S, previous.transport.abort)
             self._listener.on_disconnected(peer)
         self._writers[peer] = writer
         log.info("peer connected", peer=peer)
         self._listener.on_connected(peer)
 
-    def _down(self, peer: str, writer: asyncio.StreamWriter) -> None:
+    def _unregister(self, peer: str, writer: asyncio.StreamWriter) -> None:
         assert self._listener is not None
         if self._writers.get(peer) is writer:
             del self._writers[peer]
             log.info("peer disconnected", peer=peer)
             self._listener.on_disconnected(peer)
 
-    def _hear(self, peer: str, writer: asyncio.StreamWriter, message: Message) -> None:
+    def _receive(self, peer: str, writer: asyncio.StreamWriter, message: Message) -> None:
         assert self._listener is not None
         if isinstance(message, Removed):
             self._listener.on_removed()
-        elif isinstance(message, AskMembers):
-            _write(writer, self._members_are())
+        elif isinstance(message, MembersRequest):
+            _write(writer, self._members_response())
         elif self._writers.get(peer) is writer or (
             isinstance(message, Propose | Refused) and peer in self._writers
         ):  # other messages on a replaced connection are ignored: they are resent
-            if isinstance(message, Append | Heard) or (
+            if isinstance(message, Append | HeartbeatAck) or (
                 isinstance(message, Ack) and message.is_success
             ):
-                self._led_s = asyncio.get_running_loop().time()
+                self._raft_traffic_s = asyncio.get_running_loop().time()
             if self.accepts(message):
                 self._listener.on_message(peer, message)
 
 
-class _Broken(Exception):
+class _ConnectionLost(Exception):
     """A connection ended. Not an OSError, to keep it distinct from the listener's errors."""
 
 
-class _Stranger(Exception):
+class _NotAMember(Exception):
     """The remote end is not a member of this cluster."""
 
 
@@ -403,16 +407,16 @@ async def _send_last(writer: asyncio.StreamWriter, message: Message) -> None:
             await writer.wait_closed()
 
 
-async def _some(reader: asyncio.StreamReader, frames: Frames) -> list[Message]:
+async def _read_messages(reader: asyncio.StreamReader, frames: Frames) -> list[Message]:
     """Read at least one message; return an empty list at EOF."""
     while True:
         try:
             data = await reader.read(READ_BYTES)
         except (OSError, ssl.SSLError) as error:
-            raise _Broken(str(error)) from error
-        found = frames.feed(data)
-        if found or not data:
-            return found
+            raise _ConnectionLost(str(error)) from error
+        received = frames.feed(data)
+        if received or not data:
+            return received
 
 
 def _contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingContext | None]:
@@ -430,31 +434,31 @@ def _names(certificate: Mapping[str, object] | None) -> set[str]:
     return {value for part in subject for key, value in part if key == "commonName"}
 
 
-async def ask_members(addresses: Iterable[str], tls: TlsFiles | None) -> MembersAre | None:
+async def fetch_members(addresses: Iterable[str], tls: TlsFiles | None) -> MembersResponse | None:
     """Return the member list from the first address that responds, or None."""
     _, client_tls = _contexts(tls)
-    for at in addresses:
-        host, _, port = at.rpartition(":")
+    for peer_address in addresses:
+        host, _, port = peer_address.rpartition(":")
         try:
             async with asyncio.timeout(CONNECT_S):
                 reader, writer = await asyncio.open_connection(
                     host.strip("[]"), int(port), ssl=client_tls
                 )
                 try:
-                    _write(writer, AskMembers(messages.PROTOCOL))
-                    for answer in await _all(reader):
-                        if isinstance(answer, MembersAre):
-                            return answer
+                    _write(writer, MembersRequest(messages.PROTOCOL))
+                    for response in await _read_until_eof(reader):
+                        if isinstance(response, MembersResponse):
+                            return response
                 finally:
                     writer.transport.abort()
-        except (OSError, TimeoutError, ssl.SSLError, _Broken, MalformedFrame) as error:
-            log.info("cannot ask a member", address=at, reason=str(error))
+        except (OSError, TimeoutError, ssl.SSLError, _ConnectionLost, MalformedFrame) as error:
+            log.info("cannot ask a member", address=peer_address, reason=str(error))
     return None
 
 
-async def _all(reader: asyncio.StreamReader) -> list[Message]:
+async def _read_until_eof(reader: asyncio.StreamReader) -> list[Message]:
     """Read all messages until EOF."""
-    frames, found = Frames(), []
-    while more := await _some(reader, frames):
-        found += more
-    return found
+    frames, received = Frames(), []
+    while more := await _read_messages(reader, frames):
+        received += more
+    return received

@@ -14,10 +14,10 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..core.errors import NoLeader, TimedOut
 from .engine import Engine
-from .messages import AskIndex, Index, Send
+from .messages import ReadIndexRequest, ReadIndexResponse, Send
 
 READ_S = 5.0
-ASK_AGAIN_S = 0.3
+ROUND_RETRY_S = 0.3
 """A round with no response for this long is restarted."""
 
 Waiter = asyncio.Future[None]
@@ -54,7 +54,7 @@ class Reads:
         self._waiting: list[Waiter] = []
         self._remote: list[tuple[str, int]] = []
         self._round: _Round | None = None
-        self._behind: list[tuple[int, list[Waiter]]] = []
+        self._awaiting_apply: list[tuple[int, list[Waiter]]] = []
 
     async def barrier(self) -> None:
         """Wait until everything committed before this call has been applied locally."""
@@ -75,7 +75,7 @@ class Reads:
         for waiter, deadline_s in self._deadlines.items():
             if deadline_s <= now_s and not waiter.done():
                 waiter.set_exception(TimedOut() if self._engine.leader else NoLeader())
-        if self._round and now_s - self._round.started_s > ASK_AGAIN_S:
+        if self._round and now_s - self._round.started_s > ROUND_RETRY_S:
             self.restart()
 
     def begin(self) -> None:
@@ -95,14 +95,14 @@ class Reads:
                 self._round.number = engine.start_round()
         elif not engine.is_leader and engine.leader is not None and self._waiting:
             number = next(self._sequences)
-            if self._send(engine.leader, AskIndex(number)):
+            if self._send(engine.leader, ReadIndexRequest(number)):
                 self._round = _Round(number, 0, now_s, self._waiting)
                 self._waiting = []
 
-    def on_ask(self, peer: str, ask: AskIndex) -> None:
+    def on_index_request(self, peer: str, request: ReadIndexRequest) -> None:
         """Queue a follower's ReadIndex request."""
         if self._engine.is_leader:
-            self._remote.append((peer, ask.sequence))
+            self._remote.append((peer, request.sequence))
             self._wake()
 
     def on_round(self, round: int) -> None:
@@ -110,15 +110,15 @@ class Reads:
         if self._round is None or self._round.number > round or not self._engine.is_leader:
             return
         for peer, sequence in self._round.remote:
-            self._send(peer, Index(sequence, self._round.index))
+            self._send(peer, ReadIndexResponse(sequence, self._round.index))
         self._confirm(self._round.index)
 
-    def on_index(self, message: Index) -> None:
+    def on_index(self, message: ReadIndexResponse) -> None:
         """Complete a round with the read index from the leader."""
         if self._round is not None and self._round.number == message.sequence:
             self._confirm(message.index)
 
-    def forget_remote(self) -> None:
+    def drop_remote(self) -> None:
         """Drop the followers' requests after losing leadership; they retry with the new leader."""
         self._remote = []
 
@@ -132,19 +132,19 @@ class Reads:
     def applied(self) -> None:
         """Release the reads whose read index has been applied."""
         applied = self._engine.applied_index
-        still = []
-        for index, waiters in self._behind:
+        remaining = []
+        for index, waiters in self._awaiting_apply:
             if index > applied:
-                still.append((index, waiters))
+                remaining.append((index, waiters))
                 continue
             for waiter in waiters:
                 if not waiter.done():
                     waiter.set_result(None)
-        self._behind = still
+        self._awaiting_apply = remaining
 
     def _confirm(self, index: int) -> None:
         assert self._round is not None
-        self._behind.append((index, self._round.waiters))
+        self._awaiting_apply.append((index, self._round.waiters))
         self._round = None
         self.applied()
         self._wake()

@@ -22,9 +22,9 @@ from ..snapshots import SnapshotFile, SnapshotFiles
 from ..space import Space
 from .engine import Engine
 from .journal import Journal
-from .messages import Send, SnapshotChunk, SnapshotWanted
+from .messages import Send, SnapshotChunk, SnapshotRequest
 
-AGAIN_S = 1.0
+RESEND_S = 1.0
 """Minimum time after the last chunk before a transfer is restarted.
 
 Every append reports that the peer needs a snapshot, even while it is receiving or installing one.
@@ -71,8 +71,8 @@ class Transfers:
         self._applied_bytes = 0  # since the last snapshot
         self._replayed_index = journal.last_index  # a snapshot of less would be outdated at once
         self._incoming: _Incoming | None = None
-        self._arrived: tuple[str, Path] | None = None
-        self._asked: list[asyncio.Future[SnapshotFile]] = []
+        self._to_install: tuple[str, Path] | None = None
+        self._waiters: list[asyncio.Future[SnapshotFile]] = []
         self._newest_bytes = 0
         self._measure()
         self._wake = asyncio.Event()
@@ -80,13 +80,13 @@ class Transfers:
     def needed(self, peer: str) -> None:
         """Send a peer the first chunk; a peer with a partial snapshot requests the rest."""
         now_s = asyncio.get_running_loop().time()
-        if now_s - self._sent_s.get(peer, float("-inf")) < AGAIN_S:
+        if now_s - self._sent_s.get(peer, float("-inf")) < RESEND_S:
             return
         newest = self._files.newest
         assert newest is not None, "the log was shortened without a snapshot"
         self._send_chunk(peer, newest, 0)
 
-    def on_message(self, peer: str, message: SnapshotChunk | SnapshotWanted) -> None:
+    def on_message(self, peer: str, message: SnapshotChunk | SnapshotRequest) -> None:
         """Handle a peer's snapshot chunk or chunk request."""
         if isinstance(message, SnapshotChunk):
             self._on_chunk(peer, message)
@@ -94,8 +94,8 @@ class Transfers:
         newest = self._files.newest
         if not self._engine.is_leader or message.term != self._engine.term or newest is None:
             return
-        same = newest.index == message.index
-        self._send_chunk(peer, newest, message.offset if same else 0)
+        is_same_snapshot = newest.index == message.index
+        self._send_chunk(peer, newest, message.offset if is_same_snapshot else 0)
 
     def _send_chunk(self, peer: str, snapshot: SnapshotFile, offset: int) -> None:
         self._sent_s[peer] = asyncio.get_running_loop().time()
@@ -111,8 +111,8 @@ class Transfers:
         engine = self._engine
         if chunk.term < engine.term:
             return
-        engine.hear_leader(peer, chunk.term)
-        if self._arrived is not None:
+        engine.follow_leader(peer, chunk.term)
+        if self._to_install is not None:
             return  # being installed
         if chunk.index <= engine.commit_index:
             engine.acknowledge_committed(peer)
@@ -127,11 +127,11 @@ class Transfers:
         elif chunk.offset:
             return  # a response to an earlier request
         if incoming.received < chunk.total_bytes:
-            self._send(peer, SnapshotWanted(engine.term, chunk.index, incoming.received))
+            self._send(peer, SnapshotRequest(engine.term, chunk.index, incoming.received))
             return
         incoming.file.close()
         self._incoming = None
-        self._arrived = (peer, self._files.incoming())
+        self._to_install = (peer, self._files.incoming())
         self._wake.set()
 
     def _begin(self, index: int, term: int) -> _Incoming:
@@ -146,24 +146,26 @@ class Transfers:
     def applied(self, size_bytes: int) -> None:
         """Count applied bytes, and trigger a snapshot if the log is long enough."""
         self._applied_bytes += size_bytes
-        if self._is_long():
+        if self._is_snapshot_due():
             self._wake.set()
 
     async def take(self) -> SnapshotFile:
         """Snapshot the applied state and compact the log. Raises DiskFull."""
-        taken: asyncio.Future[SnapshotFile] = asyncio.get_running_loop().create_future()
-        self._asked.append(taken)
+        future: asyncio.Future[SnapshotFile] = asyncio.get_running_loop().create_future()
+        self._waiters.append(future)
         self._wake.set()
-        return await taken
+        return await future
 
-    def _is_long(self) -> bool:
+    def _is_snapshot_due(self) -> bool:
         if self._engine.applied_index < self._replayed_index:
             return False
         newest = self._files.newest
         since = self._engine.applied_index - (newest.index if newest else 0)
-        return since >= self._limits.snapshot_entries or self._applied_bytes >= self._enough_bytes()
+        return (
+            since >= self._limits.snapshot_entries or self._applied_bytes >= self._threshold_bytes()
+        )
 
-    def _enough_bytes(self) -> float:
+    def _threshold_bytes(self) -> float:
         return max(self._limits.snapshot_bytes, self._newest_bytes * self._limits.snapshot_share)
 
     def _measure(self) -> None:
@@ -175,22 +177,24 @@ class Transfers:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            if self._arrived is not None:
-                await self._install(*self._arrived)
-                self._arrived = None
+            if self._to_install is not None:
+                await self._install(*self._to_install)
+                self._to_install = None
             now_s = asyncio.get_running_loop().time()
-            if self._asked or (self._is_long() and now_s >= self._postponed_until_s):
-                asked, self._asked = self._asked, []
-                has_fit = await self._take()
-                if not has_fit:
+            if self._waiters or (self._is_snapshot_due() and now_s >= self._postponed_until_s):
+                waiters, self._waiters = self._waiters, []
+                succeeded = await self._take()
+                if not succeeded:
                     log.warning("no disk space for a snapshot; the log is kept instead")
                     self._postponed_until_s = now_s + POSTPONED_S
-                self._answer(asked, self._files.newest if has_fit else None)
+                self._resolve_waiters(waiters, self._files.newest if succeeded else None)
 
-    def _answer(self, asked: list[asyncio.Future[SnapshotFile]], file: SnapshotFile | None) -> None:
-        for taken in asked:
-            if not taken.done():
-                taken.set_exception(DiskFull()) if file is None else taken.set_result(file)
+    def _resolve_waiters(
+        self, waiters: list[asyncio.Future[SnapshotFile]], file: SnapshotFile | None
+    ) -> None:
+        for future in waiters:
+            if not future.done():
+                future.set_exception(DiskFull()) if file is None else future.set_result(file)
 
     async def _take(self) -> bool:
         """Take a snapshot; return False if the disk has no space for it."""
@@ -202,11 +206,11 @@ class Transfers:
             covered_bytes = self._applied_bytes
             term = self._journal.term_at(index)
             assert term is not None
-            urgent_bytes = covered_bytes + self._enough_bytes()  # the log outgrows the snapshots
+            urgent_bytes = covered_bytes + self._threshold_bytes()  # the log outgrows the snapshots
 
             def is_urgent() -> bool:
                 # We apply nothing until the leader's snapshot is installed, which waits for ours.
-                return self._applied_bytes >= urgent_bytes or self._arrived is not None
+                return self._applied_bytes >= urgent_bytes or self._to_install is not None
 
             try:
                 await self._files.write(self._machine.state, index, term, is_urgent)
@@ -228,11 +232,11 @@ class Transfers:
         except CorruptSnapshot as error:
             log.warning("received snapshot is broken", reason=str(error), peer=peer)
             return
-        if self._has(peer, head):
+        if self._is_redundant(peer, head):
             return
         await self._files.adopt(path, head.index, head.term)
         self._measure()
-        if self._has(peer, head):
+        if self._is_redundant(peer, head):
             return
         self._applied_bytes = 0
         self._machine.replace(state)
@@ -240,7 +244,7 @@ class Transfers:
         self._on_installed()
         log.info("snapshot installed", index=head.index, revision=head.revision)
 
-    def _has(self, peer: str, head: Head) -> bool:
+    def _is_redundant(self, peer: str, head: Head) -> bool:
         """Return whether the log has reached the snapshot's index meanwhile, making it
         redundant.
         """

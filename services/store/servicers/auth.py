@@ -16,12 +16,12 @@ from ..core.errors import AuthFailed, PermissionNotGiven, StoreError
 from ..core.mvcc import ALL_FROM
 from ..core.permissions import Permission
 from ..store import Store
-from .errors import Context, refusing
+from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Auth"].full_name
 A = TypeVar("A")
 
-FREE = frozenset({"Authenticate"})
+UNAUTHENTICATED = frozenset({"Authenticate"})
 """Methods that need no token, and ignore an expired one."""
 
 ADMIN = frozenset({"AuthStatus", "UserList", "RoleList"})
@@ -37,26 +37,26 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self._store = store
         self._tokens = tokens
 
-    async def _change(self, command: c.AuthCommand, answer: Callable[..., A]) -> A:
+    async def _change(self, command: c.AuthCommand, response_type: Callable[..., A]) -> A:
         _, revision = await self._store.write(command)
         log.info("users or roles changed", change=type(command).__name__)
-        return answer(header=self._store.header(revision))
+        return response_type(header=self._store.header(revision))
 
-    @refusing
+    @maps_errors
     async def AuthEnable(
         self, request: pb.AuthEnableRequest, context: Context
     ) -> pb.AuthEnableResponse:
         """Enable authentication."""
         return await self._change(c.AuthEnable(), pb.AuthEnableResponse)
 
-    @refusing
+    @maps_errors
     async def AuthDisable(
         self, request: pb.AuthDisableRequest, context: Context
     ) -> pb.AuthDisableResponse:
         """Disable authentication."""
         return await self._change(c.AuthDisable(), pb.AuthDisableResponse)
 
-    @refusing
+    @maps_errors
     async def AuthStatus(
         self, request: pb.AuthStatusRequest, context: Context
     ) -> pb.AuthStatusResponse:
@@ -67,7 +67,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
             header=self._store.header(), enabled=auth.is_enabled, authRevision=auth.revision
         )
 
-    @refusing
+    @maps_errors
     async def Authenticate(
         self, request: pb.AuthenticateRequest, context: Context
     ) -> pb.AuthenticateResponse:
@@ -75,7 +75,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         await self._store.node.read_barrier()
         loop = asyncio.get_running_loop()
         while True:
-            checked = self._tokens.auth.revision
+            auth_revision = self._tokens.auth.revision
             try:
                 stored = self._tokens.auth.password(request.name)
                 if not await loop.run_in_executor(
@@ -87,10 +87,10 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
                 raise
             token = self._tokens.new()
             _, revision = await self._store.write(c.Authenticate(request.name, token))
-            if self._tokens.auth.revision == checked:  # else the password may have changed
+            if self._tokens.auth.revision == auth_revision:  # else the password may have changed
                 return pb.AuthenticateResponse(header=self._store.header(revision), token=token)
 
-    @refusing
+    @maps_errors
     async def UserAdd(
         self, request: pb.AuthUserAddRequest, context: Context
     ) -> pb.AuthUserAddResponse:
@@ -100,19 +100,19 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         command = c.UserAdd(request.name, password, no_password)
         return await self._change(command, pb.AuthUserAddResponse)
 
-    @refusing
+    @maps_errors
     async def UserGet(
         self, request: pb.AuthUserGetRequest, context: Context
     ) -> pb.AuthUserGetResponse:
         """List a user's roles; allowed for root and for that user."""
         auth = self._tokens.auth
-        who = await self._caller(context)
-        if who != request.name:
-            auth.check_admin(who)
+        user_name = await self._caller(context)
+        if user_name != request.name:
+            auth.check_admin(user_name)
         roles = auth.user(request.name).roles
         return pb.AuthUserGetResponse(header=self._store.header(), roles=roles)
 
-    @refusing
+    @maps_errors
     async def UserList(
         self, request: pb.AuthUserListRequest, context: Context
     ) -> pb.AuthUserListResponse:
@@ -121,14 +121,14 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         users = [user.name for user in self._tokens.auth.data().users]
         return pb.AuthUserListResponse(header=self._store.header(), users=users)
 
-    @refusing
+    @maps_errors
     async def UserDelete(
         self, request: pb.AuthUserDeleteRequest, context: Context
     ) -> pb.AuthUserDeleteResponse:
         """Delete a user."""
         return await self._change(c.UserDelete(request.name), pb.AuthUserDeleteResponse)
 
-    @refusing
+    @maps_errors
     async def UserChangePassword(
         self, request: pb.AuthUserChangePasswordRequest, context: Context
     ) -> pb.AuthUserChangePasswordResponse:
@@ -136,7 +136,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         command = c.UserChangePassword(request.name, await _hashed(request.password))
         return await self._change(command, pb.AuthUserChangePasswordResponse)
 
-    @refusing
+    @maps_errors
     async def UserGrantRole(
         self, request: pb.AuthUserGrantRoleRequest, context: Context
     ) -> pb.AuthUserGrantRoleResponse:
@@ -144,7 +144,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         command = c.UserGrantRole(request.user, request.role)
         return await self._change(command, pb.AuthUserGrantRoleResponse)
 
-    @refusing
+    @maps_errors
     async def UserRevokeRole(
         self, request: pb.AuthUserRevokeRoleRequest, context: Context
     ) -> pb.AuthUserRevokeRoleResponse:
@@ -152,22 +152,22 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         command = c.UserRevokeRole(request.name, request.role)
         return await self._change(command, pb.AuthUserRevokeRoleResponse)
 
-    @refusing
+    @maps_errors
     async def RoleAdd(
         self, request: pb.AuthRoleAddRequest, context: Context
     ) -> pb.AuthRoleAddResponse:
         """Create a role."""
         return await self._change(c.RoleAdd(request.name), pb.AuthRoleAddResponse)
 
-    @refusing
+    @maps_errors
     async def RoleGet(
         self, request: pb.AuthRoleGetRequest, context: Context
     ) -> pb.AuthRoleGetResponse:
         """List a role's permissions; allowed for root and for users with that role."""
         auth = self._tokens.auth
-        who = await self._caller(context)
-        if auth.is_enabled and not (who and request.role in auth.user(who).roles):
-            auth.check_admin(who)
+        user_name = await self._caller(context)
+        if auth.is_enabled and not (user_name and request.role in auth.user(user_name).roles):
+            auth.check_admin(user_name)
         permissions = auth.role(request.role).permissions
         if request.role == ROOT:
             permissions = (Permission(b"", ALL_FROM, c.PermissionType.READWRITE),)
@@ -175,7 +175,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
             header=self._store.header(), perm=map(_permission, permissions)
         )
 
-    @refusing
+    @maps_errors
     async def RoleList(
         self, request: pb.AuthRoleListRequest, context: Context
     ) -> pb.AuthRoleListResponse:
@@ -184,29 +184,29 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         roles = [role.name for role in self._tokens.auth.data().roles]
         return pb.AuthRoleListResponse(header=self._store.header(), roles=roles)
 
-    @refusing
+    @maps_errors
     async def RoleDelete(
         self, request: pb.AuthRoleDeleteRequest, context: Context
     ) -> pb.AuthRoleDeleteResponse:
         """Delete a role and revoke it from all users."""
         return await self._change(c.RoleDelete(request.role), pb.AuthRoleDeleteResponse)
 
-    @refusing
+    @maps_errors
     async def RoleGrantPermission(
         self, request: pb.AuthRoleGrantPermissionRequest, context: Context
     ) -> pb.AuthRoleGrantPermissionResponse:
         """Grant a role a permission on a key range."""
         if not request.HasField("perm"):
             raise PermissionNotGiven
-        wanted = request.perm
+        permission = request.perm
         try:
-            allowed = c.PermissionType(wanted.permType)
+            allowed = c.PermissionType(permission.permType)
         except ValueError:
             raise PermissionNotGiven from None
-        command = c.RoleGrantPermission(request.name, allowed, wanted.key, wanted.range_end)
+        command = c.RoleGrantPermission(request.name, allowed, permission.key, permission.range_end)
         return await self._change(command, pb.AuthRoleGrantPermissionResponse)
 
-    @refusing
+    @maps_errors
     async def RoleRevokePermission(
         self, request: pb.AuthRoleRevokePermissionRequest, context: Context
     ) -> pb.AuthRoleRevokePermissionResponse:

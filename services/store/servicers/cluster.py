@@ -12,7 +12,7 @@ from ..core.members import Member, check_urls
 from ..raft.membership import member_name
 from ..raft.peers import Peers
 from ..store import Store
-from .errors import Context, refusing
+from .errors import Context, maps_errors
 
 NO_REVISION = 0
 """As in etcd, membership responses carry no revision."""
@@ -26,7 +26,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         self._peers = peers
         self._rng = rng
 
-    @refusing
+    @maps_errors
     async def MemberList(
         self, request: pb.MemberListRequest, context: Context
     ) -> pb.MemberListResponse:
@@ -36,7 +36,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
             await self._store.node.read_barrier()
         return pb.MemberListResponse(header=self._header(), members=self._members())
 
-    @refusing
+    @maps_errors
     async def MemberAdd(
         self, request: pb.MemberAddRequest, context: Context
     ) -> pb.MemberAddResponse:
@@ -44,32 +44,32 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         urls = tuple(request.peerURLs)
         check_urls(urls)
         id = self._rng.getrandbits(63) or 1
-        if not request.isLearner and self._reached() < len(self._voters()):
+        if not request.isLearner and self._reachable_voters() < len(self._voters()):
             raise UnhealthyCluster
         await self._change(MemberAdd(id, urls, request.isLearner))
         members = self._members()
         added = next((member for member in members if id == member.ID), None)
         return pb.MemberAddResponse(header=self._header(), member=added, members=members)
 
-    @refusing
+    @maps_errors
     async def MemberRemove(
         self, request: pb.MemberRemoveRequest, context: Context
     ) -> pb.MemberRemoveResponse:
         """Remove a member unless quorum would be lost."""
         voters = self._voters()
-        gone = next((member for member in voters if member.id == request.ID), None)
-        if gone is not None and len(voters) > 1 and self._reaches(gone):
-            left, needed = self._reached() - 1, 1 + (len(voters) - 1) // 2
-            if left < needed:
+        target = next((member for member in voters if member.id == request.ID), None)
+        if target is not None and len(voters) > 1 and self._is_reachable(target):
+            remaining, quorum = self._reachable_voters() - 1, 1 + (len(voters) - 1) // 2
+            if remaining < quorum:
                 raise UnhealthyCluster
         if self._store.identity.member_id == request.ID:
-            await self._leave()
+            await self._remove_self()
         else:
             await self._change(MemberRemove(request.ID))
         members = [member for member in self._members() if request.ID != member.ID]
         return pb.MemberRemoveResponse(header=self._header(), members=members)
 
-    @refusing
+    @maps_errors
     async def MemberUpdate(
         self, request: pb.MemberUpdateRequest, context: Context
     ) -> pb.MemberUpdateResponse:
@@ -77,7 +77,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         await self._change(MemberUpdate(request.ID, tuple(request.peerURLs)))
         return pb.MemberUpdateResponse(header=self._header(), members=self._members())
 
-    @refusing
+    @maps_errors
     async def MemberPromote(
         self, request: pb.MemberPromoteRequest, context: Context
     ) -> pb.MemberPromoteResponse:
@@ -92,32 +92,32 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         self._store.refuse_learner()
         await self._store.write(change)
 
-    async def _leave(self) -> None:
+    async def _remove_self(self) -> None:
         """Remove this member. A peer's removal notice also counts as success."""
         try:
             async with asyncio.TaskGroup() as tasks:
-                told = tasks.create_task(self._store.node.removed.wait())
-                asked = tasks.create_task(
+                removed = tasks.create_task(self._store.node.removed.wait())
+                proposal = tasks.create_task(
                     self._change(MemberRemove(self._store.identity.member_id))
                 )
-                await asyncio.wait((told, asked), return_when=asyncio.FIRST_COMPLETED)
-                told.cancel()
-                asked.cancel()
-        except* StoreError as refusals:
-            refused = refusals.exceptions[0]
+                await asyncio.wait((removed, proposal), return_when=asyncio.FIRST_COMPLETED)
+                removed.cancel()
+                proposal.cancel()
+        except* StoreError as errors:
+            error = errors.exceptions[0]
         else:
             return
-        raise refused
+        raise error
 
     def _voters(self) -> tuple[Member, ...]:
         return self._store.machine.state.members.voters()
 
-    def _reached(self) -> int:
-        return sum(map(self._reaches, self._voters()))
+    def _reachable_voters(self) -> int:
+        return sum(map(self._is_reachable, self._voters()))
 
-    def _reaches(self, member: Member) -> bool:
-        is_ours = member.id == self._store.identity.member_id
-        return is_ours or self._peers.is_connected(member_name(member.id))
+    def _is_reachable(self, member: Member) -> bool:
+        is_local = member.id == self._store.identity.member_id
+        return is_local or self._peers.is_connected(member_name(member.id))
 
     def _members(self) -> list[pb.Member]:
         return [

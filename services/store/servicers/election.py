@@ -12,7 +12,7 @@ from ..core.errors import LeaseNotFound, MissingLeaderKey, NoElectionLeader, Not
 from ..core.key_value import KeyValue
 from ..store import Store
 from ..watching import Hub
-from .errors import Context, abort, refusing
+from .errors import Context, abort, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Election"].full_name
 
@@ -25,7 +25,7 @@ class Election(election_pb2_grpc.ElectionServicer):
         self._hub = hub
         self._candidates = candidates
 
-    @refusing
+    @maps_errors
     async def Campaign(self, request: pb.CampaignRequest, context: Context) -> pb.CampaignResponse:
         """Wait until elected; a cancelled call withdraws the candidate."""
         candidate = await self._candidates.enter(request.name, request.lease, request.value)
@@ -48,7 +48,7 @@ class Election(election_pb2_grpc.ElectionServicer):
             ),
         )
 
-    @refusing
+    @maps_errors
     async def Proclaim(self, request: pb.ProclaimRequest, context: Context) -> pb.ProclaimResponse:
         """Update the leader's value."""
         leader = _leader(request)
@@ -59,7 +59,7 @@ class Election(election_pb2_grpc.ElectionServicer):
             raise NotElected
         return pb.ProclaimResponse(header=self._store.header(revision))
 
-    @refusing
+    @maps_errors
     async def Leader(self, request: pb.LeaderRequest, context: Context) -> pb.LeaderResponse:
         """Return the current leader."""
         record, revision = await self._candidates.first(request.name)
@@ -84,20 +84,22 @@ class Election(election_pb2_grpc.ElectionServicer):
         record, revision = await self._candidates.first(name)
         if record is None:
             key, end = prefix(name)
-            async with watch(self._hub, key, revision + 1, end) as next_answer:
-                while answer := await next_answer():
-                    if any(event.type == kv_pb2.Event.PUT for event in answer.events):
+            async with watch(self._hub, key, revision + 1, end) as next_response:
+                while response := await next_response():
+                    if any(event.type == kv_pb2.Event.PUT for event in response.events):
                         return
             return
         yield pb.LeaderResponse(header=self._store.header(revision), kv=_key_value(record))
-        async with watch(self._hub, record.key, revision + 1) as next_answer:
-            while answer := await next_answer():
-                for event in answer.events:
+        async with watch(self._hub, record.key, revision + 1) as next_response:
+            while response := await next_response():
+                for event in response.events:
                     if event.type == kv_pb2.Event.DELETE:
                         return
-                    yield pb.LeaderResponse(header=_at(answer.header, event.kv), kv=event.kv)
+                    yield pb.LeaderResponse(
+                        header=_header_for(response.header, event.kv), kv=event.kv
+                    )
 
-    @refusing
+    @maps_errors
     async def Resign(self, request: pb.ResignRequest, context: Context) -> pb.ResignResponse:
         """Give up leadership or withdraw a candidate."""
         leader = _leader(request)
@@ -111,7 +113,7 @@ def _leader(request: pb.ProclaimRequest | pb.ResignRequest) -> pb.LeaderKey:
     return request.leader
 
 
-def _at(header: ResponseHeader, kv: kv_pb2.KeyValue) -> ResponseHeader:
+def _header_for(header: ResponseHeader, kv: kv_pb2.KeyValue) -> ResponseHeader:
     """Set a header's revision to that of one event in a batch."""
     header.revision = kv.mod_revision
     return header

@@ -77,7 +77,7 @@ async def abort(context: Context, error: errors.StoreError) -> None:
     await context.abort(CODES[type(error)], error.text)
 
 
-def refusing(
+def maps_errors(
     method: Callable[[S, Q, Context], Awaitable[A]],
 ) -> Callable[[S, Q, Context], Awaitable[A]]:
     """Decorate a unary method so that its StoreErrors become gRPC statuses."""

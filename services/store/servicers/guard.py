@@ -22,7 +22,7 @@ class Guarded:
         tokens: Tokens,
         *,
         admin: frozenset[str] = frozenset(),
-        free: frozenset[str] = frozenset(),
+        unauthenticated: frozenset[str] = frozenset(),
     ) -> None:
         """`make` builds a servicer for a store.
 
@@ -34,12 +34,12 @@ class Guarded:
         self._store = store
         self._tokens = tokens
         self._admin = admin
-        self._free = free
+        self._unauthenticated = unauthenticated
 
     def __getattr__(self, name: str) -> Any:
         """Return a servicer method wrapped with authentication."""
         method = getattr(self._servicer, name)
-        if name in self._free:
+        if name in self._unauthenticated:
             return method
         machine = self._store.machine
         is_stream = inspect.isasyncgenfunction(inspect.unwrap(method))
@@ -50,37 +50,37 @@ class Guarded:
                 return guarded(request, context)
             return method(request, context)
 
-        call.is_light = is_light(method)  # type: ignore[attr-defined]  # what it returns is
+        call.is_light = is_light(method)  # type: ignore[attr-defined]   # same coroutine
         return call
 
     def _unary(self, name: str) -> Callable[[Any, Context], Any]:
         async def guarded(request: Any, context: Context) -> Any:
             try:
-                who = await self._admit(name, context)
+                auth_info = await self._authenticate(name, context)
             except StoreError as error:
                 await abort(context, error)
                 raise  # not reached: abort raises
-            return await self._method(name, who)(request, context)
+            return await self._method(name, auth_info)(request, context)
 
         return guarded
 
     def _stream(self, name: str) -> Callable[[Any, Context], AsyncIterator[Any]]:
         async def guarded(request: Any, context: Context) -> AsyncIterator[Any]:
             try:
-                who = await self._admit(name, context)
+                auth_info = await self._authenticate(name, context)
             except StoreError as error:
                 await abort(context, error)
                 return
-            async for answer in self._method(name, who)(request, context):
-                yield answer
+            async for response in self._method(name, auth_info)(request, context):
+                yield response
 
         return guarded
 
-    async def _admit(self, name: str, context: Context) -> AuthInfo:
-        who = await self._tokens.identify(context)
+    async def _authenticate(self, name: str, context: Context) -> AuthInfo:
+        auth_info = await self._tokens.identify(context)
         if name in self._admin:
-            self._tokens.auth.check_admin(who.user)
-        return who
+            self._tokens.auth.check_admin(auth_info.user)
+        return auth_info
 
     def _method(self, name: str, auth_info: AuthInfo) -> Any:
         return getattr(self._make(AuthorizedStore(self._store, auth_info)), name)

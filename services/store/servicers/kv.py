@@ -13,7 +13,7 @@ from ..core.errors import InvalidCompare, InvalidSortOption
 from ..core.state import DeleteResult, PutResult, TxnResult
 from ..store import Store
 from . import wire
-from .errors import Context, refusing
+from .errors import Context, maps_errors
 
 FULL_NAME = "etcdserverpb.KV"
 
@@ -43,49 +43,49 @@ class KV:
         server.add_registered_method_handlers(FULL_NAME, handlers)
 
     @light
-    @refusing
+    @maps_errors
     async def range(self, request: pb.RangeRequest, context: Context) -> bytes:
         """Read keys."""
-        wanted = range_command(request)
-        check(wanted)
-        result, revision = await self._store.range(wanted, is_serializable=request.serializable)
+        command = range_command(request)
+        check(command)
+        result, revision = await self._store.range(command, is_serializable=request.serializable)
         return wire.range_response(self._store.header_field(revision), result)
 
     @light
-    @refusing
+    @maps_errors
     async def put(self, request: pb.PutRequest, context: Context) -> bytes:
         """Write one key."""
-        wanted = put_command(request)
-        check(wanted)
-        result, revision = await self._store.write(wanted)
+        command = put_command(request)
+        check(command)
+        result, revision = await self._store.write(command)
         assert isinstance(result, PutResult)
         return wire.put_response(self._store.header_field(revision), result)
 
     @light
-    @refusing
+    @maps_errors
     async def delete_range(self, request: pb.DeleteRangeRequest, context: Context) -> bytes:
         """Delete keys."""
-        wanted = c.DeleteRange(request.key, request.range_end, request.prev_kv)
-        check(wanted)
-        result, revision = await self._store.write(wanted)
+        command = c.DeleteRange(request.key, request.range_end, request.prev_kv)
+        check(command)
+        result, revision = await self._store.write(command)
         assert isinstance(result, DeleteResult)
         return wire.delete_response(self._store.header_field(revision), result)
 
     @light
-    @refusing
+    @maps_errors
     async def txn(self, request: pb.TxnRequest, context: Context) -> bytes:
         """Run a transaction; a read-only one is not replicated."""
-        wanted = txn_command(request)
-        check(wanted, operations_max=self._store.limits.txn_operations)
-        if is_write(wanted):
-            result, revision = await self._store.write(wanted)
+        command = txn_command(request)
+        check(command, operations_max=self._store.limits.txn_operations)
+        if is_write(command):
+            result, revision = await self._store.write(command)
         else:
-            result, revision = await self._store.read_txn(wanted)
+            result, revision = await self._store.read_txn(command)
         assert isinstance(result, TxnResult)
         return wire.txn_response(self._store.header_field(revision), result, revision)
 
     @light
-    @refusing
+    @maps_errors
     async def compact(self, request: pb.CompactionRequest, context: Context) -> bytes:
         """Compact the history; with `physical`, wait until it has been freed."""
         _, revision = await self._store.write(c.Compact(request.revision))
@@ -95,10 +95,10 @@ class KV:
 
 
 # A lookup costs a fifth of what calling an enum does.
-_ORDERS: dict[int, c.SortOrder] = {int(it): it for it in c.SortOrder}
-_SORTED: dict[int, c.SortTarget] = {int(it): it for it in c.SortTarget}
-_TARGETS: dict[int, c.CompareTarget] = {int(it): it for it in c.CompareTarget}
-_RESULTS: dict[int, c.CompareResult] = {int(it): it for it in c.CompareResult}
+_ORDERS: dict[int, c.SortOrder] = {int(each): each for each in c.SortOrder}
+_SORTED: dict[int, c.SortTarget] = {int(each): each for each in c.SortTarget}
+_TARGETS: dict[int, c.CompareTarget] = {int(each): each for each in c.CompareTarget}
+_RESULTS: dict[int, c.CompareResult] = {int(each): each for each in c.CompareResult}
 
 
 def range_command(request: pb.RangeRequest) -> c.Range:

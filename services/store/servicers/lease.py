@@ -11,7 +11,7 @@ from ..core.command import LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTimeToLive
 from ..core.errors import LeaseNotFound, StoreError
 from ..core.state import LeaseResult
 from ..store import Store
-from .errors import Context, abort, refusing
+from .errors import Context, abort, maps_errors
 
 
 class Lease(rpc_pb2_grpc.LeaseServicer):
@@ -22,7 +22,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         self._rng = rng
 
     @light
-    @refusing
+    @maps_errors
     async def LeaseGrant(
         self, request: pb.LeaseGrantRequest, context: Context
     ) -> pb.LeaseGrantResponse:
@@ -33,7 +33,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         return pb.LeaseGrantResponse(header=self._store.header(revision), ID=id, TTL=result.ttl_s)
 
     @light
-    @refusing
+    @maps_errors
     async def LeaseRevoke(
         self, request: pb.LeaseRevokeRequest, context: Context
     ) -> pb.LeaseRevokeResponse:
@@ -60,7 +60,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
             )
 
     @light
-    @refusing
+    @maps_errors
     async def LeaseTimeToLive(
         self, request: pb.LeaseTimeToLiveRequest, context: Context
     ) -> pb.LeaseTimeToLiveResponse:
@@ -79,7 +79,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
         )
 
     @light
-    @refusing
+    @maps_errors
     async def LeaseLeases(
         self, request: pb.LeaseLeasesRequest, context: Context
     ) -> pb.LeaseLeasesResponse:

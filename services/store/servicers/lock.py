@@ -8,7 +8,7 @@ from ..core.check import check
 from ..core.command import DeleteRange
 from ..core.errors import SessionExpired
 from ..store import Store
-from .errors import Context, refusing
+from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Lock"].full_name
 
@@ -20,7 +20,7 @@ class Lock(lock_pb2_grpc.LockServicer):
         self._store = store
         self._candidates = candidates
 
-    @refusing
+    @maps_errors
     async def Lock(self, request: pb.LockRequest, context: Context) -> pb.LockResponse:
         """Wait for a lock; a cancelled call leaves the queue."""
         candidate = await self._candidates.enter(request.name, request.lease, b"")
@@ -31,10 +31,10 @@ class Lock(lock_pb2_grpc.LockServicer):
             raise SessionExpired
         return pb.LockResponse(header=self._store.header(revision), key=candidate.key)
 
-    @refusing
+    @maps_errors
     async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.UnlockResponse:
         """Release a lock, or leave its queue."""
-        wanted = DeleteRange(request.key)
-        check(wanted)
-        _, revision = await self._store.write(wanted)
+        command = DeleteRange(request.key)
+        check(command)
+        _, revision = await self._store.write(command)
         return pb.UnlockResponse(header=self._store.header(revision))

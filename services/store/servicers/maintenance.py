@@ -21,7 +21,7 @@ from ..core.state import AlarmResult
 from ..raft.membership import member_name
 from ..raft.transfer import Transfers
 from ..store import Store
-from .errors import Context, abort, refusing
+from .errors import Context, abort, maps_errors
 
 ETCD_VERSION = "3.5.21"
 """Whose API we serve; clients ask."""
@@ -65,7 +65,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
             isLearner=store.is_learner,
         )
 
-    @refusing
+    @maps_errors
     async def Alarm(self, request: pb.AlarmRequest, context: Context) -> pb.AlarmResponse:
         """List, raise or end alarms; what nobody knows is answered with nothing, as etcd does."""
         try:
@@ -86,7 +86,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         value, _, revision = await _in_slices(hash_kv(state.mvcc))
         return pb.HashResponse(header=self._store.header(revision), hash=zlib.crc32(small, value))
 
-    @refusing
+    @maps_errors
     async def HashKV(self, request: pb.HashKVRequest, context: Context) -> pb.HashKVResponse:
         """Return the checksum of all keys as of a revision: the same on every member."""
         value, compacted, revision = await _in_slices(
@@ -99,7 +99,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
             hash_revision=revision,
         )
 
-    @refusing
+    @maps_errors
     async def Defragment(
         self, request: pb.DefragmentRequest, context: Context
     ) -> pb.DefragmentResponse:
@@ -124,7 +124,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
                 version=STORAGE_VERSION,
             )
 
-    @refusing
+    @maps_errors
     async def MoveLeader(
         self, request: pb.MoveLeaderRequest, context: Context
     ) -> pb.MoveLeaderResponse:

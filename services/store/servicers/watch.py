@@ -62,7 +62,7 @@ class Watch:
             await abort(context, NoLeader())
 
     async def _end_without_leader(self) -> None:
-        await self._hub.store.node.leader_lost()
+        await self._hub.store.node.wait_for_leader_loss()
         raise _LeaderLost
 
     async def _listen(

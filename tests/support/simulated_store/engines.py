@@ -83,7 +83,7 @@ class Member:
         """As a node: a change is noted before anybody hears that it is committed."""
         change = self.membership.newest_up_to(self.engine.commit_index)
         if change > self.journal.committed_index:
-            self.journal.note_committed(change)
+            self.journal.persist_commit(change)
 
     def on_round(self, round: int) -> None:
         """A majority has heard us."""
@@ -104,7 +104,7 @@ class Member:
             if entry is None:
                 return
             command, index, _ = entry
-            self.world.note_committed(self.name, entry)
+            self.world.persist_commit(self.name, entry)
             if command[:1] != CHANGE:
                 continue
             ((_, _, wanted),) = decode(command).batch.items
@@ -232,7 +232,7 @@ class World:
 
     # What must stay true.
 
-    def note_committed(self, name: str, entry: Entry) -> None:
+    def persist_commit(self, name: str, entry: Entry) -> None:
         """What is committed stays, and is the same everywhere."""
         known = self.committed.setdefault(entry[1], entry)
         assert known == entry, f"{name} commits {entry}, but {known} was committed"

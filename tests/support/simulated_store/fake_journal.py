@@ -92,7 +92,7 @@ class FakeJournal:
         self._term, self._vote = term, vote or ""
         self.sync(self.unwritten)
 
-    def note_committed(self, index: int) -> None:
+    def persist_commit(self, index: int) -> None:
         """Note what is committed; durable on return."""
         self.committed_index = index
         self.sync(self.unwritten)

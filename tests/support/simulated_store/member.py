@@ -63,7 +63,7 @@ class Life:
     def _observe(self) -> None:
         """See leaders, entries and snapshots as they come."""
         node, observer = self.node, self._observer
-        on_leader, apply, skip = node.on_leader, node._apply, node.skip
+        on_leader, apply, skip = node.on_leader, node._apply, node.on_snapshot_installed
 
         def observed_leader() -> None:
             if node.engine.is_leader:
@@ -85,7 +85,7 @@ class Life:
 
         node.on_leader = observed_leader  # type: ignore[method-assign]
         node._apply = observed_apply  # type: ignore[method-assign]
-        node.skip = observed_skip  # type: ignore[method-assign]
+        node.on_snapshot_installed = observed_skip  # type: ignore[method-assign]
 
     async def run(self, on_up: Callable[[], None]) -> None:
         """Be a member, until something goes wrong."""

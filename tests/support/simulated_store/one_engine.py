@@ -86,13 +86,13 @@ class One:
         """Become a candidate by these PreVotes."""
         self.times_out()
         for voter in voters:
-            self.engine.on_message(voter, Vote(self.engine.term + 1, is_trial=True))
+            self.engine.on_message(voter, Vote(self.engine.term + 1, is_pre_vote=True))
 
     def lead(self, *voters: str) -> None:
         """Become leader by these votes."""
         self.stand(*voters)
         for voter in voters:
-            self.engine.on_message(voter, Vote(self.engine.term, is_trial=False))
+            self.engine.on_message(voter, Vote(self.engine.term, is_pre_vote=False))
         assert self.engine.is_leader
         self.sync()
 

@@ -22,7 +22,14 @@ from pybernetes.services.store.core.state import State
 from pybernetes.services.store.raft.journal import FIRST_INDEX, Entry, Journal
 from pybernetes.services.store.raft.membership import CHANGE, Batch, member_name
 from pybernetes.services.store.raft.membership import decode as decode_change
-from pybernetes.services.store.raft.messages import Ack, Append, Heard, Message, RequestVote, Vote
+from pybernetes.services.store.raft.messages import (
+    Ack,
+    Append,
+    HeartbeatAck,
+    Message,
+    RequestVote,
+    Vote,
+)
 from pybernetes.services.store.snapshots import SnapshotFiles
 from tests.support.disk import Medium, SimDisk
 
@@ -104,10 +111,10 @@ class Truth:
     def on_send(self, id: str, peer: str, message: Message) -> None:
         """Terms only grow and a vote is given once, whatever crashes; acks tell of the durable."""
         self.traffic = zlib.crc32(msgspec.msgpack.encode((id, peer, message)), self.traffic)
-        if isinstance(message, RequestVote | Vote) and message.is_trial:
+        if isinstance(message, RequestVote | Vote) and message.is_pre_vote:
             return
         name = self.name_of(id)
-        if isinstance(message, Append | Ack | Heard | RequestVote | Vote):
+        if isinstance(message, Append | Ack | HeartbeatAck | RequestVote | Vote):
             if message.term < self._terms.get(id, 0):
                 self.fail(f"{name} goes back from term {self._terms[id]} to {message.term}")
             self._terms[id] = message.term

@@ -1,7 +1,14 @@
 """Raft's rules one by one: each test ends a way in which a member could go wrong."""
 
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, ELECTION_MIN_S
-from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, StandNow, Vote
+from pybernetes.services.store.raft.messages import (
+    Ack,
+    Append,
+    HeartbeatAck,
+    RequestVote,
+    TimeoutNow,
+    Vote,
+)
 from tests.support.simulated_store.one_engine import One, following
 
 # What is committed.
@@ -145,7 +152,7 @@ def test_a_vote_is_remembered_over_a_restart() -> None:
 def test_who_stands_votes_for_nobody_else() -> None:
     one = One("b", "c")
     one.times_out()
-    one.hears("b", Vote(1, is_trial=True))
+    one.hears("b", Vote(1, is_pre_vote=True))
     assert one.engine.term == 1
     assert one.hears("c", RequestVote(1, 1, 0, False)) == []
 
@@ -174,7 +181,7 @@ def test_a_trial_moves_no_term() -> None:
     one = One("b", "c")
     one.times_out()
     assert one.engine.term == 0
-    assert all(isinstance(it, RequestVote) and it.is_trial for _, it in one.sent)
+    assert all(isinstance(it, RequestVote) and it.is_pre_vote for _, it in one.sent)
     assert one.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
     assert one.hears("c", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
     assert one.engine.term == 0
@@ -183,10 +190,10 @@ def test_a_trial_moves_no_term() -> None:
 def test_nobody_stands_without_a_majority_that_would_vote_so() -> None:
     one = One("b", "c", "d", "e")
     one.times_out()
-    one.hears("b", Vote(1, is_trial=True))
-    one.hears("b", Vote(1, is_trial=True))
+    one.hears("b", Vote(1, is_pre_vote=True))
+    one.hears("b", Vote(1, is_pre_vote=True))
     assert one.engine.term == 0
-    one.hears("c", Vote(1, is_trial=True))
+    one.hears("c", Vote(1, is_pre_vote=True))
     assert one.engine.term == 1
 
 
@@ -214,22 +221,22 @@ def test_who_was_told_to_stand_is_voted_for_though_a_leader_is_heard() -> None:
 def test_a_learner_neither_stands_nor_elects() -> None:
     one = One("b", "c", learners=("d",))
     one.times_out()
-    one.hears("d", Vote(1, is_trial=True))
+    one.hears("d", Vote(1, is_pre_vote=True))
     assert one.engine.term == 0
     one.engine.configure(("b", "c", "d"), ("a",))
     one.times_out()
-    one.hears("b", StandNow(0))
+    one.hears("b", TimeoutNow(0))
     assert one.engine.term == 0
 
 
 def test_votes_of_those_who_were_let_go_meanwhile_do_not_count() -> None:
     one = One("b", "c", "d", "e")
     one.times_out()
-    one.hears("b", Vote(1, is_trial=True))
+    one.hears("b", Vote(1, is_pre_vote=True))
     one.engine.configure(("a", "c", "d", "e"), ())
-    one.hears("c", Vote(1, is_trial=True))
+    one.hears("c", Vote(1, is_pre_vote=True))
     assert one.engine.term == 0
-    one.hears("d", Vote(1, is_trial=True))
+    one.hears("d", Vote(1, is_pre_vote=True))
     assert one.engine.term == 1
 
 
@@ -240,13 +247,13 @@ def test_a_read_round_needs_a_majority_of_those_who_count() -> None:
     one = One("b", "c", "d", "e", learners=("f",))
     one.lead("b", "c")
     round = one.engine.start_round()
-    one.engine.on_message("b", Heard(one.engine.term, round))
-    one.engine.on_message("b", Heard(one.engine.term, round))
-    one.engine.on_message("f", Heard(one.engine.term, round))
-    one.engine.on_message("c", Heard(one.engine.term, round - 1))
-    one.engine.on_message("c", Heard(one.engine.term - 1, round))
+    one.engine.on_message("b", HeartbeatAck(one.engine.term, round))
+    one.engine.on_message("b", HeartbeatAck(one.engine.term, round))
+    one.engine.on_message("f", HeartbeatAck(one.engine.term, round))
+    one.engine.on_message("c", HeartbeatAck(one.engine.term, round - 1))
+    one.engine.on_message("c", HeartbeatAck(one.engine.term - 1, round))
     assert one.rounds == []
-    one.engine.on_message("c", Heard(one.engine.term, round))
+    one.engine.on_message("c", HeartbeatAck(one.engine.term, round))
     assert one.rounds == [round]
 
 
@@ -255,7 +262,7 @@ def test_a_read_round_is_confirmed_once_and_only_by_answers_to_it_or_a_later_one
     one.lead("b")
     first, _, third = (one.engine.start_round() for _ in range(3))
     for peer, round in (("b", first), ("b", first), ("c", third), ("b", third)):
-        one.hears(peer, Heard(1, round))
+        one.hears(peer, HeartbeatAck(1, round))
     assert one.rounds == [first, third]
 
 
@@ -265,7 +272,7 @@ def test_a_read_round_of_an_earlier_term_is_never_confirmed() -> None:
     round = one.engine.start_round()
     one.hears("b", Ack(2, 0, False, 0))
     one.lead("b")
-    one.hears("b", Heard(3, round))
+    one.hears("b", HeartbeatAck(3, round))
     assert one.rounds == []
     assert one.engine.start_round() == round + 1
 
@@ -286,7 +293,7 @@ def test_learners_do_not_keep_a_leader() -> None:
     for _ in range(8):
         one.now_s += 0.1
         for learner in ("d", "e"):
-            one.engine.on_message(learner, Heard(one.engine.term, 0))
+            one.engine.on_message(learner, HeartbeatAck(one.engine.term, 0))
         one.engine.tick()
     assert not one.engine.is_leader
 
@@ -306,9 +313,9 @@ def test_a_transfer_waits_until_the_other_has_everything_and_ends_by_itself() ->
     one = One("b", "c")
     one.lead("b")
     one.engine.transfer("c")
-    assert ("c", StandNow(1)) not in one.sent
+    assert ("c", TimeoutNow(1)) not in one.sent
     one.acked("c", 2)
-    assert ("c", StandNow(1)) in one.sent
+    assert ("c", TimeoutNow(1)) in one.sent
     for _ in range(12):
         one.now_s += 0.1
         one.acked("b", 2)
@@ -334,7 +341,7 @@ def test_of_two_simultaneous_pre_votes_only_that_of_the_higher_id_starts_an_elec
     one = One("b", "c")
     one.times_out()
     assert one.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
-    one.hears("b", Vote(1, is_trial=True))
+    one.hears("b", Vote(1, is_pre_vote=True))
     assert one.engine.term == 0
     one.stand("b")
     assert one.engine.term == 1

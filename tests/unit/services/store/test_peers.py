@@ -60,8 +60,8 @@ async def talking(
     """Let a member that knows these others talk as long as a block."""
     listener, started = Listener(), asyncio.Event()
     peers = Peers(f"{us.id:x}", us.name, cluster, None)
-    peers.meet(met)
-    peers.be((us, *others))
+    peers.add_discovered(met)
+    peers.set_members((us, *others))
 
     async def talk() -> None:
         async with asyncio.TaskGroup() as tasks:

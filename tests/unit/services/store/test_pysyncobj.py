@@ -23,7 +23,7 @@ from pysyncobj.transport import Transport
 from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.library import ELECTION_MAX_S
-from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, Vote
+from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck, RequestVote, Vote
 from tests.support.simulated_store.engines import World
 from tests.support.simulated_store.one_engine import One, following
 
@@ -154,7 +154,7 @@ def test_an_acknowledgement_waits_for_fsync() -> None:
     append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
     assert [it["success"] for it in Stock("b", "c").appends(append)] == [True]
     one = One("b", "c")
-    assert one.hears("b", append) == [Heard(1, 0)]
+    assert one.hears("b", append) == [HeartbeatAck(1, 0)]
     one.sync()
     assert one.sent[-1] == ("b", Ack(1, 3, True, 0))
 
@@ -222,9 +222,9 @@ def test_a_vote_counts_once_and_only_from_a_voter() -> None:
     one = One("b", "c", "d", "e", learners=("f",))
     one.stand("b", "c")
     for peer in ("b", "b", "f"):
-        one.hears(peer, Vote(1, is_trial=False))
+        one.hears(peer, Vote(1, is_pre_vote=False))
     assert not one.engine.is_leader
-    one.hears("c", Vote(1, is_trial=False))
+    one.hears("c", Vote(1, is_pre_vote=False))
     assert one.engine.is_leader
 
 
@@ -237,9 +237,9 @@ def test_an_election_ends_when_the_voters_change() -> None:
     assert stock.raft._isLeader()  # with two votes of four
     one = One("b", "c", "d", "e")
     one.stand("b", "c")
-    one.hears("b", Vote(1, is_trial=False))
+    one.hears("b", Vote(1, is_pre_vote=False))
     one.engine.configure(("a", "c", "d", "e"), ())
-    one.hears("c", Vote(1, is_trial=False))
+    one.hears("c", Vote(1, is_pre_vote=False))
     assert not one.engine.is_leader
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.services.store.core.errors import NoLeader, TimedOut
-from pybernetes.services.store.raft.messages import AskIndex, Index, Message
-from pybernetes.services.store.raft.reads import ASK_AGAIN_S, READ_S, Reads
+from pybernetes.services.store.raft.messages import Message, ReadIndexRequest, ReadIndexResponse
+from pybernetes.services.store.raft.reads import READ_S, ROUND_RETRY_S, Reads
 
 
 class FakeEngine:
@@ -123,8 +123,8 @@ async def test_a_round_of_a_leader_that_was_deposed_answers_nothing() -> None:
     assert not await is_done(read)
     world.reads.restart()
     world.reads.begin()
-    assert world.sent == [("b", AskIndex(100))]
-    world.reads.on_index(Index(100, 5))
+    assert world.sent == [("b", ReadIndexRequest(100))]
+    world.reads.on_index(ReadIndexResponse(100, 5))
     await read
 
 
@@ -132,9 +132,9 @@ async def test_a_follower_waits_for_what_its_leader_says() -> None:
     world = World()
     world.follow("b")
     read = await world.read()
-    world.reads.on_index(Index(99, 0))  # the answer to an earlier question
+    world.reads.on_index(ReadIndexResponse(99, 0))  # the answer to an earlier question
     assert not await is_done(read)
-    world.reads.on_index(Index(100, 8))
+    world.reads.on_index(ReadIndexResponse(100, 8))
     assert not await is_done(read)
     world.engine.applied_index = 8
     world.reads.applied()
@@ -143,32 +143,34 @@ async def test_a_follower_waits_for_what_its_leader_says() -> None:
 
 async def test_a_leader_answers_followers_only_when_it_is_confirmed() -> None:
     world = World()
-    world.reads.on_ask("b", AskIndex(7))
+    world.reads.on_index_request("b", ReadIndexRequest(7))
     world.reads.begin()
     assert world.sent == []
     world.reads.on_round(1)
-    assert world.sent == [("b", Index(7, 5))]
+    assert world.sent == [("b", ReadIndexResponse(7, 5))]
 
 
 async def test_a_question_whose_answer_is_lost_is_asked_again() -> None:
     world = World()
     world.follow("b")
     read = await world.read()
-    await world.pass_s(ASK_AGAIN_S * 0.9)
-    assert world.sent == [("b", AskIndex(100))]
-    await world.pass_s(ASK_AGAIN_S * 0.9)
-    assert world.sent[1:] == [("b", AskIndex(101))]
-    world.reads.on_index(Index(100, 5))  # too late: it may not cover the reads of the new one
+    await world.pass_s(ROUND_RETRY_S * 0.9)
+    assert world.sent == [("b", ReadIndexRequest(100))]
+    await world.pass_s(ROUND_RETRY_S * 0.9)
+    assert world.sent[1:] == [("b", ReadIndexRequest(101))]
+    world.reads.on_index(
+        ReadIndexResponse(100, 5)
+    )  # too late: it may not cover the reads of the new one
     assert not await is_done(read)
-    world.reads.on_index(Index(101, 5))
+    world.reads.on_index(ReadIndexResponse(101, 5))
     await read
 
 
 async def test_who_asked_a_leader_that_leads_no_more_asks_another() -> None:
     world = World()
-    world.reads.on_ask("b", AskIndex(7))
+    world.reads.on_index_request("b", ReadIndexRequest(7))
     world.follow("c")
-    world.reads.forget_remote()
+    world.reads.drop_remote()
     world.reads.begin()
     assert world.sent == []
 

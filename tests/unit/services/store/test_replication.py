@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, HEARTBEAT_S
-from pybernetes.services.store.raft.messages import Ack, Append, Heard
+from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck
 from tests.support.simulated_store.one_engine import One, following
 
 
@@ -146,7 +146,7 @@ def test_a_new_term_forgets_the_progress_of_followers(leader: One) -> None:
 
 def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(leader: One) -> None:
     leader.now_s += 0.25
-    leader.hears("c", Heard(1, 0))
+    leader.hears("c", HeartbeatAck(1, 0))
     leader.now_s += ELECTION_MAX_S - 0.125
     assert [leader.engine.reaches(peer) for peer in ("b", "c")] == [False, True]
 

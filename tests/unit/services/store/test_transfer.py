@@ -14,8 +14,8 @@ from pybernetes.services.store.core.state import State
 from pybernetes.services.store.disk import DiskFailed
 from pybernetes.services.store.limits import LogLimits
 from pybernetes.services.store.machine import Machine
-from pybernetes.services.store.raft.messages import Message, SnapshotChunk, SnapshotWanted
-from pybernetes.services.store.raft.transfer import AGAIN_S, Transfers
+from pybernetes.services.store.raft.messages import Message, SnapshotChunk, SnapshotRequest
+from pybernetes.services.store.raft.transfer import RESEND_S, Transfers
 from pybernetes.services.store.snapshots import SnapshotFiles
 from tests.support.disk import DELAY_MAX_S, Medium
 from tests.support.loop import simulate
@@ -31,7 +31,7 @@ class FakeEngine:
     applied_index = 1
     commit_index = 1
 
-    def hear_leader(self, leader: str, term: int) -> None:
+    def follow_leader(self, leader: str, term: int) -> None:
         self.term = term
 
 
@@ -148,12 +148,12 @@ def test_a_member_that_is_being_helped_is_not_offered_the_beginning_again() -> N
         assert len(world.sent) == 1
         world.transfers.needed("c")
         assert [peer for peer, _ in world.sent] == ["b", "c"]
-        await asyncio.sleep(AGAIN_S * 0.9)
-        world.transfers.on_message("b", SnapshotWanted(3, snapshot.index, 10))
-        await asyncio.sleep(AGAIN_S * 0.9)
+        await asyncio.sleep(RESEND_S * 0.9)
+        world.transfers.on_message("b", SnapshotRequest(3, snapshot.index, 10))
+        await asyncio.sleep(RESEND_S * 0.9)
         world.transfers.needed("b")
         assert len(world.sent) == 3
-        await asyncio.sleep(AGAIN_S)
+        await asyncio.sleep(RESEND_S)
         world.transfers.needed("b")  # it has been silent: perhaps that was lost
         chunk = world.sent[-1][1]
         assert isinstance(chunk, SnapshotChunk)
