@@ -16,7 +16,7 @@ O = TypeVar("O", bound=Object)  # noqa: E741 (an object)
 
 
 def controller_of(meta: ObjectMeta) -> OwnerReference | None:
-    """Return the reference of the one owner that manages the object."""
+    """Return the ownerReference that has `controller` set."""
     for found in meta.owner_references:
         if found.controller:
             return found
@@ -24,18 +24,18 @@ def controller_of(meta: ObjectMeta) -> OwnerReference | None:
 
 
 def controller_reference(owner: Object) -> Json:
-    """Return the reference that makes `owner` the controller of what carries it."""
+    """Return an ownerReference that makes `owner` the controller."""
     return owners.reference(owner.resource, owner.metadata.name, owner.metadata.uid)
 
 
 def claim(
     owner: Object, selector: LabelSelector | None, candidates: Iterable[O], finalizer: str = ""
 ) -> Generator[Action, None, list[O]]:
-    """Yield adoptions and releases; return what is the owner's when they are done.
+    """Yield adoptions and releases; return the objects that the owner then controls.
 
-    `candidates` are the objects that the owner controls and those without a controller. What is
-    adopted counts already now; should the adoption fail, so does the whole pass. A `finalizer`
-    comes with the adoption and goes with the release.
+    `candidates` are the objects that the owner controls, and orphans. Adopted objects count
+    immediately; if an adoption fails, so does the whole reconcile. A `finalizer` is added on
+    adoption and removed on release.
     """
     matching = labels.from_label_selector(selector or LabelSelector())
     is_closing = owner.metadata.deletion_timestamp is not None
@@ -58,7 +58,7 @@ def claim(
 
 
 def release(owner: Object, obj: Object, finalizer: str = "") -> Patch:
-    """Let `obj` go: the owner's selector does not match it any more."""
+    """Return the patch that releases `obj`, which the owner's selector no longer matches."""
     meta = obj.metadata
     kept = [tree_of(ref) for ref in meta.owner_references if ref.uid != owner.metadata.uid]
     change: Json = {"ownerReferences": kept or None}
@@ -68,12 +68,12 @@ def release(owner: Object, obj: Object, finalizer: str = "") -> Patch:
 
 
 def without_finalizer(obj: Object, finalizer: str) -> Json:
-    """Return the change of metadata that takes a finalizer off."""
+    """Return the metadata patch that removes a finalizer."""
     return {"finalizers": [found for found in obj.metadata.finalizers if found != finalizer]}
 
 
 def adopted(adopt: Adopt) -> Patch:
-    """Return the write that carries out an adoption."""
+    """Return the patch that performs an adoption."""
     meta = adopt.obj.metadata
     refs = [*map(tree_of, meta.owner_references), controller_reference(adopt.owner)]
     change: Json = {"ownerReferences": refs}

@@ -15,12 +15,12 @@ _ALWAYS = datetime.min.replace(tzinfo=UTC)
 
 
 def is_terminal(pod: Pod) -> bool:
-    """Whether all containers have ended for good."""
+    """Whether the pod's phase is Succeeded or Failed."""
     return pod.status.phase in ("Succeeded", "Failed")
 
 
 def is_active(pod: Pod) -> bool:
-    """Whether the pod counts as a replica: neither finished nor going."""
+    """Whether the pod counts as a replica: neither terminal nor being deleted."""
     return not is_terminal(pod) and pod.metadata.deletion_timestamp is None
 
 
@@ -41,13 +41,12 @@ def ready_since(pod: Pod) -> datetime | None:
 
 
 def turned_at(pod: Pod) -> datetime | None:
-    """Return since when the pod is ready, or is not; None if nobody says."""
+    """Return the lastTransitionTime of the pod's Ready condition, if any."""
     ready = condition(pod, "Ready")
     return None if ready is None else ready.last_transition_time
 
 
 def is_ready(pod: Pod) -> bool:
-    """Whether the pod can take work."""
     return ready_since(pod) is not None
 
 
@@ -60,17 +59,17 @@ def available_at(pod: Pod, min_ready_s: int) -> datetime | None:
 
 
 def restarts(pod: Pod) -> int:
-    """Return the most restarts of any of its containers."""
+    """Return the highest restart count among the pod's containers."""
     return max((found.restart_count for found in pod.status.container_statuses), default=0)
 
 
 def deletion_rank(
     pod: Pod, neighbours: Mapping[str, int]
 ) -> tuple[bool, int, bool, int, int, float, int, float]:
-    """Return a key that sorts the pod that is cheapest to lose first.
+    """Return a sort key that puts the pods to delete first at the front.
 
-    Unassigned, not started, not ready, of low deletion cost, with many `neighbours` (ready pods of
-    the same application on its node), ready for a short time, often restarted, young.
+    In order: unscheduled, not running, not ready, low deletion cost, many `neighbours` (ready pods
+    of the same application on its node), recently ready, often restarted, newest.
     """
     since = ready_since(pod)
     created = pod.metadata.creation_timestamp or _NEVER
@@ -87,7 +86,7 @@ def deletion_rank(
 
 
 def deletion_cost(pod: Pod) -> int:
-    """Return what the annotation says; 0 if it says nothing that can be understood."""
+    """Return the pod-deletion-cost annotation; 0 if it is missing or invalid."""
     try:
         return int(pod.metadata.annotations.get(DELETION_COST, "0"))
     except ValueError:

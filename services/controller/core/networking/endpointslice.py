@@ -1,7 +1,7 @@
 """The EndpointSlice reconciler: lists each Service's backends in slices of bounded size.
 
-Pods that serve the ports of the Service under the same numbers share slices. A pod stays in its
-slice as long as it can, so that a change touches one slice.
+Pods with the same target port numbers share slices. A pod stays in its slice as long as possible,
+so that a change touches one slice.
 
 Source: Kubernetes staging/src/k8s.io/endpointslice/reconciler.go.
 """
@@ -29,7 +29,7 @@ from . import hints, membership
 from .membership import Port, Ports
 
 ENDPOINTS_MAX = 100
-"""In one slice. Source: --max-endpoints-per-slice."""
+"""Per EndpointSlice. Source: --max-endpoints-per-slice."""
 
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
@@ -37,26 +37,28 @@ MANAGER = "endpointslice-controller.k8s.io"
 HEADLESS = "service.kubernetes.io/headless"
 
 Group = tuple[str, Ports]
-"""Address family and ports: what endpoints of one slice have in common."""
+"""The address family and ports, which all endpoints of a slice share."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     service: Service
     pods: tuple[Pod, ...]
-    """Of this namespace, those whose labels may match."""
+    """The pods in the namespace whose labels may match."""
     slices: tuple[EndpointSlice, ...]
-    """Those that we manage for this Service."""
+    """The Service's EndpointSlices that this controller manages."""
     zones: Mapping[str, str]
     """Node's name → its zone, for nodes that have one."""
     zone_shares: Mapping[str, float] = field(default_factory=dict)
-    """Of the cluster's CPUs; only for a Service with the topology mode annotation."""
+    """Each zone's share of the cluster's CPUs; only for a Service with the topology mode
+    annotation.
+    """
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Create, change and delete slices until they say who stands behind the Service."""
+    """Create, update and delete EndpointSlices to match the Service's pods."""
     if not membership.is_published(seen.service):
         return
     if seen.service.metadata.deletion_timestamp is not None:
@@ -72,14 +74,14 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _turned(seen: Observed) -> dict[str, datetime]:
-    """Return since when pods are as ready as they are and could be behind the Service, by uid."""
+    """Return each pod's last readiness transition by uid, but not before the Service's creation."""
     created = seen.service.metadata.creation_timestamp
     found = ((pod.metadata.uid, pods.turned_at(pod)) for pod in seen.pods)
     return {uid: max(at, created or at) for uid, at in found if at is not None}
 
 
 def _wanted(seen: Observed) -> dict[Group, dict[str, Endpoint]]:
-    """Return the endpoints of each group, by pod uid; without any, one empty group a family."""
+    """Return the endpoints of each group by pod uid; a family without any gets an empty group."""
     groups: dict[Group, dict[str, Endpoint]] = {}
     found = membership.members(seen.service, seen.pods)
     for family in membership.families(seen.service):
@@ -104,7 +106,7 @@ def _fill(
     present: list[EndpointSlice],
     turned: Mapping[str, datetime],
 ) -> Iterator[Action]:
-    """Spread the endpoints of one group over slices, those that exist first."""
+    """Distribute the endpoints of one group over slices, filling existing slices first."""
     if wanted is None:
         for found in present:
             yield Delete(found)
@@ -162,7 +164,7 @@ def _change(
 def _triggered(
     old: Iterable[Endpoint], new: Iterable[Endpoint], turned: Mapping[str, datetime]
 ) -> str | None:
-    """Return when the first pod changed of those that are told anew; None if none did."""
+    """Return the earliest transition among the changed endpoints; None if none changed."""
     was = {_uid_of(each): each.conditions.serving for each in old}
     now = {_uid_of(each): each.conditions.serving for each in new}
     changed = [turned[uid] for uid in now if uid in turned and was.get(uid) != now[uid]]
@@ -220,7 +222,7 @@ def _uid_of(endpoint: Endpoint) -> str:
 
 
 def group_of(found: EndpointSlice) -> Group:
-    """Return what the endpoints of a slice have in common."""
+    """Return the address family and ports of a slice."""
     ports = (_port(port) for port in found.ports)
     return (found.address_type, tuple(sorted(ports)))
 
@@ -230,6 +232,6 @@ def _port(port: EndpointPort) -> Port:
 
 
 def port_tree(port: Port) -> Json:
-    """Return a port as slices spell it."""
+    """Return a port in its EndpointSlice JSON form."""
     tree: Json = {"name": port.name, "protocol": port.protocol, "port": port.number}
     return tree | {"appProtocol": port.app_protocol} if port.app_protocol else tree

@@ -12,7 +12,7 @@ from .. import pods
 
 
 class Port(NamedTuple):
-    """A port of a Service as one pod serves it."""
+    """A Service port, resolved to one pod's port number."""
 
     name: str
     protocol: str
@@ -24,17 +24,16 @@ Ports = tuple[Port, ...]
 
 
 def is_published(service: Service) -> bool:
-    """Whether we say who stands behind the Service: it has a selector and an address of ours."""
+    """Whether the Service gets managed endpoints: it has a selector and is not ExternalName."""
     return bool(service.spec.selector) and service.spec.type != "ExternalName"
 
 
 def is_headless(service: Service) -> bool:
-    """Whether clients reach the pods directly."""
     return service.spec.cluster_ip == "None"
 
 
 def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
-    """Return the pods that the Service selects and that can have connections, sorted by name."""
+    """Return the selected, non-terminal pods that have an IP, sorted by name."""
     wanted = service.spec.selector.items()
     found = [
         pod
@@ -45,7 +44,7 @@ def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
 
 
 def ports_of(service: Service, pod: Pod) -> Ports:
-    """Return where the pod serves each port of the Service; ports it does not know are left out."""
+    """Resolve the Service's target ports for a pod; omit named ports that the pod lacks."""
     found = []
     for port in service.spec.ports:
         number = _number(port, pod)

@@ -1,7 +1,7 @@
 """Mirrors the hand-written Endpoints of a Service without a selector to EndpointSlices.
 
-Whoever leads connections reads slices only. One slice holds the addresses of one family that share
-their ports. Source: Kubernetes pkg/controller/endpointslicemirroring.
+The proxy reads only EndpointSlices. One slice holds the addresses of one family that share their
+ports. Source: Kubernetes pkg/controller/endpointslicemirroring.
 """
 
 import ipaddress
@@ -20,7 +20,7 @@ from .endpointslice import MANAGED_BY, SERVICE_NAME, Group, group_of, port_tree
 from .membership import Port, Ports
 
 ADDRESSES_MAX = 1_000
-"""Of one subset; the rest is not mirrored. Source: --mirroring-max-endpoints-per-subset."""
+"""Per subset; any more are not mirrored. Source: --mirroring-max-endpoints-per-subset."""
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
@@ -29,17 +29,17 @@ _NOT_COPIED = frozenset({TRIGGERED, "kubectl.kubernetes.io/last-applied-configur
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     service: Service | None
     endpoints: Endpoints | None
-    """Of the Service's name."""
+    """The Endpoints with the Service's name."""
     slices: tuple[EndpointSlice, ...]
-    """Those that mirror these Endpoints."""
+    """The EndpointSlices that mirror these Endpoints."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Make the slices say what the Endpoints say, as long as nobody else does."""
+    """Sync the mirrored EndpointSlices with the Endpoints; delete them if mirroring stops."""
     found = seen.endpoints
     wanted: dict[Group, list[Endpoint]] = {}
     left_out = 0
@@ -67,7 +67,9 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _is_mirrored(service: Service | None, found: Endpoints) -> bool:
-    """Return whether people say in Endpoints, and nowhere else, who stands behind a Service."""
+    """Whether the Endpoints are user-managed, for a Service without a selector, and not
+    opted out.
+    """
     meta = found.metadata
     if meta.deletion_timestamp is not None or meta.labels.get(SKIP) == "true":
         return False
@@ -75,7 +77,7 @@ def _is_mirrored(service: Service | None, found: Endpoints) -> bool:
 
 
 def _wanted(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
-    """Return the endpoints of each group, and how many addresses are too many."""
+    """Return the endpoints of each group, and the number of addresses over the limit."""
     addresses: dict[Ports, dict[str, Endpoint]] = {}
     for subset in found.subsets:
         ports = tuple(
@@ -109,7 +111,7 @@ def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
 def _fill(
     found: Endpoints, group: Group, endpoints: tuple[Endpoint, ...], mirror: EndpointSlice | None
 ) -> Iterator[Action]:
-    """Have one slice say who is in a group."""
+    """Create or update the EndpointSlice of one group."""
     meta = found.metadata
     labels = {**meta.labels, SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
     notes = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}

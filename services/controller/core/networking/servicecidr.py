@@ -17,23 +17,25 @@ from ..actions import Action, Patch, RecheckAt
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 
 PATIENCE = timedelta(seconds=10)
-"""For API servers that have not seen the deletion yet, and give addresses of the range."""
+"""A grace period for API servers that have not seen the deletion and still allocate from
+the range.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     cidr: ServiceCIDR
     others: tuple[ServiceCIDR, ...]
-    """Every other one."""
+    """All other ServiceCIDRs."""
     addresses: tuple[str, ...]
     """Names of all IPAddress objects."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Put a new range into force; let one go that nobody needs any more."""
+    """Add the finalizer and set Ready; remove the finalizer once a deleted range is unused."""
     cidr = seen.cidr
     deleted = cidr.metadata.deletion_timestamp
     finalizers = cidr.metadata.finalizers
@@ -54,7 +56,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _needed(seen: Observed) -> bool:
-    """Return whether an address of the range lies in no other range that stays."""
+    """Whether the range has an allocated address that no other ready range covers."""
     staying = [
         network
         for other in seen.others

@@ -1,6 +1,7 @@
 """The DisruptionTarget condition, set on a pod that the control plane terminates.
 
-Jobs and their pod failure policies tell by it that the program is not to blame.
+A Job's podFailurePolicy uses it to distinguish disruptions from application failures.
+
 Source: Kubernetes pkg/api/v1/pod/util.go (UpdatePodCondition), pkg/controller/podgc, tainteviction.
 """
 
@@ -17,7 +18,7 @@ TYPE = "DisruptionTarget"
 
 
 def explained(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Patch]:
-    """Write why the pod is about to be deleted, unless it says so already."""
+    """Set the pod's DisruptionTarget condition, unless it is already set."""
     held = pods.condition(pod, TYPE)
     if held is None or (held.status, held.reason, held.message) != ("True", reason, message):
         status: Json = {"conditions": conditions(pod, reason, message, now)}
@@ -25,7 +26,7 @@ def explained(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Pa
 
 
 def conditions(pod: Pod, reason: str, message: str, now: datetime) -> list[Json]:
-    """Return the pod's conditions with the one that says why."""
+    """Return the pod's conditions with DisruptionTarget set."""
     held = pods.condition(pod, TYPE)
     since = held.last_transition_time if held is not None and held.status == "True" else None
     why = PodCondition(

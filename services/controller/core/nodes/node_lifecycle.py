@@ -34,17 +34,17 @@ _OURS = frozenset({NOT_READY, UNREACHABLE, _UNSCHEDULABLE, *_WHILE_TRUE.values()
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     node: Node
     heard_at: datetime
-    """When the node was heard last, by our own clock."""
+    """When the node's last heartbeat was observed, by the controller's clock."""
     pods: tuple[Pod, ...]
-    """On this node; empty if `needs_pods` says that they do not matter."""
+    """The pods on this node; empty if `needs_pods` is false."""
     grace_s: float
     now: datetime
     is_new: bool = False
-    """Whether we never looked at this node before."""
+    """Whether this is the node's first reconcile."""
     any_ready_since: datetime | None = _ALWAYS
     """Since when the cluster has had a ready node; None if it has none."""
     recovery_s: float = 0
@@ -52,7 +52,7 @@ class Observed:
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Judge the node and taint it."""
+    """Update the node's conditions and taints from its heartbeats."""
     node = seen.node
     if seen.is_new:
         name = node.metadata.name
@@ -65,7 +65,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
         message = f"Node {node.metadata.name} status is now: NodeNotReady"
         yield RecordEvent(node, "Normal", "NodeNotReady", message)
-        return  # the write brings us back, with the node as it is then
+        return  # the write triggers another reconcile with the updated node
     if silent:
         yield from _mark_not_ready(seen)
     else:
@@ -79,12 +79,12 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def is_silent(seen: Observed) -> bool:
-    """Whether the node was not heard for longer than it may."""
+    """Whether the node's last heartbeat is older than the grace period."""
     return seen.now - seen.heard_at > timedelta(seconds=seen.grace_s)
 
 
 def needs_pods(node: Node) -> bool:
-    """Whether a pass over this node depends on its pods."""
+    """Whether reconciling this node requires its pods."""
     return not is_ready(node)
 
 
@@ -94,7 +94,7 @@ def is_ready(node: Node) -> bool:
 
 
 def _evicts_at(seen: Observed) -> datetime | None:
-    """Return from when the node may have a NoExecute taint; None while no node is ready."""
+    """Return the earliest time for a NoExecute taint; None while no node is ready."""
     if seen.any_ready_since is None:
         return None
     taints = seen.node.spec.taints
@@ -104,7 +104,7 @@ def _evicts_at(seen: Observed) -> datetime | None:
 
 
 def _silenced(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
-    """Return the conditions with Unknown for all that only the node itself can tell."""
+    """Return the node's conditions with those that its agent reports set to Unknown."""
     before = {found.type: found for found in node.status.conditions}
     made = {type_: _unknown(before.get(type_), type_, node, now) for type_ in _REPORTED}
     kept = tuple(made.pop(found.type, found) for found in node.status.conditions)
@@ -134,7 +134,7 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
 
 
 def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
-    """Return the taints as they should be: those of others, and ours."""
+    """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
     present = {(taint.key, taint.effect): taint for taint in node.spec.taints}
     others = tuple(taint for taint in node.spec.taints if taint.key not in _OURS)
     ours = []
@@ -167,7 +167,7 @@ def _due(node: Node) -> Iterator[tuple[str, str]]:
 
 
 def _mark_not_ready(seen: Observed) -> Iterator[Action]:
-    """Say of the pods on a silent node that they are not ready: nobody can know that they are."""
+    """Mark the pods on an unreachable node as not ready."""
     for pod in seen.pods:
         ready = pods.condition(pod, "Ready")
         if ready is None or ready.status != "True":

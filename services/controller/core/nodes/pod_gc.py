@@ -16,21 +16,21 @@ from ..actions import Action, Batch, Delete, Patch, RecheckAt, tree_of
 from .disruption import conditions
 
 TERMINATED_MAX = 12_500
-"""Finished pods kept in the cluster. Source: --terminated-pod-gc-threshold."""
+"""The most terminated pods kept in the cluster. Source: --terminated-pod-gc-threshold."""
 
 QUARANTINE = timedelta(seconds=40)
-"""How long a node must be missing before its pods are given up. Source: quarantineTime."""
+"""How long a node must be missing before its pods are deleted. Source: quarantineTime."""
 
 BURST = 500
-"""Deletions in one pass."""
+"""The most deletions in one reconcile."""
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-"""The taint with which somebody vouches that a node is off: nothing runs there any more."""
+"""The taint with which an operator declares a node shut down."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one pod depends on."""
+    """The inputs of one pod's reconcile."""
 
     pod: Pod
     node: Node | None
@@ -42,7 +42,7 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """All that the pass over finished pods depends on."""
+    """The inputs of one reconcile of all terminated pods."""
 
     pods: tuple[Pod, ...]
     threshold: int = TERMINATED_MAX
@@ -52,7 +52,7 @@ Seen: TypeAlias = Observed | Finished
 
 
 def reconcile(seen: Seen) -> Iterator[Action]:
-    """Remove a pod that nobody will end, or the oldest of too many finished pods."""
+    """Delete an orphaned or stuck pod, or the oldest terminated pods above the threshold."""
     if isinstance(seen, Finished):
         yield from _thin_out(seen)
     elif seen.node_missing_since is not None:
@@ -64,7 +64,7 @@ def reconcile(seen: Seen) -> Iterator[Action]:
 
 
 def is_off(node: Node) -> bool:
-    """Whether a node is known to run nothing: it is not ready, and somebody says that it is off."""
+    """Whether a node is not ready and has the out-of-service taint."""
     is_ready = any(
         found.type == "Ready" and found.status == "True" for found in node.status.conditions
     )
@@ -81,7 +81,7 @@ def _give_up(seen: Observed, since: datetime) -> Iterator[Action]:
 
 
 def _end(pod: Pod, status: Json) -> Iterator[Action]:
-    """Let the pod have failed, for those who hold it with finalizers, and delete it at once."""
+    """Set the pod's phase to Failed, for controllers with finalizers on it, and force-delete it."""
     if not pods.is_terminal(pod):
         failed = PodStatus(phase="Failed", observed_generation=pod.metadata.generation)
         yield Patch(pod, {"status": {**tree_of(failed), **status}}, subresource="status")

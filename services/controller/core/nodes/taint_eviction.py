@@ -1,8 +1,8 @@
 """Taint eviction: evicts pods for a NoExecute taint, at once or when their toleration expires.
 
-Source: Kubernetes pkg/controller/tainteviction. Differs: the time that a pod may stay counts from
-the taint's `timeAdded`, if it has one, so that a restart of ours does not begin it anew; and a
-second taint can only shorten it.
+Source: Kubernetes pkg/controller/tainteviction. Differs: tolerationSeconds counts from the taint's
+`timeAdded`, if it has one, so a controller restart does not reset the timer. A second taint can
+only shorten it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -25,26 +25,28 @@ _ALWAYS = datetime.min.replace(tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     node: Node
     pods: tuple[Pod, ...]
-    """On this node."""
+    """The pods on this node."""
     since: Mapping[Mark, datetime]
-    """When we first saw each taint."""
+    """When each taint was first observed."""
     awaited: frozenset[str]
-    """The pods, by uid, that were to go later when we looked last."""
+    """The uids of pods for which the previous reconcile scheduled an eviction."""
     now: datetime
     default_toleration_s: int = 0
-    """How long pods that say nothing about it stay on a node that is not ready."""
+    """How long pods without a matching toleration stay on a not-ready node."""
     controlled_toleration_s: int | None = None
-    """The same for pods that have a controller; None: no different."""
+    """The same for pods that have a controller; None means the same value."""
     held_until: datetime = _ALWAYS
-    """No pod is evicted earlier for its node's readiness: what we know of nodes may be stale."""
+    """No pod is evicted for node readiness before this time, because the node cache may be
+    stale.
+    """
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Delete the pods that may stay no longer; look again when the next may not."""
+    """Delete the pods whose tolerations have expired; requeue for the next expiry."""
     ends = deadlines(seen)
     for pod in seen.pods:
         uid, name = pod.metadata.uid, f"{pod.metadata.namespace}/{pod.metadata.name}"
@@ -64,7 +66,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def deadlines(seen: Observed) -> dict[str, datetime]:
-    """Return until when each pod may stay, by uid; those that may stay for ever are not there."""
+    """Return each pod's eviction deadline by uid; pods that have none are omitted."""
     taints = expelling(seen.node)
     ends = {}
     for pod in seen.pods:
@@ -75,19 +77,18 @@ def deadlines(seen: Observed) -> dict[str, datetime]:
 
 
 def expelling(node: Node) -> list[Taint]:
-    """Return the taints that pods must tolerate to stay, without those left from a past outage."""
+    """Return the node's NoExecute taints, except stale readiness taints on a ready node."""
     outdated = (NOT_READY, UNREACHABLE) if node.spec.taints and is_ready(node) else ()
     taints = node.spec.taints
     return [each for each in taints if each.effect == "NoExecute" and each.key not in outdated]
 
 
 def mark(taint: Taint) -> Mark:
-    """Return what tells one such taint from another."""
     return taint.key, taint.value
 
 
 def _end(pod: Pod, taint: Taint, seen: Observed) -> datetime | None:
-    """Return until when the pod tolerates one taint: the first toleration that covers it counts."""
+    """Return until when the pod tolerates a taint; the first matching toleration wins."""
     found = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
     is_of_readiness = taint.key in (NOT_READY, UNREACHABLE)
     if found is not None:

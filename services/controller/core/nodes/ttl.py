@@ -15,7 +15,7 @@ ANNOTATION = "node.alpha.kubernetes.io/ttl"
 
 @dataclass(frozen=True, slots=True)
 class _Step:
-    """A size of cluster. The steps overlap, so that one node more or less does not go back."""
+    """A range of cluster sizes. The ranges overlap, so that the TTL does not flap at a boundary."""
 
     nodes_min: int
     nodes_max: float
@@ -33,27 +33,27 @@ _STEPS = (
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     node: Node
     ttl_s: int
-    """What all nodes should say."""
+    """The TTL that all nodes should be annotated with."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Bring the node's annotation up to date."""
+    """Update the node's TTL annotation."""
     if not is_said(seen.node, seen.ttl_s):
         tree = {"metadata": {"annotations": {ANNOTATION: str(seen.ttl_s)}}}
         yield Patch(seen.node, tree, is_versioned=False)
 
 
 def is_said(node: Node, ttl_s: int) -> bool:
-    """Return whether the node's annotation says so."""
+    """Whether the node's annotation has this TTL."""
     return node.metadata.annotations.get(ANNOTATION) == str(ttl_s)
 
 
 def next_step(step: int, nodes: int) -> int:
-    """Return the step that a cluster of so many nodes is on, which was on `step` before."""
+    """Return the step for a cluster of `nodes` nodes, starting from the current `step`."""
     while nodes > _STEPS[step].nodes_max:
         step += 1
     while nodes < _STEPS[step].nodes_min:
@@ -62,5 +62,4 @@ def next_step(step: int, nodes: int) -> int:
 
 
 def ttl_s(step: int) -> int:
-    """Return what nodes say on a step."""
     return _STEPS[step].ttl_s

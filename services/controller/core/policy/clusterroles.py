@@ -14,15 +14,15 @@ from ..actions import Action, Patch, tree_of
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one role depends on."""
+    """The inputs of one ClusterRole's reconcile."""
 
     role: ClusterRole
     others: tuple[ClusterRole, ...]
-    """Every role of the cluster."""
+    """All ClusterRoles."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Give the role the rules of all that its selectors match, each once."""
+    """Set the role's rules to the deduplicated rules of the ClusterRoles that it selects."""
     if seen.role.aggregation_rule is None:
         return
     others = sorted(seen.others, key=lambda role: role.metadata.name)

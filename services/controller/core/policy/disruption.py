@@ -1,7 +1,8 @@
 """The PodDisruptionBudget (PDB) reconciler: computes how many disruptions are allowed now.
 
 Source: Kubernetes pkg/controller/disruption/disruption.go.
-Differs: of several budgets that cover one pod all are kept up to date, not one of them.
+
+Differs: if several PDBs select a pod, all of them are updated, not just one.
 """
 
 from collections.abc import Iterator, Mapping
@@ -20,10 +21,10 @@ from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 from ..ownership import controller_of
 
 DELETION_TIMEOUT = timedelta(minutes=2)
-"""A pod that was evicted and still runs after so long counts again. Source: DeletionTimeout."""
+"""An evicted pod that is not deleted within this time counts again. Source: DeletionTimeout."""
 
 STALE_AFTER = timedelta(minutes=2)
-"""So long a pod that nobody deletes stays marked as about to be disrupted."""
+"""How long a pod that is not deleted keeps its DisruptionTarget condition."""
 
 ALLOWED = "DisruptionAllowed"
 TARGET = "DisruptionTarget"
@@ -33,19 +34,19 @@ _LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one budget depends on."""
+    """The inputs of one PDB's reconcile."""
 
     budget: PodDisruptionBudget
     pods: tuple[Pod, ...]
-    """Those that its selector matches."""
+    """The pods that the PDB's selector matches."""
     scales: Mapping[str, int | str]
-    """By uid of each controller of these pods: its replicas, or why nobody knows them."""
+    """By the uid of each controller of these pods: its replica count, or the lookup error."""
     now: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class Marked:
-    """All that the pass over one pod depends on, which somebody meant to disrupt."""
+    """The inputs of the reconcile of a pod that has the DisruptionTarget condition."""
 
     pod: Pod
     now: datetime
@@ -55,11 +56,11 @@ Seen: TypeAlias = Observed | Marked
 
 
 class _UnknownError(Exception):
-    """It cannot be said how many pods there should be."""
+    """The expected pod count cannot be determined."""
 
 
 def reconcile(seen: Seen) -> Iterator[Action]:
-    """Count what is healthy and what has to be; or unmark a pod that nobody disrupted."""
+    """Update a PDB's status, or reset a pod's stale DisruptionTarget condition."""
     if isinstance(seen, Marked):
         yield from _unmark(seen)
         return
@@ -93,14 +94,14 @@ def reconcile(seen: Seen) -> Iterator[Action]:
 
 
 def needs_scales(budget: PodDisruptionBudget) -> bool:
-    """Return whether it matters how many pods there should be, not only how many there are."""
+    """Whether the PDB needs its controllers' replica counts, not just the number of pods."""
     return budget.spec.max_unavailable is not None or isinstance(budget.spec.min_available, str)
 
 
 def stale_at(pod: Pod) -> datetime | None:
-    """Return from when on a pod is not believed to be disrupted any more; None: it is not marked.
+    """Return when the pod's DisruptionTarget condition becomes stale; None if it never does.
 
-    What the node's agent says stands: it may take its time.
+    A condition set by the node agent never does, because termination may take long.
     """
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return None
@@ -111,7 +112,7 @@ def stale_at(pod: Pod) -> datetime | None:
 
 
 def _wanted(seen: Observed) -> tuple[int, int]:
-    """Return how many pods there should be, and how many of them have to be healthy."""
+    """Return the expected pod count and the desired healthy count."""
     spec = seen.budget.spec
     if not needs_scales(seen.budget):
         return len(seen.pods), int(spec.min_available or 0)
@@ -128,7 +129,7 @@ def _wanted(seen: Observed) -> tuple[int, int]:
 
 
 def _disrupted(seen: Observed) -> tuple[dict[str, datetime], list[Pod]]:
-    """Return the pods that were let go and are about to, and those that should have gone."""
+    """Return the evicted pods whose deletion is pending, and those whose deletion is overdue."""
     going: dict[str, datetime] = {}
     overdue: list[Pod] = []
     for pod in seen.pods:
@@ -145,7 +146,7 @@ def _disrupted(seen: Observed) -> tuple[dict[str, datetime], list[Pod]]:
 def _conditions(
     seen: Observed, allowed: int, generation: int, failure: str = ""
 ) -> tuple[Condition, ...]:
-    """Return the conditions with what is to be said about disruptions."""
+    """Return the PDB's conditions with DisruptionAllowed updated."""
     reason = "SufficientPods" if allowed else "InsufficientPods"
     held = seen.budget.status.conditions
     old = next((found for found in held if found.type == ALLOWED), None)
@@ -165,7 +166,7 @@ def _conditions(
 
 
 def _fail(seen: Observed, failure: str) -> Iterator[Action]:
-    """Allow nothing while nobody knows what is safe; the counts stay those of an earlier time."""
+    """Allow no disruptions after a sync failure; the other counts keep their last values."""
     old = seen.budget.status
     said = _conditions(seen, 0, old.observed_generation, failure)
     if old.disruptions_allowed or said != old.conditions:
@@ -177,7 +178,7 @@ def _fail(seen: Observed, failure: str) -> Iterator[Action]:
 
 
 def _explain(seen: Observed, overdue: list[Pod]) -> Iterator[Action]:
-    """Tell humans what makes a budget other than they may think."""
+    """Record Events for no matching pods, unmanaged pods and overdue deletions."""
     budget = seen.budget
     if not seen.pods:
         yield RecordEvent(budget, "Normal", "NoPods", "No matching pods found")
@@ -195,7 +196,7 @@ def _explain(seen: Observed, overdue: list[Pod]) -> Iterator[Action]:
 
 
 def _report(budget: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> Patch:
-    """Write all of a status. Evictions write it, too: so it must be the one that was seen."""
+    """Patch the whole status, with a resourceVersion precondition: evictions write it too."""
     named = {name: timestamps.format(since) for name, since in status.disrupted_pods.items()}
     left = dict.fromkeys(budget.status.disrupted_pods)
     change: Json = {
@@ -215,7 +216,7 @@ def _tree(found: Condition) -> Json:
 
 
 def _unmark(seen: Marked) -> Iterator[Action]:
-    """Say that a pod is not disrupted, long after somebody wanted to and did not."""
+    """Set a stale DisruptionTarget condition to False."""
     when = stale_at(seen.pod)
     if when is None:
         return

@@ -1,8 +1,8 @@
 """The ResourceQuota reconciler: reports a namespace's usage in the quota's status.
 
 The API server charges a quota in the transaction that stores an object, so a quota and its objects
-agree at every revision. What is counted here is written only over the quota that was seen, and only
-from caches that hold all that had been charged to it by then: so it never forgets an object.
+agree at every revision. The recomputed usage is written with a resourceVersion precondition, and
+only from caches that include every object charged so far. It therefore never misses an object.
 
 Source: Kubernetes pkg/controller/resourcequota/resource_quota_controller.go.
 """
@@ -19,17 +19,17 @@ from ..actions import Action, Patch, RecheckAt
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that the pass over one quota depends on."""
+    """The inputs of one ResourceQuota's reconcile."""
 
     limited: ResourceQuota
     usages: Mapping[quota.GroupResource, Collection[quota.Amounts]]
-    """What each object takes that is in the quota's scope, by resource; of all that it tracks."""
+    """The usage of each object in the quota's scope, for every resource that the quota tracks."""
     recheck_at: datetime | None = None
-    """When an object ends to count by itself."""
+    """When an object stops counting without any watch event."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Write the limits in force, and what is used of them."""
+    """Write status.hard and status.used."""
     hard, status = seen.limited.spec.hard, seen.limited.status
     used: dict[str, str] = {}
     for which, usages in seen.usages.items():
@@ -49,23 +49,24 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def tracked(found: ResourceQuota) -> dict[quota.GroupResource, None]:
-    """Return the resources whose objects a quota counts, in their order."""
+    """Return the resources whose objects a quota counts, as an ordered set."""
     counted = (which for name in found.spec.hard for which in quota.consumers(name))
     return {which: None for which in counted if quota.is_counted(which)}
 
 
 class Charges:
-    """When each quota was last charged for objects of each resource.
+    """The revision at which each quota was last charged, per resource.
 
-    The object is as old as the charge: a cache that is as new has seen it. That we have written a
-    larger usage ourselves counts as a charge, too: it is rare, and caches only have to be as new.
+    An object has the same revision as its charge, so a cache at that revision contains it. A usage
+    increase written by this controller counts as a charge too: that is rare, and only makes the
+    reconcile wait for the caches.
     """
 
     def __init__(self) -> None:
         self._last: dict[str, dict[quota.GroupResource, int]] = {}
 
     def change(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
-        """Take a change of a quota."""
+        """Apply a watch event for a ResourceQuota."""
         if new is None:
             if old is not None:
                 self._last.pop(old.metadata.uid, None)
@@ -78,7 +79,7 @@ class Charges:
                 last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
 
     def last(self, found: ResourceQuota, which: quota.GroupResource) -> int:
-        """Return the revision of the last charge for such an object; 0: none is known."""
+        """Return the revision of the quota's last charge for a resource; 0 if none is known."""
         return self._last.get(found.metadata.uid, {}).get(which, 0)
 
 

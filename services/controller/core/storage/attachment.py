@@ -17,18 +17,18 @@ _OF_MANY = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     volume: PersistentVolume
     users: tuple[tuple[str, Object], ...] = ()
     """Nodes with pods that use the volume, and one such pod each."""
     attachments: tuple[VolumeAttachment, ...] = ()
-    """Of this volume."""
+    """The PV's VolumeAttachments."""
     driver: CSIDriver | None = None
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Attach where the volume is used; detach where it is not."""
+    """Attach the PV to the nodes that use it, and detach it from the others."""
     source = seen.volume.spec.csi
     if source is None or (seen.driver is not None and seen.driver.spec.attach_required is False):
         return
@@ -62,5 +62,5 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def name_of(handle: str, driver: str, node: str) -> str:
-    """Return the name of an attachment, which attachers and nodes know."""
+    """Return the deterministic VolumeAttachment name that attachers and node agents expect."""
     return f"csi-{hashlib.sha256(f'{handle}{driver}{node}'.encode()).hexdigest()}"

@@ -1,6 +1,7 @@
 """Binds a PV and a PVC to each other, in an order that survives a crash between the writes.
 
-The volume is written first. A volume that names a claim is the claim's, whoever finds out.
+The PV is written first. Once its claimRef is set, any later reconcile completes the binding.
+
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind, unbindVolume).
 """
 
@@ -14,7 +15,7 @@ from ..actions import Action, Patch
 
 
 def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    """Write whatever is missing of a binding; nothing once it is whole."""
+    """Write the missing parts of a PV-PVC binding; nothing if it is complete."""
     ref, meta = volume.spec.claim_ref, claim.metadata
     if ref is None or ref.uid != meta.uid:
         change: Json = {"spec": {"claimRef": reference(claim)}}
@@ -34,7 +35,7 @@ def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Act
 
 
 def unbind(volume: PersistentVolume) -> Iterator[Action]:
-    """Take back a binding that did not come about; a user's wish for a claim stays."""
+    """Undo an incomplete binding; a user's pre-binding to a PVC name is kept."""
     if volumes.BOUND_BY_CONTROLLER in volume.metadata.annotations:
         annotations = {volumes.BOUND_BY_CONTROLLER: None}
         yield Patch(volume, {"metadata": {"annotations": annotations}, "spec": {"claimRef": None}})
@@ -44,7 +45,7 @@ def unbind(volume: PersistentVolume) -> Iterator[Action]:
 
 
 def reference(claim: PersistentVolumeClaim) -> Json:
-    """Return how a volume names its claim."""
+    """Return the claimRef for a PVC."""
     meta = claim.metadata
     return {
         "apiVersion": "v1",
@@ -59,14 +60,14 @@ def reference(claim: PersistentVolumeClaim) -> Json:
 def set_phase(
     volume: PersistentVolume, phase: str, message: str = "", *, is_versioned: bool = False
 ) -> Iterator[Patch]:
-    """Say how a volume is, if it does not say so yet."""
+    """Set the PV's phase, unless it is already set."""
     if volume.status.phase != phase:
         status = {"phase": phase, "message": message or None}
         yield Patch(volume, {"status": status}, subresource="status", is_versioned=is_versioned)
 
 
 def _report(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    """Say what the claim has got. Its size is told once: growing it is another loop's part."""
+    """Update the PVC's status. Capacity is set only on binding; resizes are the expander's job."""
     spec = volume.spec
     change: Json = {}
     if claim.status.phase != "Bound":

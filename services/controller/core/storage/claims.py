@@ -17,25 +17,25 @@ from .provisioning import provision
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass over a claim depends on."""
+    """The inputs of one PVC's reconcile."""
 
     claim: PersistentVolumeClaim
     volume: PersistentVolume | None = None
-    """The one that the claim names."""
+    """The PV in the PVC's spec.volumeName."""
     candidates: tuple[PersistentVolume, ...] = ()
-    """Free ones of the claim's class, and those that name the claim."""
+    """Unbound PVs of the PVC's StorageClass, and PVs whose claimRef is this PVC."""
     storage_class: StorageClass | None = None
-    """The claim's own."""
+    """The PVC's StorageClass."""
     default_class: str = ""
-    """The class of claims that name none; empty: there is none."""
+    """The name of the default StorageClass; empty if there is none."""
     nodes: tuple[Node, ...] = ()
-    """Where a volume may be made: the selected node, or any if none is to be selected."""
+    """Candidate nodes for provisioning: the selected node, or all if none is to be selected."""
     waiting: tuple[str, ...] = ()
-    """Names of the pods that want the claim and have no node yet."""
+    """The names of unscheduled pods that use the PVC."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Find a volume, or have one made; finish a binding that was begun."""
+    """Find or provision a PV for the PVC, or complete a partial binding."""
     if volumes.BIND_COMPLETED in seen.claim.metadata.annotations:
         yield from _keep(seen)
     elif seen.claim.spec.volume_name:
@@ -45,7 +45,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def _keep(seen: Observed) -> Iterator[Action]:
-    """Bring a bound claim up to date; without its volume it is lost."""
+    """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC."""
     claim, volume = seen.claim, seen.volume
     if not claim.spec.volume_name:
         text = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
@@ -61,10 +61,10 @@ def _keep(seen: Observed) -> Iterator[Action]:
 
 
 def _take_named(seen: Observed) -> Iterator[Action]:
-    """Bind the volume that the claim asks for, if it may have it."""
+    """Bind the PV in spec.volumeName, if it is available and compatible."""
     claim, volume = seen.claim, seen.volume
     if volume is None:
-        return  # it may still come
+        return  # the PV may be created later
     name = volume.metadata.name
     if volumes.is_for(volume, claim):
         yield from bind(volume, claim)

@@ -10,7 +10,7 @@ from pybernetes.machinery import volumes
 
 
 def claim_keys(pod: Pod) -> Iterator[str]:
-    """Yield namespace/name of every claim that a pod uses."""
+    """Yield namespace/name of every PVC that a pod uses."""
     for volume in pod.spec.volumes:
         if name := volumes.claim_name(pod, volume):
             yield f"{pod.metadata.namespace}/{name}"

@@ -16,15 +16,15 @@ from ..ownership import controller_of, controller_reference
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     pod: Pod
     claims: Mapping[str, PersistentVolumeClaim]
-    """Those that have the names of the pod's claims."""
+    """The existing PVCs with the names of the pod's ephemeral volumes."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Create the claims that are missing."""
+    """Create the missing PVCs."""
     pod = seen.pod
     if pod.metadata.deletion_timestamp is not None:
         return
@@ -49,7 +49,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 def _claim(pod: Pod, volume: Volume, name: str) -> Json:
     template = volume.ephemeral.volume_claim_template if volume.ephemeral is not None else None
-    assert template is not None  # the API server has seen to that
+    assert template is not None  # guaranteed by API validation
     meta: Json = {
         "name": name,
         "namespace": pod.metadata.namespace,

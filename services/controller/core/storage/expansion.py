@@ -14,20 +14,20 @@ from ..actions import Action, Patch, RecordEvent
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     claim: PersistentVolumeClaim
     volume: PersistentVolume
 
 
 def is_wanted(claim: PersistentVolumeClaim) -> bool:
-    """Whether a bound claim asks for more than it has."""
+    """Whether a bound PVC requests more than its current capacity."""
     has = quantity.parse(claim.status.capacity.get("storage", "0"))
     return claim.status.phase == "Bound" and volumes.requested(claim) > has
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Tell volume and claim their new size; a directory has the room that its disk has."""
+    """Set the new capacity on the PV and PVC; a local directory is limited only by its disk."""
     claim, volume = seen.claim, seen.volume
     if not is_wanted(claim) or not volumes.is_for(volume, claim):
         return

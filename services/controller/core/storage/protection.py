@@ -19,7 +19,7 @@ OF_ATTRIBUTES = "kubernetes.io/vac-protection"
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     held: Object
     finalizer: str
@@ -27,7 +27,7 @@ class Observed:
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Hold an object until it is deleted and unused."""
+    """Keep the protection finalizer until the object is deleted and no longer in use."""
     meta = seen.held.metadata
     is_held = seen.finalizer in meta.finalizers
     if meta.deletion_timestamp is None:
@@ -40,9 +40,10 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
-    """Whether a pod that has a node mounts a claim, or did and is still there.
+    """Whether a scheduled pod that still exists uses the PVC.
 
-    A claim of its own is let go already when only finalizers hold the pod: they may wait for it.
+    An ephemeral volume's PVC counts as unused once only finalizers hold the pod, since those may be
+    waiting for the PVC.
     """
     meta = pod.metadata
     if not pod.spec.node_name or meta.namespace != claim.metadata.namespace:
@@ -61,7 +62,7 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
 
 
 def attributes_of(held: PersistentVolume | PersistentVolumeClaim) -> Iterator[str]:
-    """Yield the classes of attributes that a volume or a claim has, or is getting."""
+    """Yield the current and pending VolumeAttributesClass names of a PV or PVC."""
     found = {held.spec.volume_attributes_class_name}
     if isinstance(held, PersistentVolumeClaim):
         status = held.status

@@ -1,9 +1,11 @@
-"""Dynamic provisioning for PVCs: creates a node directory PV, or asks an external provisioner.
+"""Dynamic provisioning for PVCs: creates a local directory PV, or defers to an external
+provisioner.
 
-A node says in an annotation where its directories are. It makes one when a pod first mounts it, and
-removes it when its volume is deleted; the volume's finalizer waits for that.
-Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (provisionClaim…) and
-the sidecar external-provisioner, whose annotations and finalizer these are.
+A node publishes its volume root in an annotation. It creates the directory when a pod first mounts
+it, and removes it when the PV is deleted; the PV's finalizer waits for that.
+
+Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (provisionClaim…) and the
+external-provisioner sidecar, which defines these annotations and the finalizer.
 """
 
 import hashlib
@@ -21,7 +23,7 @@ _PROVISIONER = (
     "volume.beta.kubernetes.io/storage-provisioner",
     "volume.kubernetes.io/storage-provisioner",
 )
-"""On claims: who is to make their volume."""
+"""PVC annotations that name the provisioner."""
 _HOSTNAME = "kubernetes.io/hostname"
 _FAILED = "ProvisioningFailed"
 
@@ -29,7 +31,7 @@ _FAILED = "ProvisioningFailed"
 def provision(
     claim: PersistentVolumeClaim, storage_class: StorageClass | None, nodes: Sequence[Node]
 ) -> Iterator[Action]:
-    """Make a volume, or say who should, or why there will be none."""
+    """Create a PV, hand the PVC to an external provisioner, or record a failure Event."""
     if storage_class is None:
         name = volumes.class_of(claim)
         text = f'storageclass.storage.k8s.io "{name}" not found'
@@ -54,7 +56,7 @@ def provision(
 def _make(
     claim: PersistentVolumeClaim, storage_class: StorageClass, nodes: Sequence[Node]
 ) -> Iterator[Action]:
-    """Make a volume on one of the nodes; without any, let the scheduler choose again."""
+    """Create a PV on one of the nodes; if none is usable, have the scheduler select again."""
     usable = [
         node
         for node in nodes
@@ -82,7 +84,7 @@ def _make(
 
 
 def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
-    """Return a volume that is the claim's from its first moment."""
+    """Return a PV that is pre-bound to the PVC."""
     meta, spec = claim.metadata, claim.spec
     name = f"pvc-{meta.uid}"
     hostname = node.metadata.labels.get(_HOSTNAME, node.metadata.name)
@@ -111,7 +113,7 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
 
 
 def _objection(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
-    """Return why a directory is not what the claim asks for."""
+    """Return why a local directory cannot satisfy the PVC; empty if it can."""
     if claim.spec.volume_mode == "Block":
         return "block volumes are not supported by the provisioner"
     if claim.spec.data_source is not None or claim.spec.data_source_ref is not None:
@@ -133,7 +135,7 @@ def _wait_for_others(claim: PersistentVolumeClaim, provisioner: str) -> RecordEv
 
 
 def _spread(claim: PersistentVolumeClaim, node: Node) -> bytes:
-    """Rank nodes anew for each claim, and always alike for the same one."""
+    """Return a sort key for nodes that varies between PVCs but is stable for each."""
     return hashlib.sha256(f"{claim.metadata.uid}/{node.metadata.name}".encode()).digest()
 
 

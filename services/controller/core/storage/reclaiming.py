@@ -18,31 +18,31 @@ from .binding import set_phase, unbind
 
 RECYCLER_NAMESPACE = "default"
 RECYCLER_S = 60
-"""How long emptying a volume may take. Source: pv-recycler-minimum-timeout-hostpath."""
+"""The recycler pod's deadline. Source: pv-recycler-minimum-timeout-hostpath."""
 _RECYCLER = "recycler-for-"
 _UNDELETED = "VolumeFailedDelete"
 _RELEASED_BY = "pybernetes.io/released-by"
-"""On the pod that empties a volume: the uid of the claim whose data it is."""
+"""On a recycler pod: the uid of the PVC whose data it scrubs."""
 _SCRUB = 'test -e /scrub && find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)" || exit 1'
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass over a volume depends on."""
+    """The inputs of one PV's reconcile."""
 
     volume: PersistentVolume
     claim: PersistentVolumeClaim | None = None
-    """The one of the name that the volume says, for certain."""
+    """The PVC named by the PV's claimRef; None only if it certainly does not exist."""
     users: tuple[str, ...] = ()
-    """Pods that run with a claim of that name; another one's, if there is one."""
+    """Running pods that use a PVC of that name; if such a PVC exists, it may be a different one."""
     recycler: Pod | None = None
-    """The pod that empties the volume."""
+    """The PV's recycler pod."""
     has_node: bool = True
     """Whether the node that has the volume's directory still exists."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Report the volume's phase; reclaim it when it is released."""
+    """Update the PV's phase, and reclaim the PV once it is released."""
     volume, claim = seen.volume, seen.claim
     ref = volume.spec.claim_ref
     if ref is None or not ref.uid:
@@ -63,19 +63,19 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def recycler_key(volume: PersistentVolume) -> tuple[str, str]:
-    """Return namespace and name of the pod that empties a volume."""
+    """Return the namespace and name of a PV's recycler pod."""
     return RECYCLER_NAMESPACE, f"{_RECYCLER}{volume.metadata.name}"
 
 
 def recycled_by(pod: Pod) -> str:
-    """Return the name of the volume that a pod empties; empty if it does something else."""
+    """Return the name of the PV that a pod recycles; empty if it is not a recycler pod."""
     meta = pod.metadata
     is_recycler = meta.namespace == RECYCLER_NAMESPACE and meta.name.startswith(_RECYCLER)
     return meta.name.removeprefix(_RECYCLER) if is_recycler else ""
 
 
 def _release(seen: Observed) -> Iterator[Action]:
-    """Say so first; that write brings the volume back. Failed stays: users are to see it."""
+    """Set Released, which triggers a reconcile, then reclaim. Failed is kept for users to see."""
     volume = seen.volume
     if volume.status.phase not in ("Released", "Failed"):
         yield from set_phase(volume, "Released", is_versioned=True)
@@ -89,11 +89,13 @@ def _release(seen: Observed) -> Iterator[Action]:
         case "Recycle":
             yield from _empty(seen)
         case _:
-            pass  # Retain: the data is somebody's until he says otherwise
+            pass  # Retain: an administrator reclaims the PV manually
 
 
 def _delete(seen: Observed) -> Iterator[Action]:
-    """Delete what is ours, or below /tmp; what others provisioned is theirs to delete."""
+    """Delete a built-in local PV or a hostPath under /tmp; external provisioners delete
+    their own.
+    """
     volume = seen.volume
     provisioner = volume.metadata.annotations.get(volumes.PROVISIONED_BY, "")
     if provisioner == local_volumes.PROVISIONER:
@@ -113,7 +115,7 @@ def _delete(seen: Observed) -> Iterator[Action]:
 
 
 def _empty(seen: Observed) -> Iterator[Action]:
-    """Empty a volume by a pod; then offer it anew, or delete it, as its policy says."""
+    """Scrub a PV with a recycler pod, then make it Available or delete it, per its policy."""
     volume, pod = seen.volume, seen.recycler
     is_over = volume.spec.persistent_volume_reclaim_policy == "Delete"
     reason = _UNDELETED if is_over else "VolumeFailedRecycle"
@@ -123,11 +125,11 @@ def _empty(seen: Observed) -> Iterator[Action]:
     elif pod is None:
         yield Create(Pod, _recycler(volume))
     elif pod.metadata.deletion_timestamp is not None:
-        return  # of an earlier time; its end brings the volume back
+        return  # an earlier recycler; its removal triggers a reconcile
     elif pod.metadata.annotations.get(_RELEASED_BY) != _claim_uid(volume):
         yield Delete(pod)
     elif pod.status.phase == "Succeeded":
-        yield Delete(pod)  # first: it must not be taken for the next one
+        yield Delete(pod)  # delete it first, so that it is not mistaken for the next recycler
         if is_over:
             yield Delete(volume, is_versioned=True)
         else:
@@ -188,7 +190,7 @@ def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterato
 
 
 def _forget_directory(volume: PersistentVolume) -> Iterator[Action]:
-    """Let a deleted volume go whose node is gone: nobody can remove its directory any more."""
+    """Remove the finalizer of a deleted PV whose node is gone and cannot remove the directory."""
     meta = volume.metadata
     if (
         meta.deletion_timestamp is not None

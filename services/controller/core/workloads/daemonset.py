@@ -1,7 +1,9 @@
-"""The DaemonSet reconciler: keeps one pod on every eligible node as nodes come and go.
+"""The DaemonSet reconciler: keeps one pod on every eligible node as nodes join and leave.
 
-One pass: keep the template as a revision, claim the pods, report, put each node right; once nothing
-is left to put right, replace old pods within the strategy's bounds.
+Each reconcile stores the template as a ControllerRevision, claims the pods, updates the status and
+syncs each node. When no node needs a change, it replaces old pods within the update strategy's
+limits.
+
 Source: Kubernetes pkg/controller/daemon (daemon_controller.go, update.go).
 """
 
@@ -21,31 +23,31 @@ from .daemonset_nodes import Demands, Fit, PodFactory, generation_of, target
 from .daemonset_rollout import Daemons, Step
 
 BURST = 250
-"""Creates, and deletes, in one pass; the rest follow in the next. Source: BurstReplicas."""
+"""The most creates, and the most deletes, in one reconcile. Source: BurstReplicas."""
 
 _BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     owner: DaemonSet
     nodes: tuple[Node, ...]
-    """All that there are."""
+    """All nodes."""
     pods: tuple[Pod, ...]
-    """Of this namespace: ours, and orphans whose labels may match."""
+    """Owned pods, and orphans in the namespace whose labels may match."""
     revisions: tuple[ControllerRevision, ...]
-    """The same of revisions."""
+    """Owned ControllerRevisions, and orphans whose labels may match."""
     occupant: ControllerRevision | None
-    """Whatever revision has the name that a new one of our template would get."""
+    """An existing ControllerRevision with the name that a new one for this template would get."""
     replaceable: Mapping[str, datetime]
     """For each failed pod, by uid, when it may be replaced."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Take one step towards pods of the current template on all nodes that want one."""
+    """Take one step towards a pod of the current template on every eligible node."""
     owner = seen.owner
     if owner.metadata.deletion_timestamp is not None:
         return
@@ -76,9 +78,9 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 def _current_revision(
     seen: Observed, same: Sequence[ControllerRevision], number: int, mine: Sequence[Pod]
 ) -> Generator[Action, None, str | None]:
-    """Find the newest revision of our template, or make it; give it the newest number.
+    """Find or create the template's ControllerRevision, and give it the highest revision number.
 
-    Return its hash; None if its name is taken.
+    Return its hash; None on a name collision.
     """
     owner = seen.owner
     if not same:
@@ -113,7 +115,7 @@ def _by_node(seen: Observed, hashed: str, mine: Iterable[Pod]) -> Daemons:
 
 
 def report(daemons: Daemons) -> Iterator[Action]:
-    """Bring the status up to date."""
+    """Update the DaemonSet's status."""
     owner, status = daemons.owner, daemons.owner.status
     wanted = {name for name, fit in daemons.fits.items() if fit is Fit.WANTED}
     oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in wanted]
@@ -146,7 +148,7 @@ def report(daemons: Daemons) -> Iterator[Action]:
 
 
 def _await_the_next(daemons: Daemons) -> Iterator[Action]:
-    """Look again when the next pod becomes available: with surge that is not the oldest."""
+    """Requeue for when the next pod becomes available; with maxSurge it may not be the oldest."""
     pending = [
         when
         for on_node in daemons.pods.values()
@@ -159,7 +161,7 @@ def _await_the_next(daemons: Daemons) -> Iterator[Action]:
 
 
 def _put_right(seen: Observed, daemons: Daemons) -> Generator[Action, None, Step]:
-    """Find the pods that are missing, and those that should not be."""
+    """Return the pods to create and to delete so that each node has the right pods."""
     deleted: list[Pod] = []
     created: list[str] = []
     allows_two = daemonset_rollout.max_surge(daemons.owner, 1) > 0
@@ -176,7 +178,7 @@ def _put_right(seen: Observed, daemons: Daemons) -> Generator[Action, None, Step
             created.append(name)
         deleted += _too_many(daemons, running) if allows_two else running[1:]
     for name, on_node in daemons.pods.items():
-        if name not in daemons.fits:  # the node will never come for what was not bound to it
+        if name not in daemons.fits:  # delete unscheduled pods whose target node does not exist
             deleted += [pod for pod in on_node if not pod.spec.node_name]
     return Step(deleted, created)
 
@@ -184,7 +186,7 @@ def _put_right(seen: Observed, daemons: Daemons) -> Generator[Action, None, Step
 def _ended(
     seen: Observed, node: str, ended: Iterable[Pod]
 ) -> Generator[Action, None, Sequence[Pod]]:
-    """Return the pods that have ended and may be replaced, and tell humans of them."""
+    """Return the terminated pods that may be replaced now, and record Events for them."""
     deleted = []
     for pod in ended:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
@@ -202,7 +204,9 @@ def _ended(
 
 
 def _too_many(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
-    """Yield what a node with surge may lose: all but the oldest of each template, or but one."""
+    """Yield a node's surplus pods with maxSurge: duplicates, and the old pod once it is not
+    needed.
+    """
     new = [pod for pod in running if daemons.is_current(pod)]
     old = [pod for pod in running if not daemons.is_current(pod)]
     yield from new[1:]
@@ -212,7 +216,7 @@ def _too_many(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
 
 
 def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
-    """Delete, then create: what is refused must not keep anything else from going."""
+    """Delete, then create, so that a rejected create does not block the deletes."""
     owner = daemons.owner
     if step.deleted:
         told = WriteEvents(
@@ -239,7 +243,7 @@ def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
 def _forget(
     old: Sequence[ControllerRevision], limit: int | None, mine: Iterable[Pod]
 ) -> Iterator[Action]:
-    """Delete the oldest revisions beyond the history that is kept, but none that has a pod."""
+    """Delete the oldest unused ControllerRevisions beyond revisionHistoryLimit."""
     if limit is None or len(old) <= limit:
         return
     in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in mine}
