@@ -27,7 +27,7 @@ from .core.actions import (
     WriteEvents,
 )
 from .core.namespaces.namespace import FINALIZER
-from .core.ownership import adopted
+from .core.ownership import adoption_patch
 
 TOGETHER_MAX = 64
 """Calls of one batch in flight at the same time: so many creates, and so many others."""
@@ -156,7 +156,7 @@ class Performer:
             raise errors.Conflict(
                 f"{seen.namespace}/{seen.name} is deleted or terminating and cannot adopt"
             )
-        await self._patch(adopted(action), note)
+        await self._patch(adoption_patch(action), note)
 
     async def _batch(self, batch: Batch, note: Note) -> None:
         """Perform; what is begun is ended, then the first failure is raised.

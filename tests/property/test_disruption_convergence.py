@@ -38,7 +38,7 @@ def reconcile_pdb(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:
 
 
 def reset_stale_condition(view: View, pod: Pod) -> Iterator[Action]:
-    return disruption.reconcile(disruption.Marked(pod, view.now))
+    return disruption.reconcile(disruption.DisruptedPod(pod, view.now))
 
 
 def world_of(replicas: int, threshold: dict[str, Any]) -> World:

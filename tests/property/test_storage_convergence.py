@@ -20,7 +20,7 @@ from pybernetes.services.controller.core.storage import (
 )
 from tests.support.controller_world import Faults, Loop, View, World
 
-FINALIZERS = {"finalizers": [protection.OF_VOLUMES]}
+FINALIZERS = {"finalizers": [protection.PV_FINALIZER]}
 
 
 def expand(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
@@ -70,12 +70,12 @@ def world_of(*, reclaim: str = "Delete") -> World:
         return reclaiming.reconcile(reclaiming.Observed(volume, claim))
 
     def protect_claim(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-        observed = protection.Observed(claim, protection.OF_CLAIMS, is_used=False)
+        observed = protection.Observed(claim, protection.PVC_FINALIZER, is_used=False)
         return protection.reconcile(observed)
 
     def protect_volume(view: View, volume: PersistentVolume) -> Iterator[Action]:
         is_bound = volume.status.phase == "Bound"
-        observed = protection.Observed(volume, protection.OF_VOLUMES, is_bound)
+        observed = protection.Observed(volume, protection.PV_FINALIZER, is_bound)
         return protection.reconcile(observed)
 
     world = World(

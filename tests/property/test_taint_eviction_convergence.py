@@ -11,7 +11,11 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.services.controller.core.actions import Action, Delete
 from pybernetes.services.controller.core.nodes import taint_eviction
-from pybernetes.services.controller.core.nodes.taint_eviction import Mark, expelling, mark
+from pybernetes.services.controller.core.nodes.taint_eviction import (
+    TaintKey,
+    no_execute_taints,
+    taint_key,
+)
 from tests.support.controller_world import Faults, Loop, View, World, ready_nodes
 
 FAULTS = st.builds(
@@ -22,12 +26,12 @@ TOLERATED = st.sampled_from([None, 0, 1, 5, 20, "for ever"])
 
 def world_of(tolerated: list[Any]) -> tuple[World, dict[str, datetime]]:
     """Return a node with one pod per toleration, and a dict that records deletion times."""
-    since: dict[Mark, datetime] = {}
+    since: dict[TaintKey, datetime] = {}
     deleted: dict[str, datetime] = {}
 
     def evict(view: View, node: Node) -> Iterator[Action]:
-        for taint in expelling(node):
-            since.setdefault(mark(taint), view.now)
+        for taint in no_execute_taints(node):
+            since.setdefault(taint_key(taint), view.now)
         observed = taint_eviction.Observed(node, tuple(view.all(Pod)), since, frozenset(), view.now)
         for action in taint_eviction.reconcile(observed):
             yield action

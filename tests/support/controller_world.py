@@ -31,7 +31,7 @@ from pybernetes.services.controller.core.actions import (
     RecheckAt,
     RecordEvent,
 )
-from pybernetes.services.controller.core.ownership import adopted
+from pybernetes.services.controller.core.ownership import adoption_patch
 
 ROUNDS_MAX = 300
 """A world that is not quiet by then never will be."""
@@ -223,7 +223,7 @@ class World(View):
             case Create(kind, tree):
                 self.create(kind, tree)
             case Adopt():
-                return self.perform(adopted(action))
+                return self.perform(adoption_patch(action))
             case Delete(obj) | Patch(obj):
                 meta = obj.metadata
                 live = self.objects.get((obj.resource.plural, meta.name))

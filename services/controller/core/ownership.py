@@ -38,8 +38,8 @@ def claim(
     adoption and removed on release.
     """
     matching = labels.from_label_selector(selector or LabelSelector())
-    is_closing = owner.metadata.deletion_timestamp is not None
-    mine: list[O] = []
+    is_terminating = owner.metadata.deletion_timestamp is not None
+    owned: list[O] = []
     for found in candidates:
         meta = found.metadata
         matches = matching.matches(meta.labels)
@@ -48,20 +48,20 @@ def claim(
             if controller.uid != owner.metadata.uid:
                 continue
             if matches:
-                mine.append(found)
-            elif not is_closing:
+                owned.append(found)
+            elif not is_terminating:
                 yield release(owner, found, finalizer)
-        elif matches and not is_closing and meta.deletion_timestamp is None:
+        elif matches and not is_terminating and meta.deletion_timestamp is None:
             yield Adopt(owner, found, finalizer)
-            mine.append(found)
-    return mine
+            owned.append(found)
+    return owned
 
 
 def release(owner: Object, obj: Object, finalizer: str = "") -> Patch:
     """Return the patch that releases `obj`, which the owner's selector no longer matches."""
     meta = obj.metadata
-    kept = [tree_of(ref) for ref in meta.owner_references if ref.uid != owner.metadata.uid]
-    change: Json = {"ownerReferences": kept or None}
+    remaining = [tree_of(ref) for ref in meta.owner_references if ref.uid != owner.metadata.uid]
+    change: Json = {"ownerReferences": remaining or None}
     if finalizer in meta.finalizers:
         change |= without_finalizer(obj, finalizer)
     return Patch(obj, {"metadata": change})
@@ -72,7 +72,7 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
     return {"finalizers": [found for found in obj.metadata.finalizers if found != finalizer]}
 
 
-def adopted(adopt: Adopt) -> Patch:
+def adoption_patch(adopt: Adopt) -> Patch:
     """Return the patch that performs an adoption."""
     meta = adopt.obj.metadata
     refs = [*map(tree_of, meta.owner_references), controller_reference(adopt.owner)]

@@ -10,8 +10,8 @@ from pybernetes.api.core_v1 import Pod, PodCondition
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 _PHASE_RANK = {"": 0, "Pending": 0, "Unknown": 1, "Running": 2}
-_NEVER = datetime.max.replace(tzinfo=UTC)
-_ALWAYS = datetime.min.replace(tzinfo=UTC)
+_MAX_TIME = datetime.max.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 def is_terminal(pod: Pod) -> bool:
@@ -37,10 +37,10 @@ def ready_since(pod: Pod) -> datetime | None:
     ready = condition(pod, "Ready")
     if ready is None or ready.status != "True":
         return None
-    return ready.last_transition_time or _ALWAYS
+    return ready.last_transition_time or _MIN_TIME
 
 
-def turned_at(pod: Pod) -> datetime | None:
+def ready_transition_time(pod: Pod) -> datetime | None:
     """Return the lastTransitionTime of the pod's Ready condition, if any."""
     ready = condition(pod, "Ready")
     return None if ready is None else ready.last_transition_time
@@ -53,7 +53,7 @@ def is_ready(pod: Pod) -> bool:
 def available_at(pod: Pod, min_ready_s: int) -> datetime | None:
     """Return when the pod counts as available, if it stays ready; None if it is not ready."""
     since = ready_since(pod)
-    if since is None or since == _ALWAYS:
+    if since is None or since == _MIN_TIME:
         return since
     return since + timedelta(seconds=min_ready_s)
 
@@ -72,14 +72,14 @@ def deletion_rank(
     of the same application on its node), recently ready, often restarted, newest.
     """
     since = ready_since(pod)
-    created = pod.metadata.creation_timestamp or _NEVER
+    created = pod.metadata.creation_timestamp or _MAX_TIME
     return (
         bool(pod.spec.node_name),
         _PHASE_RANK.get(pod.status.phase, 2),
         since is not None,
         deletion_cost(pod),
         -neighbours.get(pod.spec.node_name, 0),
-        -(since or _NEVER).timestamp(),
+        -(since or _MAX_TIME).timestamp(),
         -restarts(pod),
         -created.timestamp(),
     )

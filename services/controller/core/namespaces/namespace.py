@@ -47,7 +47,7 @@ class Observed:
     now: datetime
     failures: tuple[str, ...] = ()
     """Errors from listing resources, or from deleting them in the previous reconcile."""
-    silent: tuple[str, ...] = ()
+    undiscovered: tuple[str, ...] = ()
     """Group versions, such as `example.com/v1`, whose aggregated discovery failed."""
 
 
@@ -56,7 +56,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     namespace = observed.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
-    if not observed.contents and not observed.failures and not observed.silent:
+    if not observed.contents and not observed.failures and not observed.undiscovered:
         yield Finalize(namespace)
         return
     current = {
@@ -70,7 +70,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             (resource for resource in current if not current[resource].is_terminating), key=_order
         )
     )
-    if observed.failures or observed.silent or not to_delete:
+    if observed.failures or observed.undiscovered or not to_delete:
         estimate = _estimate(observed, current)
         yield from _write_status(namespace, _conditions(observed, current, estimate))
         yield RecheckAt(observed.now + estimate / 2 + timedelta(seconds=1))
@@ -138,7 +138,7 @@ def _conditions(
             "NamespaceDeletionDiscoveryFailure",
             *_DISCOVERED,
             ("DiscoveryFailed", _UNDISCOVERED),
-            [f"{each}: stale GroupVersion discovery: {each}" for each in observed.silent],
+            [f"{each}: stale GroupVersion discovery: {each}" for each in observed.undiscovered],
         ),
         _condition("NamespaceDeletionGroupVersionParsingFailure", *_PARSED),
         _condition(

@@ -55,7 +55,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if observed.was_service_deleted or existing.metadata.labels.get(MANAGED_BY) == MANAGER:
             yield Delete(existing)
         return
-    if not membership.is_published(service) or service.metadata.deletion_timestamp is not None:
+    if (
+        not membership.has_managed_endpoints(service)
+        or service.metadata.deletion_timestamp is not None
+    ):
         return
     subsets, is_truncated = _truncated(_subsets(service, observed.pods))
     labels = _labels(service)

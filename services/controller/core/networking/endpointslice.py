@@ -57,100 +57,104 @@ class Observed:
     """
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Create, update and delete EndpointSlices to match the Service's pods."""
-    if not membership.is_published(seen.service):
+    if not membership.has_managed_endpoints(observed.service):
         return
-    if seen.service.metadata.deletion_timestamp is not None:
+    if observed.service.metadata.deletion_timestamp is not None:
         return
-    wanted = _wanted(seen)
-    present: dict[Group, list[EndpointSlice]] = {}
-    for found in sorted(seen.slices, key=lambda found: found.metadata.name):
+    desired = _desired_endpoints(observed)
+    existing: dict[Group, list[EndpointSlice]] = {}
+    for found in sorted(observed.slices, key=lambda found: found.metadata.name):
         if found.metadata.deletion_timestamp is None:
-            present.setdefault(group_of(found), []).append(found)
-    turned = _turned(seen)
-    for group in sorted(wanted.keys() | present.keys()):
-        yield from _fill(seen.service, group, wanted.get(group), present.get(group, []), turned)
+            existing.setdefault(group_of(found), []).append(found)
+    transitions = _transition_times(observed)
+    for group in sorted(desired.keys() | existing.keys()):
+        yield from _sync_group(
+            observed.service, group, desired.get(group), existing.get(group, []), transitions
+        )
 
 
-def _turned(seen: Observed) -> dict[str, datetime]:
+def _transition_times(observed: Observed) -> dict[str, datetime]:
     """Return each pod's last readiness transition by uid, but not before the Service's creation."""
-    created = seen.service.metadata.creation_timestamp
-    found = ((pod.metadata.uid, pods.turned_at(pod)) for pod in seen.pods)
+    created = observed.service.metadata.creation_timestamp
+    found = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in observed.pods)
     return {uid: max(at, created or at) for uid, at in found if at is not None}
 
 
-def _wanted(seen: Observed) -> dict[Group, dict[str, Endpoint]]:
+def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
     """Return the endpoints of each group by pod uid; a family without any gets an empty group."""
     groups: dict[Group, dict[str, Endpoint]] = {}
-    found = membership.members(seen.service, seen.pods)
-    for family in membership.families(seen.service):
+    found = membership.members(observed.service, observed.pods)
+    for family in membership.families(observed.service):
         empty: Group = (family, ())
         for pod in found:
             ip = membership.address(pod, family)
             if ip is not None:
-                group = (family, membership.ports_of(seen.service, pod))
-                endpoint = _endpoint(seen, pod, ip)
+                group = (family, membership.ports_of(observed.service, pod))
+                endpoint = _endpoint(observed, pod, ip)
                 groups.setdefault(group, {})[pod.metadata.uid] = endpoint
         if not any(group[0] == family for group in groups):
             groups[empty] = {}
     for endpoints in groups.values():
-        endpoints.update(hints.hinted(seen.service, endpoints, seen.zone_shares))
+        endpoints.update(hints.hinted(observed.service, endpoints, observed.zone_shares))
     return groups
 
 
-def _fill(
+def _sync_group(
     service: Service,
     group: Group,
-    wanted: Mapping[str, Endpoint] | None,
-    present: list[EndpointSlice],
-    turned: Mapping[str, datetime],
+    desired: Mapping[str, Endpoint] | None,
+    existing: list[EndpointSlice],
+    transitions: Mapping[str, datetime],
 ) -> Iterator[Action]:
     """Distribute the endpoints of one group over slices, filling existing slices first."""
-    if wanted is None:
-        for found in present:
+    if desired is None:
+        for found in existing:
             yield Delete(found)
         return
-    left = dict(wanted)
-    kept: list[tuple[EndpointSlice, list[Endpoint]]] = []
-    for found in present:
-        stay = [left.pop(uid) for uid in map(_uid_of, found.endpoints) if uid in left]
-        kept.append((found, stay))
-    new = list(left.values())
-    for found, stay in kept:
-        room = ENDPOINTS_MAX - len(stay)
-        is_touched = tuple(stay) != found.endpoints
-        if new and (is_touched or room > 0):
-            stay.extend(new[:room])
-            del new[:room]
-    made = [new[i : i + ENDPOINTS_MAX] for i in range(0, len(new), ENDPOINTS_MAX)]
+    unassigned = dict(desired)
+    assignments: list[tuple[EndpointSlice, list[Endpoint]]] = []
+    for found in existing:
+        assigned = [
+            unassigned.pop(uid) for uid in map(_uid_of, found.endpoints) if uid in unassigned
+        ]
+        assignments.append((found, assigned))
+    new = list(unassigned.values())
+    for found, assigned in assignments:
+        capacity = ENDPOINTS_MAX - len(assigned)
+        is_touched = tuple(assigned) != found.endpoints
+        if new and (is_touched or capacity > 0):
+            assigned.extend(new[:capacity])
+            del new[:capacity]
+    new_slices = [new[i : i + ENDPOINTS_MAX] for i in range(0, len(new), ENDPOINTS_MAX)]
     is_first = True
-    for found, stay in kept:
-        if not stay and (wanted or not is_first):
+    for found, assigned in assignments:
+        if not assigned and (desired or not is_first):
             yield Delete(found)
             continue
         is_first = False
-        yield from _change(service, found, tuple(stay), turned)
-    if not wanted and is_first:
-        made = [[]]
-    for endpoints in made:
+        yield from _update_slice(service, found, tuple(assigned), transitions)
+    if not desired and is_first:
+        new_slices = [[]]
+    for endpoints in new_slices:
         tree = _slice(service, group, endpoints)
-        if since := _triggered((), endpoints, turned):
+        if since := _trigger_time((), endpoints, transitions):
             tree["metadata"]["annotations"] = {TRIGGERED: since}
         yield Create(EndpointSlice, tree)
 
 
-def _change(
+def _update_slice(
     service: Service,
     found: EndpointSlice,
     endpoints: tuple[Endpoint, ...],
-    turned: Mapping[str, datetime],
+    transitions: Mapping[str, datetime],
 ) -> Iterator[Action]:
     patch: Json = {}
     metadata: Json = {}
     if endpoints != found.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
-        since = _triggered(found.endpoints, endpoints, turned)
+        since = _trigger_time(found.endpoints, endpoints, transitions)
         if since != found.metadata.annotations.get(TRIGGERED):
             metadata["annotations"] = {TRIGGERED: since}
     if labels := labels_patch(found.metadata.labels, _labels(service)):
@@ -161,13 +165,15 @@ def _change(
         yield Patch(found, patch)
 
 
-def _triggered(
-    old: Iterable[Endpoint], new: Iterable[Endpoint], turned: Mapping[str, datetime]
+def _trigger_time(
+    old: Iterable[Endpoint], new: Iterable[Endpoint], transitions: Mapping[str, datetime]
 ) -> str | None:
     """Return the earliest transition among the changed endpoints; None if none changed."""
-    was = {_uid_of(each): each.conditions.serving for each in old}
+    was_serving = {_uid_of(each): each.conditions.serving for each in old}
     now = {_uid_of(each): each.conditions.serving for each in new}
-    changed = [turned[uid] for uid in now if uid in turned and was.get(uid) != now[uid]]
+    changed = [
+        transitions[uid] for uid in now if uid in transitions and was_serving.get(uid) != now[uid]
+    ]
     return timestamps.format(min(changed)) if changed else None
 
 
@@ -190,22 +196,22 @@ def _labels(service: Service) -> dict[str, str]:
     own = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
     if membership.is_headless(service):
         own[HEADLESS] = ""
-    kept = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
-    return kept | own
+    inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
+    return inherited | own
 
 
-def _endpoint(seen: Observed, pod: Pod, ip: str) -> Endpoint:
+def _endpoint(observed: Observed, pod: Pod, ip: str) -> Endpoint:
     serving = pods.is_ready(pod)
     terminating = pod.metadata.deletion_timestamp is not None
-    everybody = seen.service.spec.publish_not_ready_addresses
+    publish_not_ready = observed.service.spec.publish_not_ready_addresses
     return Endpoint(
         addresses=(ip,),
         conditions=EndpointConditions(
-            ready=everybody or (serving and not terminating),
+            ready=publish_not_ready or (serving and not terminating),
             serving=serving,
             terminating=terminating,
         ),
-        hostname=membership.hostname(seen.service, pod) or None,
+        hostname=membership.hostname(observed.service, pod) or None,
         node_name=pod.spec.node_name or None,
         target_ref=ObjectReference(
             kind="Pod",
@@ -213,7 +219,7 @@ def _endpoint(seen: Observed, pod: Pod, ip: str) -> Endpoint:
             name=pod.metadata.name,
             uid=pod.metadata.uid,
         ),
-        zone=seen.zones.get(pod.spec.node_name),
+        zone=observed.zones.get(pod.spec.node_name),
     )
 
 

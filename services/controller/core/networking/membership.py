@@ -23,7 +23,7 @@ class Port(NamedTuple):
 Ports = tuple[Port, ...]
 
 
-def is_published(service: Service) -> bool:
+def has_managed_endpoints(service: Service) -> bool:
     """Whether the Service gets managed endpoints: it has a selector and is not ExternalName."""
     return bool(service.spec.selector) and service.spec.type != "ExternalName"
 
@@ -34,11 +34,13 @@ def is_headless(service: Service) -> bool:
 
 def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
     """Return the selected, non-terminal pods that have an IP, sorted by name."""
-    wanted = service.spec.selector.items()
+    selector = service.spec.selector.items()
     found = [
         pod
         for pod in candidates
-        if wanted <= pod.metadata.labels.items() and pod.status.pod_ip and not pods.is_terminal(pod)
+        if selector <= pod.metadata.labels.items()
+        and pod.status.pod_ip
+        and not pods.is_terminal(pod)
     ]
     return sorted(found, key=lambda pod: pod.metadata.name)
 
@@ -81,9 +83,11 @@ def _number(port: ServicePort, pod: Pod) -> int | None:
         return port.port
     containers = (*pod.spec.containers, *_sidecars(pod))
     for container in containers:
-        for offered in container.ports:
-            if offered.name == target and (offered.protocol or "TCP") == (port.protocol or "TCP"):
-                return offered.container_port
+        for container_port in container.ports:
+            if container_port.name == target and (container_port.protocol or "TCP") == (
+                port.protocol or "TCP"
+            ):
+                return container_port.container_port
     return None
 
 

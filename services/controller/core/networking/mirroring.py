@@ -38,31 +38,31 @@ class Observed:
     """The EndpointSlices that mirror these Endpoints."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Sync the mirrored EndpointSlices with the Endpoints; delete them if mirroring stops."""
-    found = seen.endpoints
-    wanted: dict[Group, list[Endpoint]] = {}
-    left_out = 0
-    if found is not None and _is_mirrored(seen.service, found):
-        wanted, left_out = _wanted(found)
-    present: dict[Group, list[EndpointSlice]] = {}
-    for each in sorted(seen.slices, key=lambda each: each.metadata.name):
+    found = observed.endpoints
+    desired: dict[Group, list[Endpoint]] = {}
+    skipped = 0
+    if found is not None and _is_mirrored(observed.service, found):
+        desired, skipped = _desired_endpoints(found)
+    existing: dict[Group, list[EndpointSlice]] = {}
+    for each in sorted(observed.slices, key=lambda each: each.metadata.name):
         if each.metadata.deletion_timestamp is None:
-            present.setdefault(group_of(each), []).append(each)
+            existing.setdefault(group_of(each), []).append(each)
     changes: list[Action] = []
-    for group, endpoints in wanted.items():
+    for group, endpoints in desired.items():
         assert found is not None
-        mirror = present[group].pop(0) if group in present else None
-        changes += _fill(found, group, tuple(endpoints), mirror)
-    if changes and left_out:
+        mirror = existing[group].pop(0) if group in existing else None
+        changes += _sync_slice(found, group, tuple(endpoints), mirror)
+    if changes and skipped:
         text = (
             f"A max of {ADDRESSES_MAX} addresses can be mirrored to EndpointSlices per Endpoints "
-            f"subset. {left_out} addresses were skipped"
+            f"subset. {skipped} addresses were skipped"
         )
         assert found is not None
         yield RecordEvent(found, "Warning", "TooManyAddressesToMirror", text)
     yield from changes
-    for slices in present.values():
+    for slices in existing.values():
         yield from map(Delete, slices)
 
 
@@ -76,7 +76,7 @@ def _is_mirrored(service: Service | None, found: Endpoints) -> bool:
     return LEADER not in meta.annotations and service is not None and not service.spec.selector
 
 
-def _wanted(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
+def _desired_endpoints(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
     """Return the endpoints of each group, and the number of addresses over the limit."""
     addresses: dict[Ports, dict[str, Endpoint]] = {}
     for subset in found.subsets:
@@ -86,16 +86,16 @@ def _wanted(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
                 for port in subset.ports
             )
         )
-        same = addresses.setdefault(ports, {})
+        by_ip = addresses.setdefault(ports, {})
         for is_ready, listed in ((True, subset.addresses), (False, subset.not_ready_addresses)):
             for address in listed:
-                same.setdefault(address.ip, _endpoint(address, is_ready=is_ready))
+                by_ip.setdefault(address.ip, _endpoint(address, is_ready=is_ready))
     groups: dict[Group, list[Endpoint]] = {}
-    for ports, same in sorted(addresses.items()):
-        for ip, endpoint in [*same.items()][:ADDRESSES_MAX]:
+    for ports, by_ip in sorted(addresses.items()):
+        for ip, endpoint in [*by_ip.items()][:ADDRESSES_MAX]:
             family = f"IPv{ipaddress.ip_address(ip).version}"
             groups.setdefault((family, ports), []).append(endpoint)
-    return groups, sum(max(len(same) - ADDRESSES_MAX, 0) for same in addresses.values())
+    return groups, sum(max(len(by_ip) - ADDRESSES_MAX, 0) for by_ip in addresses.values())
 
 
 def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
@@ -108,13 +108,13 @@ def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
     )
 
 
-def _fill(
+def _sync_slice(
     found: Endpoints, group: Group, endpoints: tuple[Endpoint, ...], mirror: EndpointSlice | None
 ) -> Iterator[Action]:
     """Create or update the EndpointSlice of one group."""
     meta = found.metadata
     labels = {**meta.labels, SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
-    notes = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}
+    annotations = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}
     trees = [tree_of(endpoint) for endpoint in endpoints]
     if mirror is None:
         family, ports = group
@@ -122,7 +122,7 @@ def _fill(
             "generateName": f"{meta.name}-",
             "namespace": meta.namespace,
             "labels": labels,
-            "annotations": notes,
+            "annotations": annotations,
             "ownerReferences": [controller_reference(found)],
         }
         ports_of_slice = [port_tree(port) for port in ports]
@@ -132,7 +132,7 @@ def _fill(
     patch: Json = {} if endpoints == mirror.endpoints else {"endpoints": trees}
     changed = {
         "labels": labels_patch(mirror.metadata.labels, labels),
-        "annotations": labels_patch(mirror.metadata.annotations, notes),
+        "annotations": labels_patch(mirror.metadata.annotations, annotations),
     }
     if any(changed.values()):
         patch["metadata"] = {name: change for name, change in changed.items() if change}

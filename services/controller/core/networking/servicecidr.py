@@ -16,7 +16,7 @@ from ..actions import Action, Patch, RecheckAt
 
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 
-PATIENCE = timedelta(seconds=10)
+DELETION_GRACE = timedelta(seconds=10)
 """A grace period for API servers that have not seen the deletion and still allocate from
 the range.
 """
@@ -34,40 +34,40 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Add the finalizer and set Ready; remove the finalizer once a deleted range is unused."""
-    cidr = seen.cidr
+    cidr = observed.cidr
     deleted = cidr.metadata.deletion_timestamp
     finalizers = cidr.metadata.finalizers
     if deleted is None:
         if FINALIZER not in finalizers:
             yield Patch(cidr, {"metadata": {"finalizers": [*finalizers, FINALIZER]}})
         elif not _is_ready(cidr):
-            yield _patch_ready(seen, is_ready=True)
+            yield _patch_ready(observed, is_ready=True)
     elif FINALIZER in finalizers:
-        if _needed(seen):
+        if _is_in_use(observed):
             if _is_ready(cidr):
-                yield _patch_ready(seen, is_ready=False)
-        elif seen.now < deleted + PATIENCE:
-            yield RecheckAt(deleted + PATIENCE)
+                yield _patch_ready(observed, is_ready=False)
+        elif observed.now < deleted + DELETION_GRACE:
+            yield RecheckAt(deleted + DELETION_GRACE)
         else:
-            left = [name for name in finalizers if name != FINALIZER]
-            yield Patch(cidr, {"metadata": {"finalizers": left}})
+            remaining = [name for name in finalizers if name != FINALIZER]
+            yield Patch(cidr, {"metadata": {"finalizers": remaining}})
 
 
-def _needed(seen: Observed) -> bool:
+def _is_in_use(observed: Observed) -> bool:
     """Whether the range has an allocated address that no other ready range covers."""
-    staying = [
+    other_networks = [
         network
-        for other in seen.others
+        for other in observed.others
         if other.metadata.deletion_timestamp is None and _is_ready(other)
         for network in _networks(other)
     ]
-    own = _networks(seen.cidr)
+    own = _networks(observed.cidr)
     return any(
         any(address in network for network in own)
-        and not any(address in network for network in staying)
-        for address in map(ipaddress.ip_address, seen.addresses)
+        and not any(address in network for network in other_networks)
+        for address in map(ipaddress.ip_address, observed.addresses)
     )
 
 
@@ -79,7 +79,7 @@ def _is_ready(cidr: ServiceCIDR) -> bool:
     return any(each.type == "Ready" and each.status == "True" for each in cidr.status.conditions)
 
 
-def _patch_ready(seen: Observed, *, is_ready: bool) -> Patch:
+def _patch_ready(observed: Observed, *, is_ready: bool) -> Patch:
     condition: Json = {
         "type": "Ready",
         "status": "True" if is_ready else "False",
@@ -90,6 +90,6 @@ def _patch_ready(seen: Observed, *, is_ready: bool) -> Patch:
             "There are still IPAddresses referencing the ServiceCIDR, "
             "please remove them or create a new ServiceCIDR"
         ),
-        "lastTransitionTime": timestamps.format(seen.now),
+        "lastTransitionTime": timestamps.format(observed.now),
     }
-    return Patch(seen.cidr, {"status": {"conditions": [condition]}}, subresource="status")
+    return Patch(observed.cidr, {"status": {"conditions": [condition]}}, subresource="status")

@@ -17,19 +17,27 @@ from ..actions import Patch, tree_of
 TYPE = "DisruptionTarget"
 
 
-def explained(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Patch]:
+def set_disruption_target(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Patch]:
     """Set the pod's DisruptionTarget condition, unless it is already set."""
-    held = pods.condition(pod, TYPE)
-    if held is None or (held.status, held.reason, held.message) != ("True", reason, message):
+    existing = pods.condition(pod, TYPE)
+    if existing is None or (existing.status, existing.reason, existing.message) != (
+        "True",
+        reason,
+        message,
+    ):
         status: Json = {"conditions": conditions(pod, reason, message, now)}
         yield Patch(pod, {"status": status}, subresource="status")
 
 
 def conditions(pod: Pod, reason: str, message: str, now: datetime) -> list[Json]:
     """Return the pod's conditions with DisruptionTarget set."""
-    held = pods.condition(pod, TYPE)
-    since = held.last_transition_time if held is not None and held.status == "True" else None
-    why = PodCondition(
+    existing = pods.condition(pod, TYPE)
+    since = (
+        existing.last_transition_time
+        if existing is not None and existing.status == "True"
+        else None
+    )
+    condition = PodCondition(
         type=TYPE,
         observed_generation=pod.metadata.generation,
         status="True",
@@ -38,4 +46,4 @@ def conditions(pod: Pod, reason: str, message: str, now: datetime) -> list[Json]
         message=message,
     )
     others = (found for found in pod.status.conditions if found.type != TYPE)
-    return [tree_of(found) for found in (*others, why)]
+    return [tree_of(found) for found in (*others, condition)]

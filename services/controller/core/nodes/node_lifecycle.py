@@ -20,16 +20,16 @@ from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 
-_ALWAYS = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _REPORTED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
-_WHILE_TRUE = {
+_CONDITION_TAINTS = {
     "MemoryPressure": "node.kubernetes.io/memory-pressure",
     "DiskPressure": "node.kubernetes.io/disk-pressure",
     "PIDPressure": "node.kubernetes.io/pid-pressure",
     "NetworkUnavailable": "node.kubernetes.io/network-unavailable",
 }
 _UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
-_OURS = frozenset({NOT_READY, UNREACHABLE, _UNSCHEDULABLE, *_WHILE_TRUE.values()})
+_MANAGED_TAINTS = frozenset({NOT_READY, UNREACHABLE, _UNSCHEDULABLE, *_CONDITION_TAINTS.values()})
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Observed:
     """The inputs of one reconcile."""
 
     node: Node
-    heard_at: datetime
+    heartbeat_at: datetime
     """When the node's last heartbeat was observed, by the controller's clock."""
     pods: tuple[Pod, ...]
     """The pods on this node; empty if `needs_pods` is false."""
@@ -45,42 +45,42 @@ class Observed:
     now: datetime
     is_new: bool = False
     """Whether this is the node's first reconcile."""
-    any_ready_since: datetime | None = _ALWAYS
+    any_ready_since: datetime | None = _MIN_TIME
     """Since when the cluster has had a ready node; None if it has none."""
     recovery_s: float = 0
     """How long the other nodes may take to reconnect after the first one has."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the node's conditions and taints from its heartbeats."""
-    node = seen.node
-    if seen.is_new:
+    node = observed.node
+    if observed.is_new:
         name = node.metadata.name
         message = f"Node {name} event: Registered Node {name} in Controller"
         yield RecordEvent(node, "Normal", "RegisteredNode", message)
-    silent = is_silent(seen)
-    conditions = _silenced(node, seen.now) if silent else node.status.conditions
+    is_expired = is_heartbeat_expired(observed)
+    conditions = _unknown_conditions(node, observed.now) if is_expired else node.status.conditions
     if conditions != node.status.conditions:
         trees = [tree_of(condition) for condition in conditions]
         yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
         message = f"Node {node.metadata.name} status is now: NodeNotReady"
         yield RecordEvent(node, "Normal", "NodeNotReady", message)
         return  # the write triggers another reconcile with the updated node
-    if silent:
-        yield from _mark_not_ready(seen)
+    if is_expired:
+        yield from _mark_not_ready(observed)
     else:
-        yield RecheckAt(seen.heard_at + timedelta(seconds=seen.grace_s))
-    evicts_at = _evicts_at(seen)
-    if evicts_at is not None and evicts_at > seen.now and not is_ready(node):
+        yield RecheckAt(observed.heartbeat_at + timedelta(seconds=observed.grace_s))
+    evicts_at = _evicts_at(observed)
+    if evicts_at is not None and evicts_at > observed.now and not is_ready(node):
         yield RecheckAt(evicts_at)
-    taints = _taints(node, seen.now, evicts=evicts_at is not None and evicts_at <= seen.now)
+    taints = _taints(node, observed.now, evicts=evicts_at is not None and evicts_at <= observed.now)
     if taints != node.spec.taints:
         yield Patch(node, {"spec": {"taints": [tree_of(taint) for taint in taints] or None}})
 
 
-def is_silent(seen: Observed) -> bool:
+def is_heartbeat_expired(observed: Observed) -> bool:
     """Whether the node's last heartbeat is older than the grace period."""
-    return seen.now - seen.heard_at > timedelta(seconds=seen.grace_s)
+    return observed.now - observed.heartbeat_at > timedelta(seconds=observed.grace_s)
 
 
 def needs_pods(node: Node) -> bool:
@@ -93,22 +93,22 @@ def is_ready(node: Node) -> bool:
     return _status(node, "Ready") == "True"
 
 
-def _evicts_at(seen: Observed) -> datetime | None:
+def _evicts_at(observed: Observed) -> datetime | None:
     """Return the earliest time for a NoExecute taint; None while no node is ready."""
-    if seen.any_ready_since is None:
+    if observed.any_ready_since is None:
         return None
-    taints = seen.node.spec.taints
+    taints = observed.node.spec.taints
     if any(each.effect == "NoExecute" and each.key in (NOT_READY, UNREACHABLE) for each in taints):
-        return seen.now  # a restart of the controller does not restart the tolerations
-    return seen.any_ready_since + timedelta(seconds=seen.recovery_s)
+        return observed.now  # a restart of the controller does not restart the tolerations
+    return observed.any_ready_since + timedelta(seconds=observed.recovery_s)
 
 
-def _silenced(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
+def _unknown_conditions(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
     """Return the node's conditions with those that its agent reports set to Unknown."""
     before = {found.type: found for found in node.status.conditions}
-    made = {type_: _unknown(before.get(type_), type_, node, now) for type_ in _REPORTED}
-    kept = tuple(made.pop(found.type, found) for found in node.status.conditions)
-    return (*kept, *made.values())
+    unknown = {type_: _unknown(before.get(type_), type_, node, now) for type_ in _REPORTED}
+    updated = tuple(unknown.pop(found.type, found) for found in node.status.conditions)
+    return (*updated, *unknown.values())
 
 
 def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -> NodeCondition:
@@ -136,20 +136,20 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
 def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
     """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
     present = {(taint.key, taint.effect): taint for taint in node.spec.taints}
-    others = tuple(taint for taint in node.spec.taints if taint.key not in _OURS)
-    ours = []
-    for key, effect in _due(node):
+    others = tuple(taint for taint in node.spec.taints if taint.key not in _MANAGED_TAINTS)
+    managed = []
+    for key, effect in _required_taints(node):
         if effect == "NoExecute" and not evicts:
             continue
         fresh = Taint(key=key, effect=effect, time_added=now.replace(microsecond=0))
-        ours.append(present.get((key, effect), fresh))
-    wanted = (*others, *ours)
-    held = set(present.keys())
-    is_same = held == {(taint.key, taint.effect) for taint in wanted}
-    return node.spec.taints if is_same else wanted
+        managed.append(present.get((key, effect), fresh))
+    desired = (*others, *managed)
+    existing_keys = set(present.keys())
+    is_same = existing_keys == {(taint.key, taint.effect) for taint in desired}
+    return node.spec.taints if is_same else desired
 
 
-def _due(node: Node) -> Iterator[tuple[str, str]]:
+def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
     match _status(node, "Ready"):
         case "True":
             pass
@@ -159,20 +159,20 @@ def _due(node: Node) -> Iterator[tuple[str, str]]:
         case _:
             yield (NOT_READY, "NoSchedule")
             yield (NOT_READY, "NoExecute")
-    for type_, key in _WHILE_TRUE.items():
+    for type_, key in _CONDITION_TAINTS.items():
         if _status(node, type_) == "True":
             yield (key, "NoSchedule")
     if node.spec.unschedulable:
         yield (_UNSCHEDULABLE, "NoSchedule")
 
 
-def _mark_not_ready(seen: Observed) -> Iterator[Action]:
+def _mark_not_ready(observed: Observed) -> Iterator[Action]:
     """Mark the pods on an unreachable node as not ready."""
-    for pod in seen.pods:
+    for pod in observed.pods:
         ready = pods.condition(pod, "Ready")
         if ready is None or ready.status != "True":
             continue
-        moment = seen.now.replace(microsecond=0)
+        moment = observed.now.replace(microsecond=0)
         changed = msgspec.structs.replace(ready, status="False", last_transition_time=moment)
         conditions = [
             tree_of(changed if found is ready else found) for found in pod.status.conditions

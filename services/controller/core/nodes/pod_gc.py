@@ -41,29 +41,30 @@ class Observed:
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class TerminatedPods:
     """The inputs of one reconcile of all terminated pods."""
 
     pods: tuple[Pod, ...]
     threshold: int = TERMINATED_MAX
 
 
-Seen: TypeAlias = Observed | Finished
+Observation: TypeAlias = Observed | TerminatedPods
 
 
-def reconcile(seen: Seen) -> Iterator[Action]:
+def reconcile(observed: Observation) -> Iterator[Action]:
     """Delete an orphaned or stuck pod, or the oldest terminated pods above the threshold."""
-    if isinstance(seen, Finished):
-        yield from _thin_out(seen)
-    elif seen.node_missing_since is not None:
-        yield from _give_up(seen, seen.node_missing_since)
-    elif seen.pod.metadata.deletion_timestamp is not None and (
-        not seen.pod.spec.node_name or (seen.node is not None and is_off(seen.node))
+    if isinstance(observed, TerminatedPods):
+        yield from _delete_surplus(observed)
+    elif observed.node_missing_since is not None:
+        yield from _delete_orphan(observed, observed.node_missing_since)
+    elif observed.pod.metadata.deletion_timestamp is not None and (
+        not observed.pod.spec.node_name
+        or (observed.node is not None and is_out_of_service(observed.node))
     ):
-        yield from _end(seen.pod, {})
+        yield from _force_delete(observed.pod, {})
 
 
-def is_off(node: Node) -> bool:
+def is_out_of_service(node: Node) -> bool:
     """Whether a node is not ready and has the out-of-service taint."""
     is_ready = any(
         found.type == "Ready" and found.status == "True" for found in node.status.conditions
@@ -71,16 +72,16 @@ def is_off(node: Node) -> bool:
     return not is_ready and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)
 
 
-def _give_up(seen: Observed, since: datetime) -> Iterator[Action]:
-    if seen.now < since + QUARANTINE:
+def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:
+    if observed.now < since + QUARANTINE:
         yield RecheckAt(since + QUARANTINE)
         return
     message = "PodGC: node no longer exists"
-    why = conditions(seen.pod, "DeletionByPodGC", message, seen.now)
-    yield from _end(seen.pod, {"conditions": why})
+    updated = conditions(observed.pod, "DeletionByPodGC", message, observed.now)
+    yield from _force_delete(observed.pod, {"conditions": updated})
 
 
-def _end(pod: Pod, status: Json) -> Iterator[Action]:
+def _force_delete(pod: Pod, status: Json) -> Iterator[Action]:
     """Set the pod's phase to Failed, for controllers with finalizers on it, and force-delete it."""
     if not pods.is_terminal(pod):
         failed = PodStatus(phase="Failed", observed_generation=pod.metadata.generation)
@@ -88,10 +89,10 @@ def _end(pod: Pod, status: Json) -> Iterator[Action]:
     yield Delete(pod, grace_period_s=0)
 
 
-def _thin_out(seen: Finished) -> Iterator[Action]:
-    surplus = len(seen.pods) - seen.threshold
+def _delete_surplus(observed: TerminatedPods) -> Iterator[Action]:
+    surplus = len(observed.pods) - observed.threshold
     if surplus > 0:
-        oldest = sorted(seen.pods, key=_rank)[: min(surplus, BURST)]
+        oldest = sorted(observed.pods, key=_rank)[: min(surplus, BURST)]
         yield Batch(tuple(Delete(pod, grace_period_s=0) for pod in oldest))
 
 

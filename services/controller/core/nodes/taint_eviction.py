@@ -14,13 +14,13 @@ from pybernetes.machinery.taints import covers
 
 from .. import pods
 from ..actions import Action, Delete, RecheckAt, RecordEvent
-from .disruption import explained
+from .disruption import set_disruption_target
 from .node_lifecycle import NOT_READY, UNREACHABLE, is_ready
 
-Mark = tuple[str, str]
+TaintKey = tuple[str, str]
 """Key and value of a taint."""
 
-_ALWAYS = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,88 +30,92 @@ class Observed:
     node: Node
     pods: tuple[Pod, ...]
     """The pods on this node."""
-    since: Mapping[Mark, datetime]
+    since: Mapping[TaintKey, datetime]
     """When each taint was first observed."""
-    awaited: frozenset[str]
+    pending_evictions: frozenset[str]
     """The uids of pods for which the previous reconcile scheduled an eviction."""
     now: datetime
     default_toleration_s: int = 0
     """How long pods without a matching toleration stay on a not-ready node."""
     controlled_toleration_s: int | None = None
     """The same for pods that have a controller; None means the same value."""
-    held_until: datetime = _ALWAYS
+    held_until: datetime = _MIN_TIME
     """No pod is evicted for node readiness before this time, because the node cache may be
     stale.
     """
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the pods whose tolerations have expired; requeue for the next expiry."""
-    ends = deadlines(seen)
-    for pod in seen.pods:
+    evict_at = deadlines(observed)
+    for pod in observed.pods:
         uid, name = pod.metadata.uid, f"{pod.metadata.namespace}/{pod.metadata.name}"
         if pod.metadata.deletion_timestamp is not None:
             continue
-        if uid in ends and ends[uid] <= seen.now:
+        if uid in evict_at and evict_at[uid] <= observed.now:
             text = f"Marking for deletion Pod {name}"
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
             message = "Taint manager: deleting due to NoExecute taint"
-            yield from explained(pod, "DeletionByTaintManager", message, seen.now)
+            yield from set_disruption_target(pod, "DeletionByTaintManager", message, observed.now)
             yield Delete(pod)
-        elif uid in seen.awaited and uid not in ends:
+        elif uid in observed.pending_evictions and uid not in evict_at:
             text = f"Cancelling deletion of Pod {name}"
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
-    if later := [when for when in ends.values() if when > seen.now]:
+    if later := [when for when in evict_at.values() if when > observed.now]:
         yield RecheckAt(min(later))
 
 
-def deadlines(seen: Observed) -> dict[str, datetime]:
+def deadlines(observed: Observed) -> dict[str, datetime]:
     """Return each pod's eviction deadline by uid; pods that have none are omitted."""
-    taints = expelling(seen.node)
-    ends = {}
-    for pod in seen.pods:
-        limits = [end for taint in taints if (end := _end(pod, taint, seen)) is not None]
+    taints = no_execute_taints(observed.node)
+    evict_at = {}
+    for pod in observed.pods:
+        limits = [
+            end for taint in taints if (end := _tolerated_until(pod, taint, observed)) is not None
+        ]
         if limits:
-            ends[pod.metadata.uid] = min(limits)
-    return ends
+            evict_at[pod.metadata.uid] = min(limits)
+    return evict_at
 
 
-def expelling(node: Node) -> list[Taint]:
+def no_execute_taints(node: Node) -> list[Taint]:
     """Return the node's NoExecute taints, except stale readiness taints on a ready node."""
     outdated = (NOT_READY, UNREACHABLE) if node.spec.taints and is_ready(node) else ()
     taints = node.spec.taints
     return [each for each in taints if each.effect == "NoExecute" and each.key not in outdated]
 
 
-def mark(taint: Taint) -> Mark:
+def taint_key(taint: Taint) -> TaintKey:
     return taint.key, taint.value
 
 
-def _end(pod: Pod, taint: Taint, seen: Observed) -> datetime | None:
+def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | None:
     """Return until when the pod tolerates a taint; the first matching toleration wins."""
     found = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
-    is_of_readiness = taint.key in (NOT_READY, UNREACHABLE)
+    is_readiness_taint = taint.key in (NOT_READY, UNREACHABLE)
     if found is not None:
         seconds = found.toleration_seconds
-    elif is_of_readiness:
-        seconds = _default_toleration_s(pod, seen)
+    elif is_readiness_taint:
+        seconds = _default_toleration_s(pod, observed)
     else:
-        return seen.now
+        return observed.now
     if seconds is None:
         return None
-    start = max(taint.time_added or seen.since.get(mark(taint), seen.now), _bound_at(pod))
+    start = max(
+        taint.time_added or observed.since.get(taint_key(taint), observed.now), _bound_at(pod)
+    )
     end = start + timedelta(seconds=max(0, seconds))
-    return max(end, seen.held_until) if is_of_readiness else end
+    return max(end, observed.held_until) if is_readiness_taint else end
 
 
-def _default_toleration_s(pod: Pod, seen: Observed) -> int:
+def _default_toleration_s(pod: Pod, observed: Observed) -> int:
     is_controlled = any(each.controller for each in pod.metadata.owner_references)
-    if is_controlled and seen.controlled_toleration_s is not None:
-        return seen.controlled_toleration_s
-    return seen.default_toleration_s
+    if is_controlled and observed.controlled_toleration_s is not None:
+        return observed.controlled_toleration_s
+    return observed.default_toleration_s
 
 
 def _bound_at(pod: Pod) -> datetime:
     scheduled = pods.condition(pod, "PodScheduled")
     when = scheduled.last_transition_time if scheduled is not None else None
-    return when or pod.metadata.creation_timestamp or _ALWAYS
+    return when or pod.metadata.creation_timestamp or _MIN_TIME

@@ -40,14 +40,14 @@ class Observed:
     """The TTL that all nodes should be annotated with."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the node's TTL annotation."""
-    if not is_said(seen.node, seen.ttl_s):
-        tree = {"metadata": {"annotations": {ANNOTATION: str(seen.ttl_s)}}}
-        yield Patch(seen.node, tree, is_versioned=False)
+    if not has_ttl(observed.node, observed.ttl_s):
+        tree = {"metadata": {"annotations": {ANNOTATION: str(observed.ttl_s)}}}
+        yield Patch(observed.node, tree, is_versioned=False)
 
 
-def is_said(node: Node, ttl_s: int) -> bool:
+def has_ttl(node: Node, ttl_s: int) -> bool:
     """Whether the node's annotation has this TTL."""
     return node.metadata.annotations.get(ANNOTATION) == str(ttl_s)
 

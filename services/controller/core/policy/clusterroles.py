@@ -21,18 +21,18 @@ class Observed:
     """All ClusterRoles."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Set the role's rules to the deduplicated rules of the ClusterRoles that it selects."""
-    if seen.role.aggregation_rule is None:
+    if observed.role.aggregation_rule is None:
         return
-    others = sorted(seen.others, key=lambda role: role.metadata.name)
+    others = sorted(observed.others, key=lambda role: role.metadata.name)
     rules = []
-    for selector in seen.role.aggregation_rule.cluster_role_selectors:
+    for selector in observed.role.aggregation_rule.cluster_role_selectors:
         matching = labels.from_label_selector(selector)
         for other in others:
-            if other.metadata.name == seen.role.metadata.name:
+            if other.metadata.name == observed.role.metadata.name:
                 continue
             if matching.matches(other.metadata.labels):
                 rules += [rule for rule in other.rules if rule not in rules]
-    if tuple(rules) != seen.role.rules:
-        yield Patch(seen.role, {"rules": [tree_of(rule) for rule in rules]})
+    if tuple(rules) != observed.role.rules:
+        yield Patch(observed.role, {"rules": [tree_of(rule) for rule in rules]})

@@ -21,37 +21,37 @@ from ..actions import Action, Patch, RecheckAt
 class Observed:
     """The inputs of one ResourceQuota's reconcile."""
 
-    limited: ResourceQuota
+    resource_quota: ResourceQuota
     usages: Mapping[quota.GroupResource, Collection[quota.Amounts]]
     """The usage of each object in the quota's scope, for every resource that the quota tracks."""
     recheck_at: datetime | None = None
     """When an object stops counting without any watch event."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Write status.hard and status.used."""
-    hard, status = seen.limited.spec.hard, seen.limited.status
+    hard, status = observed.resource_quota.spec.hard, observed.resource_quota.status
     used: dict[str, str] = {}
-    for which, usages in seen.usages.items():
+    for resource, usages in observed.usages.items():
         found = [*usages]
         for name in hard:
-            if which in quota.consumers(name):
+            if resource in quota.consumers(name):
                 amounts = (usage.get(name, "0") for usage in found)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
-    if hard != status.hard or not _same(used, status.used):
+    if hard != status.hard or not _amounts_equal(used, status.used):
         change = {
             "hard": {**dict.fromkeys(status.hard), **hard},
             "used": {**dict.fromkeys(status.used), **used},
         }
-        yield Patch(seen.limited, {"status": change}, subresource="status")
-    if seen.recheck_at is not None:
-        yield RecheckAt(seen.recheck_at)
+        yield Patch(observed.resource_quota, {"status": change}, subresource="status")
+    if observed.recheck_at is not None:
+        yield RecheckAt(observed.recheck_at)
 
 
 def tracked(found: ResourceQuota) -> dict[quota.GroupResource, None]:
     """Return the resources whose objects a quota counts, as an ordered set."""
-    counted = (which for name in found.spec.hard for which in quota.consumers(name))
-    return {which: None for which in counted if quota.is_counted(which)}
+    counted = (resource for name in found.spec.hard for resource in quota.consumers(name))
+    return {resource: None for resource in counted if quota.is_counted(resource)}
 
 
 class Charges:
@@ -78,12 +78,12 @@ class Charges:
             if quantity.parse(amount) > quantity.parse(before.get(name, "0")):
                 last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
 
-    def last(self, found: ResourceQuota, which: quota.GroupResource) -> int:
+    def last(self, found: ResourceQuota, resource: quota.GroupResource) -> int:
         """Return the revision of the quota's last charge for a resource; 0 if none is known."""
-        return self._last.get(found.metadata.uid, {}).get(which, 0)
+        return self._last.get(found.metadata.uid, {}).get(resource, 0)
 
 
-def _same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
+def _amounts_equal(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
     return one.keys() == other.keys() and all(
         quantity.parse(amount) == quantity.parse(other[name]) for name, amount in one.items()
     )

@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Action, Create, Delete, Object, RecordEvent
 
-_OF_MANY = frozenset({"ReadOnlyMany", "ReadWriteMany"})
+_MULTI_NODE_MODES = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,26 +27,28 @@ class Observed:
     driver: CSIDriver | None = None
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Attach the PV to the nodes that use it, and detach it from the others."""
-    source = seen.volume.spec.csi
-    if source is None or (seen.driver is not None and seen.driver.spec.attach_required is False):
+    source = observed.volume.spec.csi
+    if source is None or (
+        observed.driver is not None and observed.driver.spec.attach_required is False
+    ):
         return
-    nodes = {node for node, _ in seen.users}
-    ours = {
+    nodes = {node for node, _ in observed.users}
+    existing = {
         name_of(source.volume_handle, source.driver, each.spec.node_name): each
-        for each in seen.attachments
+        for each in observed.attachments
     }
-    ours = {name: each for name, each in ours.items() if each.metadata.name == name}
-    for each in ours.values():
+    existing = {name: each for name, each in existing.items() if each.metadata.name == name}
+    for each in existing.values():
         if each.spec.node_name not in nodes and each.metadata.deletion_timestamp is None:
             yield Delete(each)
-    name = seen.volume.metadata.name
-    for node, pod in seen.users:
+    name = observed.volume.metadata.name
+    for node, pod in observed.users:
         attachment = name_of(source.volume_handle, source.driver, node)
-        if attachment in ours:
+        if attachment in existing:
             continue
-        if ours and not _OF_MANY.intersection(seen.volume.spec.access_modes):
+        if existing and not _MULTI_NODE_MODES.intersection(observed.volume.spec.access_modes):
             text = (
                 f'Multi-Attach error for volume "{name}" Volume is already exclusively attached to'
                 " one node and can't be attached to another"

@@ -31,7 +31,7 @@ def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Act
     if annotations:
         change = {"metadata": {"annotations": annotations}}
         yield Patch(claim, {**change, "spec": {"volumeName": volume.metadata.name}})
-    yield from _report(volume, claim)
+    yield from _write_claim_status(volume, claim)
 
 
 def unbind(volume: PersistentVolume) -> Iterator[Action]:
@@ -66,7 +66,7 @@ def set_phase(
         yield Patch(volume, {"status": status}, subresource="status", is_versioned=is_versioned)
 
 
-def _report(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
+def _write_claim_status(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
     """Update the PVC's status. Capacity is set only on binding; resizes are the expander's job."""
     spec = volume.spec
     change: Json = {}

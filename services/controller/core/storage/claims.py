@@ -34,35 +34,35 @@ class Observed:
     """The names of unscheduled pods that use the PVC."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Find or provision a PV for the PVC, or complete a partial binding."""
-    if volumes.BIND_COMPLETED in seen.claim.metadata.annotations:
-        yield from _keep(seen)
-    elif seen.claim.spec.volume_name:
-        yield from _take_named(seen)
-    elif seen.claim.metadata.deletion_timestamp is None:
-        yield from _find(seen)
+    if volumes.BIND_COMPLETED in observed.claim.metadata.annotations:
+        yield from _sync_bound(observed)
+    elif observed.claim.spec.volume_name:
+        yield from _bind_named(observed)
+    elif observed.claim.metadata.deletion_timestamp is None:
+        yield from _sync_unbound(observed)
 
 
-def _keep(seen: Observed) -> Iterator[Action]:
+def _sync_bound(observed: Observed) -> Iterator[Action]:
     """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC."""
-    claim, volume = seen.claim, seen.volume
+    claim, volume = observed.claim, observed.volume
     if not claim.spec.volume_name:
         text = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
-        yield from _lose(claim, "ClaimLost", text)
+        yield from _mark_lost(claim, "ClaimLost", text)
     elif volume is None:
         text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
-        yield from _lose(claim, "ClaimLost", text)
+        yield from _mark_lost(claim, "ClaimLost", text)
     elif volume.spec.claim_ref is None or volume.spec.claim_ref.uid == claim.metadata.uid:
         yield from bind(volume, claim)
     else:
         text = "Two claims are bound to the same volume, this one is bound incorrectly"
-        yield from _lose(claim, "ClaimMisbound", text)
+        yield from _mark_lost(claim, "ClaimMisbound", text)
 
 
-def _take_named(seen: Observed) -> Iterator[Action]:
+def _bind_named(observed: Observed) -> Iterator[Action]:
     """Bind the PV in spec.volumeName, if it is available and compatible."""
-    claim, volume = seen.claim, seen.volume
+    claim, volume = observed.claim, observed.volume
     if volume is None:
         return  # the PV may be created later
     name = volume.metadata.name
@@ -71,44 +71,45 @@ def _take_named(seen: Observed) -> Iterator[Action]:
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
         yield RecordEvent(claim, "Warning", "FailedBinding", text)
-    elif why := volumes.mismatch_reason(volume, claim):
-        text = f'Cannot bind to requested volume "{name}": {why}'
+    elif mismatch := volumes.mismatch_reason(volume, claim):
+        text = f'Cannot bind to requested volume "{name}": {mismatch}'
         yield RecordEvent(claim, "Warning", "VolumeMismatch", text)
     else:
         yield from bind(volume, claim)
 
 
-def _find(seen: Observed) -> Iterator[Action]:
-    claim = seen.claim
+def _sync_unbound(observed: Observed) -> Iterator[Action]:
+    claim = observed.claim
     is_delayed = (
-        seen.storage_class is not None and seen.storage_class.volume_binding_mode == volumes.DELAYED
+        observed.storage_class is not None
+        and observed.storage_class.volume_binding_mode == volumes.DELAYED
     )
-    found = volumes.best(claim, seen.candidates, only_reserved=is_delayed)
+    found = volumes.best(claim, observed.candidates, only_reserved=is_delayed)
     if found is not None:
         yield from bind(found, claim)
-    elif seen.default_class and not volumes.names_class(claim):
-        yield Patch(claim, {"spec": {"storageClassName": seen.default_class}})
+    elif observed.default_class and not volumes.names_class(claim):
+        yield Patch(claim, {"spec": {"storageClassName": observed.default_class}})
     elif is_delayed and volumes.SELECTED_NODE not in claim.metadata.annotations:
-        yield _wait_for_consumer(seen)
+        yield _wait_for_consumer(observed)
     elif volumes.class_of(claim):
-        yield from provision(claim, seen.storage_class, seen.nodes)
+        yield from provision(claim, observed.storage_class, observed.nodes)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
         yield RecordEvent(claim, "Normal", "FailedBinding", text)
 
 
-def _lose(claim: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
+def _mark_lost(claim: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
     if claim.status.phase != "Lost":
         status = {"phase": "Lost", "accessModes": None, "capacity": None}
         yield Patch(claim, {"status": status}, subresource="status", is_versioned=False)
         yield RecordEvent(claim, "Warning", reason, message)
 
 
-def _wait_for_consumer(seen: Observed) -> RecordEvent:
+def _wait_for_consumer(observed: Observed) -> RecordEvent:
     reason = "WaitForFirstConsumer"
     text = "waiting for first consumer to be created before binding"
-    if seen.waiting:
-        names = ",".join(seen.waiting)
-        plural = "s" if len(seen.waiting) > 1 else ""
+    if observed.waiting:
+        names = ",".join(observed.waiting)
+        plural = "s" if len(observed.waiting) > 1 else ""
         reason, text = "WaitForPodScheduled", f"waiting for pod{plural} {names} to be scheduled"
-    return RecordEvent(seen.claim, "Normal", reason, text)
+    return RecordEvent(observed.claim, "Normal", reason, text)

@@ -23,9 +23,9 @@ class Observed:
     """The existing PVCs with the names of the pod's ephemeral volumes."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Create the missing PVCs."""
-    pod = seen.pod
+    pod = observed.pod
     if pod.metadata.deletion_timestamp is not None:
         return
     for volume in pod.spec.volumes:
@@ -33,17 +33,19 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             continue
         name = volumes.claim_name(pod, volume)
         text = f"ephemeral volume {volume.name}"
-        claim = seen.claims.get(name)
+        claim = observed.claims.get(name)
         if claim is None:
             failed = f"{text}: create PVC {name}: {{error}}"
-            said = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
-            yield Create(PersistentVolumeClaim, _claim(pod, volume, name), said)
+            events = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
+            yield Create(PersistentVolumeClaim, _claim(pod, volume, name), events)
             continue
         owner = controller_of(claim.metadata)
         if owner is None or owner.uid != pod.metadata.uid:
             namespace = pod.metadata.namespace
-            why = f"PVC {namespace}/{name} was not created for pod {namespace}/{pod.metadata.name}"
-            text = f"{text}: {why} (pod is not owner)"
+            error = (
+                f"PVC {namespace}/{name} was not created for pod {namespace}/{pod.metadata.name}"
+            )
+            text = f"{text}: {error} (pod is not owner)"
             yield RecordEvent(pod, "Warning", "FailedBinding", text)
 
 

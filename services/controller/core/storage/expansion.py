@@ -20,16 +20,16 @@ class Observed:
     volume: PersistentVolume
 
 
-def is_wanted(claim: PersistentVolumeClaim) -> bool:
+def needs_expansion(claim: PersistentVolumeClaim) -> bool:
     """Whether a bound PVC requests more than its current capacity."""
-    has = quantity.parse(claim.status.capacity.get("storage", "0"))
-    return claim.status.phase == "Bound" and volumes.requested(claim) > has
+    current = quantity.parse(claim.status.capacity.get("storage", "0"))
+    return claim.status.phase == "Bound" and volumes.requested(claim) > current
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Set the new capacity on the PV and PVC; a local directory is limited only by its disk."""
-    claim, volume = seen.claim, seen.volume
-    if not is_wanted(claim) or not volumes.is_for(volume, claim):
+    claim, volume = observed.claim, observed.volume
+    if not needs_expansion(claim) or not volumes.is_for(volume, claim):
         return
     if volume.metadata.annotations.get(volumes.PROVISIONED_BY) != local_volumes.PROVISIONER:
         text = "waiting for an external controller to expand this PVC"

@@ -12,31 +12,31 @@ from pybernetes.machinery.dataclass import dataclass
 from ..actions import Action, Object, Patch
 from ..ownership import controller_of
 
-OF_CLAIMS = "kubernetes.io/pvc-protection"
-OF_VOLUMES = local_volumes.PROTECTION
-OF_ATTRIBUTES = "kubernetes.io/vac-protection"
+PVC_FINALIZER = "kubernetes.io/pvc-protection"
+PV_FINALIZER = local_volumes.PROTECTION
+VAC_FINALIZER = "kubernetes.io/vac-protection"
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
     """The inputs of one reconcile."""
 
-    held: Object
+    obj: Object
     finalizer: str
     is_used: bool
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Keep the protection finalizer until the object is deleted and no longer in use."""
-    meta = seen.held.metadata
-    is_held = seen.finalizer in meta.finalizers
+    meta = observed.obj.metadata
+    has_finalizer = observed.finalizer in meta.finalizers
     if meta.deletion_timestamp is None:
-        if not is_held:
-            finalizers = [*meta.finalizers, seen.finalizer]
-            yield Patch(seen.held, {"metadata": {"finalizers": finalizers}})
-    elif is_held and not seen.is_used:
-        kept = [each for each in meta.finalizers if each != seen.finalizer]
-        yield Patch(seen.held, {"metadata": {"finalizers": kept or None}})
+        if not has_finalizer:
+            finalizers = [*meta.finalizers, observed.finalizer]
+            yield Patch(observed.obj, {"metadata": {"finalizers": finalizers}})
+    elif has_finalizer and not observed.is_used:
+        remaining = [each for each in meta.finalizers if each != observed.finalizer]
+        yield Patch(observed.obj, {"metadata": {"finalizers": remaining or None}})
 
 
 def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
@@ -55,17 +55,17 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
             return True
         if volume.ephemeral is not None and f"{meta.name}-{volume.name}" == name:
             owner = controller_of(claim.metadata)
-            is_over = meta.deletion_timestamp is not None
-            is_over = is_over and meta.deletion_grace_period_seconds == 0
-            return owner is not None and owner.uid == meta.uid and not is_over
+            is_shut_down = meta.deletion_timestamp is not None
+            is_shut_down = is_shut_down and meta.deletion_grace_period_seconds == 0
+            return owner is not None and owner.uid == meta.uid and not is_shut_down
     return False
 
 
-def attributes_of(held: PersistentVolume | PersistentVolumeClaim) -> Iterator[str]:
+def attributes_of(obj: PersistentVolume | PersistentVolumeClaim) -> Iterator[str]:
     """Yield the current and pending VolumeAttributesClass names of a PV or PVC."""
-    found = {held.spec.volume_attributes_class_name}
-    if isinstance(held, PersistentVolumeClaim):
-        status = held.status
+    found = {obj.spec.volume_attributes_class_name}
+    if isinstance(obj, PersistentVolumeClaim):
+        status = obj.status
         found.add(status.current_volume_attributes_class_name)
         if status.modify_volume_status is not None:
             found.add(status.modify_volume_status.target_volume_attributes_class_name)

@@ -45,15 +45,15 @@ def provision(
     if any(claim.metadata.annotations.get(key) != provisioner for key in _PROVISIONER):
         yield Patch(claim, {"metadata": {"annotations": dict.fromkeys(_PROVISIONER, provisioner)}})
     if provisioner != local_volumes.PROVISIONER:
-        yield _wait_for_others(claim, provisioner)
-    elif why := _objection(claim, storage_class):
+        yield _external_provisioning_event(claim, provisioner)
+    elif reason := _unsupported_reason(claim, storage_class):
         text = f'failed to provision volume with StorageClass "{storage_class.metadata.name}"'
-        yield RecordEvent(claim, "Warning", _FAILED, f"{text}: {why}")
+        yield RecordEvent(claim, "Warning", _FAILED, f"{text}: {reason}")
     else:
-        yield from _make(claim, storage_class, nodes)
+        yield from _provision_local(claim, storage_class, nodes)
 
 
-def _make(
+def _provision_local(
     claim: PersistentVolumeClaim, storage_class: StorageClass, nodes: Sequence[Node]
 ) -> Iterator[Action]:
     """Create a PV on one of the nodes; if none is usable, have the scheduler select again."""
@@ -76,11 +76,11 @@ def _make(
         return
     node = min(usable, key=lambda each: _spread(claim, each))
     tree = _volume(claim, storage_class, node)
-    name, by = tree["metadata"]["name"], storage_class.provisioner
-    done = f"Successfully provisioned volume {name} using {by}"
+    name, provisioner = tree["metadata"]["name"], storage_class.provisioner
+    done = f"Successfully provisioned volume {name} using {provisioner}"
     failed = f"Error creating provisioned PV object for claim {_key(claim)}: {{error}}"
-    said = WriteEvents(claim, "ProvisioningSucceeded", done, _FAILED, failed)
-    yield Create(PersistentVolume, tree, said)
+    events = WriteEvents(claim, "ProvisioningSucceeded", done, _FAILED, failed)
+    yield Create(PersistentVolume, tree, events)
 
 
 def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
@@ -88,7 +88,7 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
     meta, spec = claim.metadata, claim.spec
     name = f"pvc-{meta.uid}"
     hostname = node.metadata.labels.get(_HOSTNAME, node.metadata.name)
-    here = {"key": _HOSTNAME, "operator": "In", "values": [hostname]}
+    on_node = {"key": _HOSTNAME, "operator": "In", "values": [hostname]}
     return {
         "metadata": {
             "name": name,
@@ -107,12 +107,12 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
             "persistentVolumeReclaimPolicy": storage_class.reclaim_policy or "Delete",
             "claimRef": reference(claim),
             "local": {"path": f"{node.metadata.annotations[local_volumes.ROOT]}/{name}"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
         },
     }
 
 
-def _objection(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
+def _unsupported_reason(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
     """Return why a local directory cannot satisfy the PVC; empty if it can."""
     if claim.spec.volume_mode == "Block":
         return "block volumes are not supported by the provisioner"
@@ -125,7 +125,7 @@ def _objection(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str
     return ""
 
 
-def _wait_for_others(claim: PersistentVolumeClaim, provisioner: str) -> RecordEvent:
+def _external_provisioning_event(claim: PersistentVolumeClaim, provisioner: str) -> RecordEvent:
     text = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or"
         " manually by the system administrator. If volume creation is delayed, please verify that"

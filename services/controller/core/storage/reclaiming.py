@@ -20,7 +20,7 @@ RECYCLER_NAMESPACE = "default"
 RECYCLER_S = 60
 """The recycler pod's deadline. Source: pv-recycler-minimum-timeout-hostpath."""
 _RECYCLER = "recycler-for-"
-_UNDELETED = "VolumeFailedDelete"
+_FAILED_DELETE = "VolumeFailedDelete"
 _RELEASED_BY = "pybernetes.io/released-by"
 """On a recycler pod: the uid of the PVC whose data it scrubs."""
 _SCRUB = 'test -e /scrub && find /scrub -mindepth 1 -delete && test -z "$(ls -A /scrub)" || exit 1'
@@ -41,25 +41,25 @@ class Observed:
     """Whether the node that has the volume's directory still exists."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the PV's phase, and reclaim the PV once it is released."""
-    volume, claim = seen.volume, seen.claim
+    volume, claim = observed.volume, observed.claim
     ref = volume.spec.claim_ref
     if ref is None or not ref.uid:
         yield from set_phase(volume, "Available", is_versioned=True)
     elif claim is None or claim.metadata.uid != ref.uid:
-        yield from _release(seen)
+        yield from _release(observed)
     elif not claim.spec.volume_name:
         if not volumes.has_same_mode(volume, claim):
             yield from _mismatch(volume, claim)
     elif claim.spec.volume_name == volume.metadata.name:
         yield from set_phase(volume, "Bound", is_versioned=True)
     elif _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
-        yield from _release(seen)
+        yield from _release(observed)
     else:
         yield from unbind(volume)
-    if not seen.has_node:
-        yield from _forget_directory(volume)
+    if not observed.has_node:
+        yield from _remove_directory_finalizer(volume)
 
 
 def recycler_key(volume: PersistentVolume) -> tuple[str, str]:
@@ -74,29 +74,29 @@ def recycled_by(pod: Pod) -> str:
     return meta.name.removeprefix(_RECYCLER) if is_recycler else ""
 
 
-def _release(seen: Observed) -> Iterator[Action]:
+def _release(observed: Observed) -> Iterator[Action]:
     """Set Released, which triggers a reconcile, then reclaim. Failed is kept for users to see."""
-    volume = seen.volume
+    volume = observed.volume
     if volume.status.phase not in ("Released", "Failed"):
         yield from set_phase(volume, "Released", is_versioned=True)
         return
     match volume.spec.persistent_volume_reclaim_policy:
         case "Delete":
-            yield from _delete(seen)
+            yield from _delete(observed)
         case "Recycle" if volume.spec.host_path is None and volume.spec.nfs is None:
             text = "No recycler plugin found for the volume!"
             yield from _fail(volume, "VolumeFailedRecycle", text)
         case "Recycle":
-            yield from _empty(seen)
+            yield from _scrub(observed)
         case _:
             pass  # Retain: an administrator reclaims the PV manually
 
 
-def _delete(seen: Observed) -> Iterator[Action]:
+def _delete(observed: Observed) -> Iterator[Action]:
     """Delete a built-in local PV or a hostPath under /tmp; external provisioners delete
     their own.
     """
-    volume = seen.volume
+    volume = observed.volume
     provisioner = volume.metadata.annotations.get(volumes.PROVISIONED_BY, "")
     if provisioner == local_volumes.PROVISIONER:
         if volume.metadata.deletion_timestamp is None:
@@ -105,22 +105,22 @@ def _delete(seen: Observed) -> Iterator[Action]:
         return
     elif (source := volume.spec.host_path) is None:
         text = f'error getting deleter volume plugin for volume "{volume.metadata.name}"'
-        why = "no volume plugin matched"
-        yield from _fail(volume, _UNDELETED, f"{text}: {why}")
+        detail = "no volume plugin matched"
+        yield from _fail(volume, _FAILED_DELETE, f"{text}: {detail}")
     elif not posixpath.normpath(source.path).startswith("/tmp/"):
         text = f"host_path deleter only supports /tmp/.+ but received provided {source.path}"
-        yield from _fail(volume, _UNDELETED, text)
+        yield from _fail(volume, _FAILED_DELETE, text)
     elif volume.metadata.deletion_timestamp is None:
-        yield from _empty(seen)
+        yield from _scrub(observed)
 
 
-def _empty(seen: Observed) -> Iterator[Action]:
+def _scrub(observed: Observed) -> Iterator[Action]:
     """Scrub a PV with a recycler pod, then make it Available or delete it, per its policy."""
-    volume, pod = seen.volume, seen.recycler
-    is_over = volume.spec.persistent_volume_reclaim_policy == "Delete"
-    reason = _UNDELETED if is_over else "VolumeFailedRecycle"
-    if seen.users and seen.claim is None:
-        text = f"Volume is used by pods: {','.join(seen.users)}"
+    volume, pod = observed.volume, observed.recycler
+    should_delete = volume.spec.persistent_volume_reclaim_policy == "Delete"
+    reason = _FAILED_DELETE if should_delete else "VolumeFailedRecycle"
+    if observed.users and observed.claim is None:
+        text = f"Volume is used by pods: {','.join(observed.users)}"
         yield RecordEvent(volume, "Normal", reason, text)
     elif pod is None:
         yield Create(Pod, _recycler(volume))
@@ -130,14 +130,14 @@ def _empty(seen: Observed) -> Iterator[Action]:
         yield Delete(pod)
     elif pod.status.phase == "Succeeded":
         yield Delete(pod)  # delete it first, so that it is not mistaken for the next recycler
-        if is_over:
+        if should_delete:
             yield Delete(volume, is_versioned=True)
         else:
             yield RecordEvent(volume, "Normal", "VolumeRecycled", "Volume recycled")
             yield from unbind(volume)
     elif pods.is_terminal(pod):
-        why = pod.status.message or "pod failed, pod.Status.Message unknown."
-        yield from _fail(volume, reason, f"Recycle failed: {why}")
+        detail = pod.status.message or "pod failed, pod.Status.Message unknown."
+        yield from _fail(volume, reason, f"Recycle failed: {detail}")
 
 
 def _recycler(volume: PersistentVolume) -> Json:
@@ -148,7 +148,9 @@ def _recycler(volume: PersistentVolume) -> Json:
         source = {"nfs": tree_of(nfs)}
     namespace, name = recycler_key(volume)
     nodes = volume.spec.node_affinity.required if volume.spec.node_affinity is not None else None
-    where = {"requiredDuringSchedulingIgnoredDuringExecution": tree_of(nodes)} if nodes else {}
+    node_affinity = (
+        {"requiredDuringSchedulingIgnoredDuringExecution": tree_of(nodes)} if nodes else {}
+    )
     return {
         "metadata": {
             "name": name,
@@ -158,7 +160,7 @@ def _recycler(volume: PersistentVolume) -> Json:
         "spec": {
             "activeDeadlineSeconds": RECYCLER_S,
             "restartPolicy": "Never",
-            "affinity": {"nodeAffinity": where},
+            "affinity": {"nodeAffinity": node_affinity},
             "volumes": [{"name": "vol", **source}],
             "containers": [
                 {
@@ -180,16 +182,16 @@ def _fail(volume: PersistentVolume, reason: str, message: str) -> Iterator[Actio
 
 
 def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    why = "due to incompatible volumeMode."
+    detail = "due to incompatible volumeMode."
     text = (
         f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{claim.metadata.name}"'
     )
-    yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {why}")
+    yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {detail}")
     text = f'Cannot bind PersistentVolume "{volume.metadata.name}" to requested'
-    yield RecordEvent(claim, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {why}")
+    yield RecordEvent(claim, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {detail}")
 
 
-def _forget_directory(volume: PersistentVolume) -> Iterator[Action]:
+def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:
     """Remove the finalizer of a deleted PV whose node is gone and cannot remove the directory."""
     meta = volume.metadata
     if (
@@ -198,8 +200,8 @@ def _forget_directory(volume: PersistentVolume) -> Iterator[Action]:
         and local_volumes.FINALIZER in meta.finalizers
         and local_volumes.PROTECTION not in meta.finalizers
     ):
-        kept = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
-        yield Patch(volume, {"metadata": {"finalizers": kept or None}})
+        remaining = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
+        yield Patch(volume, {"metadata": {"finalizers": remaining or None}})
 
 
 def _claim_uid(volume: PersistentVolume) -> str:

@@ -25,7 +25,7 @@ from .daemonset_rollout import Daemons, Step
 BURST = 250
 """The most creates, and the most deletes, in one reconcile. Source: BurstReplicas."""
 
-_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,9 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Take one step towards a pod of the current template on every eligible node."""
-    owner = seen.owner
+    owner = observed.owner
     if owner.metadata.deletion_timestamp is not None:
         return
     selector = owner.spec.selector
@@ -56,98 +56,100 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         text = "This daemon set is selecting all pods. A non-empty selector is required."
         yield RecordEvent(owner, "Warning", "SelectingAll", text)
         return
-    kept = yield from claim(owner, selector, seen.revisions)
-    mine = yield from claim(owner, selector, seen.pods)
+    revisions = yield from claim(owner, selector, observed.revisions)
+    owned = yield from claim(owner, selector, observed.pods)
     same: list[ControllerRevision] = []
     old: list[ControllerRevision] = []
-    for found in history.in_order(kept):
+    for found in history.in_order(revisions):
         is_same = history.template_of(found) == owner.spec.template
         (same if is_same else old).append(found)
-    hashed = yield from _current_revision(seen, same, history.next_number(old), mine)
+    hashed = yield from _current_revision(observed, same, history.next_number(old), owned)
     if hashed is None:
         return
-    daemons = _by_node(seen, hashed, mine)
-    yield from report(daemons)
-    step = yield from _put_right(seen, daemons)
+    daemons = _by_node(observed, hashed, owned)
+    yield from write_status(daemons)
+    step = yield from _sync_nodes(observed, daemons)
     if not (step.deleted or step.created):
         step = daemonset_rollout.next_step(daemons)
-    yield from _take(daemons, step)
-    yield from _forget(old, owner.spec.revision_history_limit, mine)
+    yield from _step_actions(daemons, step)
+    yield from _truncate_history(old, owner.spec.revision_history_limit, owned)
 
 
 def _current_revision(
-    seen: Observed, same: Sequence[ControllerRevision], number: int, mine: Sequence[Pod]
+    observed: Observed, same: Sequence[ControllerRevision], number: int, owned: Sequence[Pod]
 ) -> Generator[Action, None, str | None]:
     """Find or create the template's ControllerRevision, and give it the highest revision number.
 
     Return its hash; None on a name collision.
     """
-    owner = seen.owner
+    owner = observed.owner
     if not same:
-        if seen.occupant is not None:
+        if observed.occupant is not None:
             count = (owner.status.collision_count or 0) + 1
             yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
             return None
         yield history.created(owner, number)
         return history.hash_of(owner)
-    *twins, current = same
+    *duplicates, current = same
     hashed = _hash_of(current)
     if current.revision < number:
         yield Patch(current, {"revision": number})
-    for twin in twins:
-        for pod in mine:
-            if pod.metadata.labels.get(history.POD_HASH) == _hash_of(twin):
+    for duplicate in duplicates:
+        for pod in owned:
+            if pod.metadata.labels.get(history.POD_HASH) == _hash_of(duplicate):
                 labels = {history.POD_HASH: hashed}
                 yield Patch(pod, {"metadata": {"labels": labels}}, is_versioned=False)
-        yield Delete(twin)
+        yield Delete(duplicate)
     return hashed
 
 
-def _by_node(seen: Observed, hashed: str, mine: Iterable[Pod]) -> Daemons:
-    demands = Demands(seen.owner)
-    fits = {node.metadata.name: demands.of(node) for node in seen.nodes}
+def _by_node(observed: Observed, hashed: str, owned: Iterable[Pod]) -> Daemons:
+    demands = Demands(observed.owner)
+    fits = {node.metadata.name: demands.of(node) for node in observed.nodes}
     by_node: dict[str, list[Pod]] = {}
-    for pod in sorted(mine, key=_seniority):
-        is_over = pods.is_terminal(pod) and pod.metadata.deletion_timestamp is not None
-        if not is_over and (name := target(pod)) is not None:
+    for pod in sorted(owned, key=_oldest_first):
+        is_gone = pods.is_terminal(pod) and pod.metadata.deletion_timestamp is not None
+        if not is_gone and (name := target(pod)) is not None:
             by_node.setdefault(name, []).append(pod)
-    return Daemons(seen.owner, hashed, generation_of(seen.owner), fits, by_node, seen.now)
+    return Daemons(
+        observed.owner, hashed, generation_of(observed.owner), fits, by_node, observed.now
+    )
 
 
-def report(daemons: Daemons) -> Iterator[Action]:
+def write_status(daemons: Daemons) -> Iterator[Action]:
     """Update the DaemonSet's status."""
     owner, status = daemons.owner, daemons.owner.status
-    wanted = {name for name, fit in daemons.fits.items() if fit is Fit.WANTED}
-    oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in wanted]
-    settled = [
+    eligible = {name for name, fit in daemons.fits.items() if fit is Fit.WANTED}
+    oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in eligible]
+    available_times = [
         when
         for pod in oldest
         if (when := pods.available_at(pod, owner.spec.min_ready_seconds)) is not None
     ]
-    available = sum(when <= daemons.now for when in settled)
+    available = sum(when <= daemons.now for when in available_times)
     counts = {
         "currentNumberScheduled": (status.current_number_scheduled, len(oldest)),
         "numberMisscheduled": (
             status.number_misscheduled,
-            sum(name in daemons.fits and name not in wanted for name in daemons.pods),
+            sum(name in daemons.fits and name not in eligible for name in daemons.pods),
         ),
-        "desiredNumberScheduled": (status.desired_number_scheduled, len(wanted)),
-        "numberReady": (status.number_ready, len(settled)),
+        "desiredNumberScheduled": (status.desired_number_scheduled, len(eligible)),
+        "numberReady": (status.number_ready, len(available_times)),
         "updatedNumberScheduled": (
             status.updated_number_scheduled,
             sum(map(daemons.is_current, oldest)),
         ),
         "numberAvailable": (status.number_available, available),
-        "numberUnavailable": (status.number_unavailable, len(wanted) - available),
+        "numberUnavailable": (status.number_unavailable, len(eligible) - available),
         "observedGeneration": (status.observed_generation, owner.metadata.generation),
     }
     if any(before != after for before, after in counts.values()):
         tree: Json = {name: after for name, (_, after) in counts.items()}
         yield Patch(owner, {"status": tree}, subresource="status", is_versioned=False)
-    yield from _await_the_next(daemons)
+    yield from _recheck_availability(daemons)
 
 
-def _await_the_next(daemons: Daemons) -> Iterator[Action]:
+def _recheck_availability(daemons: Daemons) -> Iterator[Action]:
     """Requeue for when the next pod becomes available; with maxSurge it may not be the oldest."""
     pending = [
         when
@@ -160,50 +162,50 @@ def _await_the_next(daemons: Daemons) -> Iterator[Action]:
         yield RecheckAt(min(pending))
 
 
-def _put_right(seen: Observed, daemons: Daemons) -> Generator[Action, None, Step]:
+def _sync_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None, Step]:
     """Return the pods to create and to delete so that each node has the right pods."""
     deleted: list[Pod] = []
     created: list[str] = []
-    allows_two = daemonset_rollout.max_surge(daemons.owner, 1) > 0
+    allows_surge = daemonset_rollout.max_surge(daemons.owner, 1) > 0
     for name, fit in daemons.fits.items():
         on_node = daemons.pods.get(name, ())
-        staying = [pod for pod in on_node if pod.metadata.deletion_timestamp is None]
+        undeleted = [pod for pod in on_node if pod.metadata.deletion_timestamp is None]
         if fit is Fit.EXCLUDED:
-            deleted += staying
+            deleted += undeleted
             continue
-        ended = [pod for pod in staying if pods.is_terminal(pod)]
-        deleted += yield from _ended(seen, name, ended)
-        running = [pod for pod in staying if not pods.is_terminal(pod)]
-        if fit is Fit.WANTED and not (running if allows_two and not ended else on_node):
+        terminated = [pod for pod in undeleted if pods.is_terminal(pod)]
+        deleted += yield from _replaceable_pods(observed, name, terminated)
+        running = [pod for pod in undeleted if not pods.is_terminal(pod)]
+        if fit is Fit.WANTED and not (running if allows_surge and not terminated else on_node):
             created.append(name)
-        deleted += _too_many(daemons, running) if allows_two else running[1:]
+        deleted += _surplus_pods(daemons, running) if allows_surge else running[1:]
     for name, on_node in daemons.pods.items():
         if name not in daemons.fits:  # delete unscheduled pods whose target node does not exist
             deleted += [pod for pod in on_node if not pod.spec.node_name]
     return Step(deleted, created)
 
 
-def _ended(
-    seen: Observed, node: str, ended: Iterable[Pod]
+def _replaceable_pods(
+    observed: Observed, node: str, terminated: Iterable[Pod]
 ) -> Generator[Action, None, Sequence[Pod]]:
     """Return the terminated pods that may be replaced now, and record Events for them."""
     deleted = []
-    for pod in ended:
+    for pod in terminated:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         if pod.status.phase == "Succeeded":
             text = f"Found succeeded daemon pod {name} on node {node}, will try to delete it"
-            yield RecordEvent(seen.owner, "Normal", "SucceededDaemonPod", text)
-        elif (when := seen.replaceable.get(pod.metadata.uid, seen.now)) > seen.now:
+            yield RecordEvent(observed.owner, "Normal", "SucceededDaemonPod", text)
+        elif (when := observed.replaceable.get(pod.metadata.uid, observed.now)) > observed.now:
             yield RecheckAt(when)
             continue
         else:
             text = f"Found failed daemon pod {name} on node {node}, will try to kill it"
-            yield RecordEvent(seen.owner, "Warning", "FailedDaemonPod", text)
+            yield RecordEvent(observed.owner, "Warning", "FailedDaemonPod", text)
         deleted.append(pod)
     return deleted
 
 
-def _too_many(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
+def _surplus_pods(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
     """Yield a node's surplus pods with maxSurge: duplicates, and the old pod once it is not
     needed.
     """
@@ -215,38 +217,38 @@ def _too_many(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
         yield old[0]
 
 
-def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
+def _step_actions(daemons: Daemons, step: Step) -> Iterator[Action]:
     """Delete, then create, so that a rejected create does not block the deletes."""
     owner = daemons.owner
     if step.deleted:
-        told = WriteEvents(
+        events = WriteEvents(
             owner,
             "SuccessfulDelete",
             "Deleted pod: {name}",
             "FailedDelete",
             "Error deleting: {error}",
         )
-        yield Batch(tuple(Delete(pod, events=told) for pod in step.deleted[:BURST]))
+        yield Batch(tuple(Delete(pod, events=events) for pod in step.deleted[:BURST]))
     if step.created:
-        told = WriteEvents(
+        events = WriteEvents(
             owner,
             "SuccessfulCreate",
             "Created pod: {name}",
             "FailedCreate",
             "Error creating: {error}",
         )
-        mould = PodFactory(owner, daemons.hashed)
+        factory = PodFactory(owner, daemons.hashed)
         nodes = step.created[:BURST]
-        yield Batch(tuple(Create(Pod, mould.pod(node), told) for node in nodes))
+        yield Batch(tuple(Create(Pod, factory.pod(node), events) for node in nodes))
 
 
-def _forget(
-    old: Sequence[ControllerRevision], limit: int | None, mine: Iterable[Pod]
+def _truncate_history(
+    old: Sequence[ControllerRevision], limit: int | None, owned: Iterable[Pod]
 ) -> Iterator[Action]:
     """Delete the oldest unused ControllerRevisions beyond revisionHistoryLimit."""
     if limit is None or len(old) <= limit:
         return
-    in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in mine}
+    in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in owned}
     unused = [found for found in old if _hash_of(found) not in in_use]
     for found in unused[: len(old) - limit]:
         yield Delete(found)
@@ -256,6 +258,6 @@ def _hash_of(revision: ControllerRevision) -> str:
     return revision.metadata.labels.get(history.POD_HASH, revision.metadata.name)
 
 
-def _seniority(pod: Pod) -> tuple[bool, datetime, str]:
+def _oldest_first(pod: Pod) -> tuple[bool, datetime, str]:
     meta = pod.metadata
-    return (not pod.spec.node_name, meta.creation_timestamp or _BEFORE_ALL, meta.name)
+    return (not pod.spec.node_name, meta.creation_timestamp or _MIN_TIME, meta.name)

@@ -34,7 +34,7 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
             failures += before.failures
         kept = await kept_in(parts.client, name)
         contents |= {which: _remains(which, left) for which, left in kept.objects.items()}
-        return namespace.Observed(found, contents, parts.clock.now(), failures, kept.silent)
+        return namespace.Observed(found, contents, parts.clock.now(), failures, kept.undiscovered)
 
     loop = parts.controller(
         "namespace",

@@ -19,7 +19,7 @@ class ExtensionObjects:
     """Objects of other servers."""
 
     objects: Mapping[Resource, list[Json]]
-    silent: tuple[str, ...]
+    undiscovered: tuple[str, ...]
     """Versions of groups, `example.com/v1`, whose server cannot be reached."""
 
 

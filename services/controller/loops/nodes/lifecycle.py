@@ -65,7 +65,7 @@ class _Monitor:
         on_it = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
         seen = node_lifecycle.Observed(
             node=node,
-            heard_at=max(self._heard.setdefault(name, now), self.reachability.since()),
+            heartbeat_at=max(self._heard.setdefault(name, now), self.reachability.since()),
             pods=tuple(on_it),
             grace_s=max(self._grace_s, _lease_s(lease)),
             now=now,
@@ -73,10 +73,10 @@ class _Monitor:
             any_ready_since=self._any_ready_since,
             recovery_s=self._grace_s,
         )
-        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_silent(seen)
+        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_heartbeat_expired(seen)
         if is_suspect and await self._may_be_alive(name, lease):
             self._heard[name] = now
-            return replace(seen, heard_at=now)
+            return replace(seen, heartbeat_at=now)
         return seen
 
     async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:

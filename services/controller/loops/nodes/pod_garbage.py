@@ -26,9 +26,9 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
     clock = parts.clock
     gone: dict[str, datetime] = {}
 
-    async def observe(key: Key) -> pod_gc.Seen | None:
+    async def observe(key: Key) -> pod_gc.Observation | None:
         if key == SWEEP:
-            return pod_gc.Finished(tuple(caches.pods.by_index("terminal", "")))
+            return pod_gc.TerminatedPods(tuple(caches.pods.by_index("terminal", "")))
         pod = caches.pods.get(*key)
         if pod is None:
             return None
@@ -50,7 +50,7 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
             return None
         return since
 
-    loop: Controller[Key, pod_gc.Seen] = parts.controller(
+    loop: Controller[Key, pod_gc.Observation] = parts.controller(
         "pod-garbage-collector",
         observe=observe,
         reconcile=pod_gc.reconcile,
@@ -63,7 +63,7 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
         if not pod.spec.node_name:
             return is_going
         node = caches.nodes.get("", pod.spec.node_name)
-        return node is None or (is_going and pod_gc.is_off(node))
+        return node is None or (is_going and pod_gc.is_out_of_service(node))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is None:
@@ -74,7 +74,7 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
             loop.queue.recheck_after(SWEEP, SWEEP_AFTER_S)
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        if old is not None and (new is None or pod_gc.is_off(new)):
+        if old is not None and (new is None or pod_gc.is_out_of_service(new)):
             for pod in caches.pods.by_index("node", old.metadata.name):
                 if needs_look(pod):
                     loop.queue.add(key_of(pod))

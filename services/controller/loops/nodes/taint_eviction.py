@@ -6,7 +6,7 @@ from pybernetes.api.core_v1 import Node, Pod
 
 from ...config import Config
 from ...core.nodes import taint_eviction
-from ...core.nodes.taint_eviction import Mark, expelling, mark
+from ...core.nodes.taint_eviction import TaintKey, no_execute_taints, taint_key
 from ..parts import Loop, Parts
 from .reachability import ProbingLoop, Reachability
 
@@ -14,18 +14,18 @@ from .reachability import ProbingLoop, Reachability
 def taint_evictions(parts: Parts, config: Config) -> Loop:
     """Delete pods that do not tolerate the NoExecute taints of their node, or no longer."""
     caches, clock = parts.caches, parts.clock
-    first_seen: dict[str, dict[Mark, datetime]] = {}
+    first_seen: dict[str, dict[TaintKey, datetime]] = {}
     awaited: dict[str, frozenset[str]] = {}
     reachability = Reachability(parts, config)
 
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
-        taints = expelling(node) if node is not None else []
+        taints = no_execute_taints(node) if node is not None else []
         before, waiting = first_seen.pop(name, {}), awaited.pop(name, frozenset())
         if node is None or not (taints or waiting):
             return None
         now = clock.now()
-        since = {mark(taint): before.get(mark(taint), now) for taint in taints}
+        since = {taint_key(taint): before.get(taint_key(taint), now) for taint in taints}
         on_it = tuple(caches.pods.by_index("node", name))
         seen = taint_eviction.Observed(
             node,
@@ -48,12 +48,14 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
         "taint-eviction",
         observe=observe,
         reconcile=taint_eviction.reconcile,
-        keys=lambda: [node.metadata.name for node in caches.nodes.list() if expelling(node)],
+        keys=lambda: [
+            node.metadata.name for node in caches.nodes.list() if no_execute_taints(node)
+        ],
         needs=(caches.nodes, caches.pods),
     )
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        before, after = (expelling(node) if node else [] for node in (old, new))
+        before, after = (no_execute_taints(node) if node else [] for node in (old, new))
         found = new or old
         if found is not None and before != after:
             loop.queue.add(found.metadata.name)
@@ -62,7 +64,7 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
         if new is None or not new.spec.node_name:
             return
         node = caches.nodes.get("", new.spec.node_name)
-        if node is not None and expelling(node):
+        if node is not None and no_execute_taints(node):
             loop.queue.add(node.metadata.name)
 
     caches.nodes.add_handler(node_changed)

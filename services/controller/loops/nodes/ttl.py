@@ -35,7 +35,7 @@ def node_ttls(parts: Parts, _: Config) -> Loop:
             loop.queue.add_after(ALL, GROWING_S)
             return
         for node in nodes.list():
-            if not ttl.is_said(node, ttl.ttl_s(step)):
+            if not ttl.has_ttl(node, ttl.ttl_s(step)):
                 loop.queue.add(node.metadata.name)
 
     loop = parts.controller(
@@ -53,7 +53,7 @@ def node_ttls(parts: Parts, _: Config) -> Loop:
         if old is None:
             grew_s = clock.monotonic_s()
         before, step = step, ttl.next_step(step, count)
-        is_wrong = new is not None and not ttl.is_said(new, ttl.ttl_s(step))
+        is_wrong = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
         if step != before or (is_wrong and is_growing()):
             loop.queue.add_after(ALL, GROWING_S if step else 0)
         elif new is not None and is_wrong:

@@ -32,11 +32,11 @@ def disruption_budgets(parts: Parts, _: Config) -> Loop:
     budgets.add_index("selector", _selector_keys)
     scales = Scales(parts)
 
-    async def observe(what: What) -> disruption.Seen | None:
+    async def observe(what: What) -> disruption.Observation | None:
         plural, *key = what
         if plural == PODS:
             pod = caches.pods.get(*key)
-            return None if pod is None else disruption.Marked(pod, clock.now())
+            return None if pod is None else disruption.DisruptedPod(pod, clock.now())
         budget = budgets.get(*key)
         if budget is None:
             return None
@@ -48,7 +48,7 @@ def disruption_budgets(parts: Parts, _: Config) -> Loop:
                 known[uid] = await scales.of(ref, budget.metadata.namespace)
         return disruption.Observed(budget, found, known, clock.now())
 
-    loop: Controller[What, disruption.Seen] = parts.controller(
+    loop: Controller[What, disruption.Observation] = parts.controller(
         "disruption",
         observe=observe,
         reconcile=disruption.reconcile,

@@ -22,13 +22,13 @@ def expander(parts: Parts, _: Config) -> Loop:
         "persistentvolume-expander",
         observe=observe,
         reconcile=expansion.reconcile,
-        keys=lambda: [key_of(claim) for claim in claims.list() if expansion.is_wanted(claim)],
+        keys=lambda: [key_of(claim) for claim in claims.list() if expansion.needs_expansion(claim)],
         needs=(claims, volumes),
         component="volume_expand",
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        if new is not None and expansion.is_wanted(new):
+        if new is not None and expansion.needs_expansion(new):
             loop.queue.add(key_of(new))
 
     claims.add_handler(claim_changed)

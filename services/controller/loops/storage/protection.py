@@ -21,7 +21,7 @@ def claim_protection(parts: Parts, _: Config) -> Loop:
         claim = claims.get(*key)
         if claim is None:
             return None
-        return protection.Observed(claim, protection.OF_CLAIMS, await is_used(claim))
+        return protection.Observed(claim, protection.PVC_FINALIZER, await is_used(claim))
 
     async def is_used(claim: PersistentVolumeClaim) -> bool:
         """Ask the server before data may go: the cache may not know the newest pod yet."""
@@ -42,7 +42,7 @@ def claim_protection(parts: Parts, _: Config) -> Loop:
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        if new is not None and _needs_look(new, protection.OF_CLAIMS):
+        if new is not None and _needs_look(new, protection.PVC_FINALIZER):
             loop.queue.add(key_of(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
@@ -68,7 +68,7 @@ def volume_protection(parts: Parts, _: Config) -> Loop:
         if volume is None:
             return None
         is_bound = volume.status.phase == "Bound"
-        return protection.Observed(volume, protection.OF_VOLUMES, is_bound)
+        return protection.Observed(volume, protection.PV_FINALIZER, is_bound)
 
     loop = parts.controller(
         "persistentvolume-protection",
@@ -79,7 +79,7 @@ def volume_protection(parts: Parts, _: Config) -> Loop:
     )
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and _needs_look(new, protection.OF_VOLUMES):
+        if new is not None and _needs_look(new, protection.PV_FINALIZER):
             loop.queue.add(key_of(new))
 
     volumes.add_handler(volume_changed)
@@ -102,7 +102,7 @@ def attributes_protection(parts: Parts, _: Config) -> Loop:
         if found is None:
             return None
         is_used = any(informer.by_index("attributes", key[1]) for informer in users)
-        return protection.Observed(found, protection.OF_ATTRIBUTES, is_used)
+        return protection.Observed(found, protection.VAC_FINALIZER, is_used)
 
     loop = parts.controller(
         "volumeattributesclass-protection",
@@ -113,7 +113,7 @@ def attributes_protection(parts: Parts, _: Config) -> Loop:
     )
 
     def class_changed(old: VolumeAttributesClass | None, new: VolumeAttributesClass | None) -> None:
-        if new is not None and _needs_look(new, protection.OF_ATTRIBUTES):
+        if new is not None and _needs_look(new, protection.VAC_FINALIZER):
             loop.queue.add(key_of(new))
 
     def user_changed(old: Any, new: Any) -> None:

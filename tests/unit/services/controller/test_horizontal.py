@@ -164,7 +164,7 @@ def test_a_target_without_replicas_is_left_alone() -> None:
 def test_an_idle_target_shrinks_when_nobody_asked_for_more_lately() -> None:
     idle = observed(hpa(CPU), scale(8), used(*[100] * 8))
     assert conditions(actions(idle))["AbleToScale"] == "True ScaleDownStabilized"
-    calm = History(wishes=((NOW - timedelta(seconds=200), 3),))
+    calm = History(recommendations=((NOW - timedelta(seconds=200), 3),))
     assert replicas(actions(replace(idle, history=calm))) == 3
 
 
@@ -210,7 +210,7 @@ def test_when_nothing_can_be_measured_it_says_so_and_waits() -> None:
 def test_one_metric_that_fails_keeps_the_target_from_shrinking(
     milli: int, wanted: int | None
 ) -> None:
-    calm = History(wishes=((NOW, 1),))
+    calm = History(recommendations=((NOW, 1),))
     seen = observed(hpa(CPU, QPS), scale(3), used(milli, milli, milli), Reading(error="no"))
     assert replicas(actions(replace(seen, history=calm))) == wanted
 

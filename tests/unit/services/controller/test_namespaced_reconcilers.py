@@ -108,7 +108,7 @@ def test_a_failure_is_told_and_holds_up_neither_the_rest_nor_the_next_attempt() 
 
 def test_an_extension_server_that_is_away_holds_up_the_end_and_is_told() -> None:
     shop = space(going=True, deleted=NOW, phase="Terminating", conditions=())
-    seen = namespace.Observed(shop, {}, NOW, silent=("toys.example.com/v1",))
+    seen = namespace.Observed(shop, {}, NOW, undiscovered=("toys.example.com/v1",))
     status, recheck = namespace.reconcile(seen)
     assert told(status)["NamespaceDeletionDiscoveryFailure"] == (
         "Discovery failed for some groups, 1 failing: unable to retrieve the complete list of "
@@ -228,7 +228,7 @@ def test_the_oldest_of_too_many_finished_pods_go() -> None:
         pod(metadata={"name": f"p{i}", "creationTimestamp": (NOW - timedelta(days=i)).isoformat()})
         for i in range(5)
     )
-    (batch,) = pod_gc.reconcile(pod_gc.Finished(finished, threshold=3))
+    (batch,) = pod_gc.reconcile(pod_gc.TerminatedPods(finished, threshold=3))
     assert isinstance(batch, Batch)
     assert [act.obj.metadata.name for act in batch.actions if isinstance(act, Delete)] == [
         "p4",

@@ -8,8 +8,8 @@ import msgspec
 from pybernetes.api.networking_v1 import ServiceCIDR
 from pybernetes.services.controller.core.actions import Action, Patch, RecheckAt
 from pybernetes.services.controller.core.networking.servicecidr import (
+    DELETION_GRACE,
     FINALIZER,
-    PATIENCE,
     Observed,
     reconcile,
 )
@@ -76,5 +76,5 @@ def test_a_range_may_go_when_another_one_has_its_addresses() -> None:
 
 
 def test_servers_get_time_to_see_that_it_goes() -> None:
-    assert seen(cidr("a", "10.1.0.0/24", deleted=NOW)) == [RecheckAt(NOW + PATIENCE)]
+    assert seen(cidr("a", "10.1.0.0/24", deleted=NOW)) == [RecheckAt(NOW + DELETION_GRACE)]
     assert seen(cidr("a", "10.1.0.0/24", deleted=NOW, held=False)) == []

@@ -42,17 +42,19 @@ def volume(size: str = "1Gi", *, by: str = "", **spec: Any) -> PersistentVolume:
 @pytest.mark.parametrize(
     ("held", "is_used", "finalizers"),
     [
-        (claim(), True, [protection.OF_CLAIMS]),
-        (claim(finalizers=[protection.OF_CLAIMS]), False, "as before"),
-        (claim(finalizers=["x", protection.OF_CLAIMS], deletionTimestamp=GONE), False, ["x"]),
-        (claim(finalizers=[protection.OF_CLAIMS], deletionTimestamp=GONE), True, "as before"),
+        (claim(), True, [protection.PVC_FINALIZER]),
+        (claim(finalizers=[protection.PVC_FINALIZER]), False, "as before"),
+        (claim(finalizers=["x", protection.PVC_FINALIZER], deletionTimestamp=GONE), False, ["x"]),
+        (claim(finalizers=[protection.PVC_FINALIZER], deletionTimestamp=GONE), True, "as before"),
         (claim(deletionTimestamp=GONE), True, "as before"),
     ],
 )
 def test_what_is_deleted_is_held_while_it_is_used(
     held: PersistentVolumeClaim, is_used: bool, finalizers: Any
 ) -> None:
-    actions = list(protection.reconcile(protection.Observed(held, protection.OF_CLAIMS, is_used)))
+    actions = list(
+        protection.reconcile(protection.Observed(held, protection.PVC_FINALIZER, is_used))
+    )
     wanted = [Patch(held, {"metadata": {"finalizers": finalizers}})]
     assert actions == ([] if finalizers == "as before" else wanted)
 

@@ -132,7 +132,7 @@ def test_a_pod_is_unmarked_two_minutes_after_nobody_deleted_it() -> None:
         return msgspec.convert(tree, Pod)
 
     def actions(of: Pod) -> list[Action]:
-        return list(disruption.reconcile(disruption.Marked(of, NOW)))
+        return list(disruption.reconcile(disruption.DisruptedPod(of, NOW)))
 
     assert actions(marked(ago(seconds=30))) == [RecheckAt(NOW + timedelta(seconds=90))]
     [condition] = written(actions(marked(ago(minutes=3))))["conditions"]
