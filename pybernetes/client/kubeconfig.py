@@ -42,12 +42,12 @@ _FILE_NAMES = ("certificate-authority", "client-certificate", "client-key", "tok
 
 
 class KubeconfigError(ValueError):
-    """A kubeconfig that cannot be used; the text names the file and the entry."""
+    """A kubeconfig is invalid or unsupported; the message names the file and the entry."""
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """How to reach a cluster."""
+    """The connection settings of a kubeconfig context."""
 
     target: str
     """`host:port`."""
@@ -66,10 +66,10 @@ class Access:
 
 @dataclass(frozen=True, slots=True)
 class TokenAccess:
-    """How to reach a cluster with a bearer token, over REST."""
+    """The settings for a REST connection with a bearer token."""
 
     server: str
-    """Its URL."""
+    """The server's URL."""
     ca: Path
     token: str
     node_settings: Mapping[str, str]
@@ -202,7 +202,9 @@ def _tree(path: Path) -> Mapping[str, Any]:
 
 
 def _merged(paths: Sequence[Path]) -> Mapping[str, Any]:
-    """As in kubectl, the first value wins, and a file name is relative to its own kubeconfig."""
+    """Merge kubeconfigs as kubectl does: the first value wins, and paths are relative to their
+    file.
+    """
     merged: dict[str, Any] = {"clusters": [], "users": [], "contexts": []}
     for path in paths:
         tree = _tree(path)
@@ -241,7 +243,9 @@ def default_paths() -> list[Path]:
 
 
 def _present(paths: list[Path]) -> list[Path]:
-    """Skip missing and empty files, unless there is no other: reading it then names the error."""
+    """Skip missing and empty files; if none remains, keep the first so that reading reports the
+    error.
+    """
     return [each for each in paths if os.path.exists(each) and each.stat().st_size] or paths[:1]
 
 
@@ -264,7 +268,7 @@ def _tls(
 
 
 def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path:
-    """Return the file that an entry names, or one with what stands in the entry itself."""
+    """Return the file that an entry references, or write its inline data to a scratch file."""
     inline = entry.get(f"{key}-data")
     if inline:
         written = scratch / key

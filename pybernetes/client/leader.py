@@ -50,7 +50,7 @@ log = get_logger("leader")
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """The lease as we saw it last, and when by our own clock."""
+    """The Lease's last observed resourceVersion, and the local time of that observation."""
 
     version: str
     at_s: float
@@ -63,7 +63,7 @@ class _Outcome(Enum):
 
 
 class Elected:
-    """Runs something while, and only while, we hold the lease."""
+    """Runs a coroutine only while this replica holds the Lease."""
 
     def __init__(
         self,
@@ -118,7 +118,7 @@ class Elected:
             log.warning("lease lost", lease=self._lease, identity=self._identity)
 
     async def _win(self) -> float:
-        """Wait until the lease is ours; return when we must stop unless it is renewed."""
+        """Wait until the Lease is acquired; return the deadline for its first renewal."""
         while True:
             started_s = _now_s()
             outcome = await self._try()
@@ -154,15 +154,17 @@ class Elected:
                 term.reschedule(_now_s())
 
     def _allow_writes(self, deadline_s: float) -> None:
-        """A process that was frozen runs for a moment before it notices that its term is over."""
+        """Set the write fence: a frozen process runs briefly before it notices that it lost the
+        Lease.
+        """
         self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
 
     async def _try(self) -> _Outcome:
-        """Take or renew the lease."""
+        """Try once to acquire or renew the Lease."""
         try:
             return await self._take_or_renew()
         except (errors.Conflict, errors.AlreadyExists):
-            return _Outcome.UNKNOWN  # somebody was quicker: look again
+            return _Outcome.UNKNOWN  # lost a race with another candidate
         except errors.ApiError as error:
             log.warning("cannot update the lease", lease=self._lease, message=error.message)
             return _Outcome.UNKNOWN
@@ -190,7 +192,7 @@ class Elected:
         return holder not in ("", self._identity) and now_s < self._seen.at_s + lasts_s
 
     def _spec(self, held: Lease | None) -> Json:
-        """Return the spec that makes the lease ours from now on."""
+        """Return the Lease spec that names this replica as the holder."""
         now = timestamps.format_micro(self._clock.now())
         spec: Json = {
             "holderIdentity": self._identity,
@@ -208,7 +210,7 @@ class Elected:
         await self._client.patch(Lease, self._lease, patch, self._namespace)
 
     async def _release(self) -> None:
-        """Hand the lease back, if it is still ours, so that another can lead at once."""
+        """Release the Lease if this replica still holds it, so that another can lead at once."""
         with suppress(errors.ApiError, TimeoutError):
             async with asyncio.timeout(RELEASE_S):
                 lease = await self._client.get(Lease, self._lease, self._namespace)

@@ -1,8 +1,8 @@
 """The Kubernetes API as typed calls: get, list, watch, create, update, patch, delete.
 
-An object is read as the typed view that the caller names (a Struct of `pybernetes.api`) and
-written as a Struct or as a JSON tree. A view drops the fields that it does not know, so never
-`update` what was decoded from one: patch instead.
+An object is read as the typed view that the caller names (a Struct of `pybernetes.api`) and written
+as a Struct or as a JSON tree. A view drops unknown fields, so never `update` an object that was
+decoded into one: patch it instead.
 
 Every call raises the ApiError that the server returned: Unavailable when no server could be
 reached, Timeout when the deadline passed. After either of those, a write may or may not have
@@ -35,7 +35,7 @@ DECODED_AT_ONCE = 500
 
 @dataclass(frozen=True, slots=True)
 class Listed(Generic[T]):
-    """One consistent list, and the revision to watch from."""
+    """The result of a list: a consistent snapshot, and the resourceVersion to watch from."""
 
     items: list[T]
     resource_version: str
@@ -43,17 +43,26 @@ class Listed(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Event(Generic[T]):
-    """One change: `ADDED`, `MODIFIED`, `DELETED`, or `BOOKMARK` (only the revision counts)."""
+    """A watch event: `ADDED`, `MODIFIED`, `DELETED` or `BOOKMARK`.
+
+    In a bookmark, only the object's resourceVersion is meaningful.
+    """
 
     type: str
     object: T
 
 
 class ObjectsClient(RawObjects):
-    """A typed client on one gRPC channel; the caller owns and closes the channel."""
+    """The typed Kubernetes client; `connect` creates one from a kubeconfig.
+
+    It uses one gRPC channel, which the caller owns and closes.
+    """
 
     async def get(self, kind: type[T], name: str, namespace: str = "") -> T:
-        """Return one object, consistent with every write acknowledged before."""
+        """Return one object, reflecting every write acknowledged before the call.
+
+        Raises NotFound if the object does not exist.
+        """
         return self._decode(kind, await self._calls.get(ref(kind.resource, namespace, name)))
 
     async def list(
@@ -65,9 +74,10 @@ class ObjectsClient(RawObjects):
         field_selector: str = "",
         decode: Callable[[bytes], T] | None = None,
     ) -> Listed[T]:
-        """Return the selected objects; without a namespace, those of all namespaces.
+        """Return all objects that match the selectors, at one resourceVersion.
 
-        `decode` replaces the default decoder from an object's JSON.
+        An empty `namespace` means all namespaces. `decode` replaces the default decoder of an
+        object's JSON.
         """
         selection = selection_of(label_selector, field_selector)
         decode = decode or self._decoder(kind).decode
@@ -95,9 +105,9 @@ class ObjectsClient(RawObjects):
         label_selector: str = "",
         field_selector: str = "",
     ) -> AsyncGenerator[Listed[T], None]:
-        """Yield the objects selected, at most `limit` at once, all of one revision.
+        """Yield the matching objects in pages of at most `limit`, all at one resourceVersion.
 
-        Raises Gone if the revision was compacted before the next page was requested.
+        Raises Gone if that resourceVersion is compacted before the next page is requested.
         """
         selection = selection_of(label_selector, field_selector)
         pages = self._calls.pages(ref(kind.resource, namespace), selection, limit)
@@ -119,9 +129,9 @@ class ObjectsClient(RawObjects):
     ) -> AsyncGenerator[Event[T], None]:
         """Yield the changes after `resource_version` until the server ends the stream.
 
-        The server does so every few minutes: resume from the last resource version seen. Raises
-        Gone when the revision has been compacted: list again. Close the iterator (`aclosing`) to
-        end it early. `decode` is as in `list`.
+        The server does so every few minutes: resume from the last resourceVersion received. Raises
+        Gone if that resourceVersion has been compacted: list again. Close the iterator (`aclosing`)
+        to end it early. `decode` is as in `list`.
         """
         events = self._calls.watch(
             ref(kind.resource, namespace),
@@ -146,8 +156,9 @@ class ObjectsClient(RawObjects):
     ) -> T:
         """Create an object and return it as stored.
 
-        `name` is for a subresource (`binding`, `eviction`), whose response may be a bare Status;
-        the result is then an empty view. Use `create_raw` for responses of another kind.
+        Raises AlreadyExists if the name is taken. `name` is for a subresource (`binding`,
+        `eviction`), whose response may be a bare Status; the result is then an empty view. Use
+        `create_raw` for responses of another kind.
         """
         tree = _tree(kind, obj, defaults=not subresource)
         answer = await self._create(kind.resource, tree, namespace, subresource, name)
@@ -158,7 +169,10 @@ class ObjectsClient(RawObjects):
     async def update(
         self, kind: type[T], obj: Json, namespace: str = "", *, subresource: str = ""
     ) -> T:
-        """Replace an object; a resourceVersion within it must be the current one."""
+        """Replace an object and return it as stored.
+
+        Raises Conflict if `obj` has a resourceVersion that is not the current one.
+        """
         metadata = obj["metadata"]
         answer = await self._calls.update(
             pb.UpdateRequest(
@@ -187,7 +201,8 @@ class ObjectsClient(RawObjects):
     ) -> T:
         """Patch an object and return it as stored.
 
-        `metadata.uid` and `metadata.resourceVersion` within a merge patch are preconditions.
+        The default is a JSON merge patch, in which `metadata.uid` and `metadata.resourceVersion`
+        are preconditions. `force` applies only to server-side apply; see `apply`.
         """
         answer = await self._patch(
             kind.resource, name, patch, namespace, patch_type, subresource, force
@@ -233,9 +248,10 @@ class ObjectsClient(RawObjects):
         grace_period_s: int | None = None,
         propagation: str | None = None,
     ) -> None:
-        """Delete an object, if it still has this `uid` and `resource_version`.
+        """Delete an object.
 
-        `propagation` is `Background`, `Foreground` or `Orphan`.
+        `uid` and `resource_version` are preconditions. `grace_period_s` overrides the object's
+        grace period. `propagation` is `Background`, `Foreground` or `Orphan`.
         """
         await self.delete_raw(
             kind.resource,
@@ -257,7 +273,7 @@ class ObjectsClient(RawObjects):
         grace_period_s: int | None = None,
         propagation: str | None = None,
     ) -> None:
-        """Delete all objects selected."""
+        """Delete all objects that match the selectors; the other options are as in `delete`."""
         await self.delete_collection_raw(
             kind.resource,
             namespace,
@@ -278,7 +294,7 @@ class ObjectsClient(RawObjects):
 
 
 def _tree(kind: type[Kind], obj: Any, *, defaults: bool) -> Json:
-    """Return the JSON tree to send; an object without its apiVersion and kind gets them."""
+    """Return the JSON tree to send; `defaults` fills in a missing apiVersion and kind."""
     tree: Json = msgspec.to_builtins(obj) if isinstance(obj, msgspec.Struct) else obj
     if not defaults:
         return tree

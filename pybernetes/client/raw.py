@@ -46,7 +46,7 @@ class PatchType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class JsonEvent:
-    """One change of an object that is read as its JSON tree."""
+    """A watch event whose object is a JSON tree."""
 
     type: str
     object: Json
@@ -75,7 +75,9 @@ class RawObjects:
         token: Token | None = None,
     ) -> None:
         self.progress = progress or Progress()
-        """Where this client's informers, queues and recorders report their pending work."""
+        """The tracker to which this client's informers, queues and recorders report pending
+        work.
+        """
         self._calls = Calls(
             channel,
             timeout_s=timeout_s,
@@ -93,7 +95,7 @@ class RawObjects:
 
     @property
     def fence(self) -> Fence:
-        """Until when this client and its copies may write."""
+        """The write deadline that leader election sets; shared by this client and its copies."""
         return self._calls.fence
 
     def with_options(
@@ -137,7 +139,7 @@ class RawObjects:
         label_selector: str = "",
         field_selector: str = "",
     ) -> Trees:
-        """Return the objects selected as JSON trees."""
+        """Return the objects that match the selectors, as JSON trees."""
         raw = await self._calls.list(
             ref(resource, namespace), selection_of(label_selector, field_selector)
         )
@@ -146,7 +148,9 @@ class RawObjects:
     async def list_raw_at(
         self, resource: Resource, namespace: str = "", *, field_selector: str = ""
     ) -> tuple[Trees, str]:
-        """Return the objects selected as JSON trees, and the revision to `watch_raw` from."""
+        """Return the matching objects as JSON trees, and the resourceVersion to `watch_raw`
+        from.
+        """
         selection = selection_of("", field_selector)
         raw = await self._calls.list(ref(resource, namespace), selection)
         return [_json(item) for item in raw.items], raw.resource_version
@@ -161,7 +165,7 @@ class RawObjects:
         field_selector: str = "",
         bookmarks: bool = True,
     ) -> AsyncGenerator[JsonEvent, None]:
-        """Yield changes as JSON trees; otherwise as `watch`."""
+        """Like `ObjectsClient.watch`, but yield the objects as JSON trees."""
         events = self._calls.watch(
             ref(resource, namespace),
             selection_of(label_selector, field_selector),
@@ -229,7 +233,7 @@ class RawObjects:
         grace_period_s: int | None = None,
         propagation: str | None = None,
     ) -> None:
-        """Delete all objects selected."""
+        """Delete all objects that match the selectors."""
         await self._calls.delete_collection(
             pb.DeleteCollectionRequest(
                 ref=ref(resource, namespace),
@@ -246,7 +250,7 @@ class RawObjects:
         return await self._calls.request_progress()
 
     async def ask(self, path: str) -> Json:
-        """Return the response of an APIService's server to a GET of a path with its query."""
+        """GET a path, including its query, from an aggregated API server; return the JSON."""
         return _json(await self._calls.ask(path))
 
     async def discover(self) -> Sequence[tuple[Resource, tuple[str, ...]]]:
@@ -313,7 +317,7 @@ def delete_options(
     grace_period_s: int | None,
     propagation: str | None,
 ) -> bytes:
-    """Return a DeleteOptions with what is given, as JSON."""
+    """Return a DeleteOptions with the given fields, as JSON."""
     options: Json = {"apiVersion": "v1", "kind": "DeleteOptions"}
     preconditions = {"uid": uid, "resourceVersion": resource_version}
     if given := {key: value for key, value in preconditions.items() if value is not None}:

@@ -40,7 +40,7 @@ class Change(Generic[T]):
 
 
 class Reflector(Generic[T]):
-    """The known state of a collection, and the next request to make."""
+    """The cached state of a collection, and the next request to make."""
 
     def __init__(self) -> None:
         self.items: dict[Key, T] = {}
@@ -60,7 +60,7 @@ class Reflector(Generic[T]):
         return Watch(self._resume) if self._resume else List()
 
     def listed(self, answer: Listed[T]) -> list[Change[T]]:
-        """Process a full list; known objects that it lacks have been deleted."""
+        """Process a full list; cached objects that it lacks have been deleted."""
         self.failures = 0
         found = {key_of(item): item for item in answer.items}
         vanished = [key for key in self.items if key not in found]
@@ -102,7 +102,7 @@ class Reflector(Generic[T]):
         self.items[key] = new
         if old is None:
             return [Change(None, new)]
-        if old.metadata.uid != new.metadata.uid:  # deleted and made again while we looked away
+        if old.metadata.uid != new.metadata.uid:  # deleted and recreated between two lists
             return [Change(old, None), Change(None, new)]
         if old.metadata.resource_version == new.metadata.resource_version:
             return []

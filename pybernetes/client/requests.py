@@ -23,7 +23,7 @@ _METHODS: Final[dict[type, str]] = {
     pb.DeleteRequest: "DELETE",
     pb.DeleteCollectionRequest: "DELETE",
 }
-"""What a call would be over REST; all others read."""
+"""The REST method of each write request; all other requests are GET."""
 
 
 class Requests:

@@ -65,7 +65,7 @@ class Round:
 
 
 class Components:
-    """The components of one cluster whose work is waited for."""
+    """The components of one cluster, which `settle` waits for. Create it with `components`."""
 
     def __init__(
         self, apiserver: grpc.aio.Channel, channels: Mapping[str, grpc.aio.Channel]
@@ -109,7 +109,7 @@ class Components:
 
 
 async def _wait(stub: Any, revision: int, deadline_s: float) -> pb.WaitReply:
-    """Wait for one component, also while it is started anew."""
+    """Wait for one component to be idle, retrying while it restarts."""
     loop = asyncio.get_running_loop()
     while True:
         left_s = max(0.0, deadline_s - loop.time())

@@ -26,7 +26,7 @@ PART_OVERHEAD_BYTES: Final = 100
 
 _MANAGED: Final = "managed_fields"
 _UNIQUE: Final = frozenset({"uid", "resource_version", "container_id", "pod_ip", "message"})
-"""Texts that are worth no search for an equal one."""
+"""String fields that rarely repeat, so they are not interned."""
 
 Make = Callable[[Any], Any]
 
@@ -64,11 +64,11 @@ def sharing(kind: type[T], *, managed_fields: bool) -> Callable[[bytes], T]:
 
 
 class _Parts:
-    """What bytes meant, by type, for as long as they keep coming."""
+    """The caches of decoded parts, one per type, with a shared size limit."""
 
     def __init__(self, left_out: str) -> None:
         self.left_out = left_out
-        """Name of a field that nobody reads."""
+        """The name of a field to omit when decoding."""
         self._of: dict[Any, _Part] = {}
         self._bytes = 0
 
@@ -86,7 +86,7 @@ class _Parts:
 
 
 class _Part:
-    """What bytes meant as values of one type."""
+    """A two-generation cache from JSON bytes to decoded values of one type."""
 
     def __init__(self, type_: Any, count: Callable[[int], None]) -> None:
         self._decode = msgspec.json.Decoder(type_).decode
@@ -95,11 +95,11 @@ class _Part:
         self._old: dict[bytes, Any] = {}
 
     def age(self) -> None:
-        """Forget what was not asked for since the last time."""
+        """Evict the entries that were not used since the previous call."""
         self._old, self._new = self._new, {}
 
     def value(self, raw: msgspec.Raw) -> Any:
-        """Return what is meant: the same object as the last time."""
+        """Decode JSON, reusing the cached object for equal bytes."""
         key = bytes(raw)
         value = self._new.get(key)
         if value is None:
@@ -111,9 +111,9 @@ class _Part:
 
 
 def _inline(type_: Any, parts: _Parts, *, is_whole: bool = False) -> tuple[Any, Make]:
-    """Return as what a Struct is decoded at first, and what makes it of that.
+    """Return the intermediate type to decode a Struct into, and the converter to the Struct.
 
-    `is_whole` says that it is an object, whose members are none of their own.
+    `is_whole` marks the top-level object, whose Struct fields are never shared as a whole.
     """
     fields = [each for each in msgspec.structs.fields(type_) if each.name != parts.left_out]
     members: dict[str, Any] = {}
@@ -163,11 +163,11 @@ def _is_struct(type_: Any) -> bool:
 
 
 def _is_own(type_: Any, within: tuple[Any, ...] = ()) -> bool:
-    """Say whether a value of this type hardly ever equals another object's: it has times."""
+    """Whether values of this type rarely repeat across objects because they hold timestamps."""
     if not _is_struct(type_) or type_ in within:
         return type_ is datetime
     return any(
         _is_own(_but_none(field.type), (*within, type_))
         for field in msgspec.structs.fields(type_)
-        if field.name != "metadata"  # of a template
+        if field.name != "metadata"  # a template's metadata
     )

@@ -28,7 +28,7 @@ class ByClient:
     async def sign(self, tree: Json) -> bytes:
         """Create the CSR and watch it."""
         name = tree["metadata"]["name"]
-        with suppress(AlreadyExists):  # by us, before we were stopped
+        with suppress(AlreadyExists):  # this client created it before a restart
             await self._client.create(CertificateSigningRequest, tree)
         async with asyncio.timeout(WAIT_S):
             while True:

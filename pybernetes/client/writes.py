@@ -27,9 +27,9 @@ class Cache(Protocol):
 
 
 class Writes(Generic[K]):
-    """What was written under each key and not yet seen in the caches.
+    """The writes under each key that the caches do not reflect yet.
 
-    An unsettled key needs no retry in general: the event it waits for brings it back. A caller
+    An unsettled key usually needs no retry: the awaited watch event enqueues it again. A caller
     whose handlers may map that event to another key adds the key again after a short delay.
     """
 
@@ -57,7 +57,7 @@ class Writes(Generic[K]):
         self._note(key, seen)
 
     def settled(self, key: K) -> bool:
-        """Whether the caches reflect every write noted under `key`."""
+        """Whether the caches reflect every write recorded under `key`."""
         unseen = [seen for seen in self._unseen.get(key, ()) if not seen()]
         if unseen:
             self._unseen[key] = unseen

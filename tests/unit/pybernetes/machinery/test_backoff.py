@@ -1,4 +1,4 @@
-"""How long to wait after a failure."""
+"""Exponential backoff and jitter."""
 
 import random
 

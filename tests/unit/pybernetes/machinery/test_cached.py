@@ -6,7 +6,7 @@ from pybernetes.machinery.cached import cached_property
 
 
 class Pair:
-    """Each of the two values is computed from the other one of somebody else."""
+    """Each property depends on the opposite property of another instance."""
 
     def __init__(self, other: "Pair | None", meeting: Barrier) -> None:
         self._other = other
@@ -21,7 +21,7 @@ class Pair:
 
     @cached_property
     def right(self) -> int:
-        """The other."""
+        """The right value."""
         self.computed += 1
         return self._meet() + (self._other.left if self._other else 2)
 

@@ -1,4 +1,4 @@
-"""How the channel protocols write what exec and attach carry."""
+"""Framing of the exec and attach channel protocols."""
 
 import orjson
 import pytest

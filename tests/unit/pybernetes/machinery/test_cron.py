@@ -1,4 +1,4 @@
-"""Schedules are read as Kubernetes reads them, and refused in its words."""
+"""Cron schedules are parsed like in Kubernetes, with the same error messages."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""When schedules come next, in real time zones."""
+"""The next time of a cron schedule, in real time zones."""
 
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
@@ -10,7 +10,7 @@ from pybernetes.machinery.cron_times import next_time
 
 
 def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
-    """The next times of a schedule, as the zone's clocks show them."""
+    """Return the next times of a schedule, in the zone's local time."""
     found: datetime | None = datetime.fromisoformat(after)
     listed = []
     for _ in range(count):

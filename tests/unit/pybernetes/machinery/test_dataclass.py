@@ -1,4 +1,4 @@
-"""Our `dataclass` behaves as the standard library's, whichever way a class is written."""
+"""The fast `dataclass` decorator behaves like the standard library's."""
 
 import copy
 import dataclasses
@@ -15,7 +15,7 @@ MAKERS = pytest.mark.parametrize("make", [ours.dataclass, dataclasses.dataclass]
 
 @ours.dataclass(frozen=True, slots=True)
 class Point:
-    """At module level, where pickle finds it."""
+    """Defined at module level so that pickle can import it."""
 
     x: int
     y: int = 2
@@ -39,7 +39,7 @@ def written(make: Any, **options: bool) -> Any:
 
 
 def said(act: Any) -> str:
-    """What comes of something, be it an error."""
+    """Return the repr of a call's result, or a description of its error."""
     try:
         return repr(act())
     except (TypeError, AttributeError) as error:

@@ -1,4 +1,4 @@
-"""Durations: Go's spellings, both ways."""
+"""Parsing and formatting of Go durations."""
 
 import pytest
 from hypothesis import given

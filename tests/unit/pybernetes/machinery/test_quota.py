@@ -1,4 +1,4 @@
-"""What objects take from quotas, by every name, and which quotas are about them."""
+"""ResourceQuota usage of objects, and scope matching."""
 
 from datetime import UTC, datetime
 from typing import Any

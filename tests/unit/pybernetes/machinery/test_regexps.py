@@ -1,4 +1,4 @@
-"""Regular expressions as Go has them."""
+"""Go-compatible regular expressions."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from pybernetes.machinery import regexps
     ("pattern", "text", "matches"),
     [
         ("b", "abc", True),
-        ("^[a-z]+$", "abc\n", False),  # `$` is the end, not the last line's
+        ("^[a-z]+$", "abc\n", False),  # `$` does not match before a trailing newline
         (r"^\d+$", "٣", False),
         (r"^\w$", "é", False),
         (r"^.$", "é", True),

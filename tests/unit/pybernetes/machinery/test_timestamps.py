@@ -1,4 +1,4 @@
-"""Times: spelled in UTC, read as Go reads them, and refused in its words."""
+"""Timestamps are formatted in UTC, and parsed like Go with Go's error messages."""
 
 from datetime import UTC, datetime, timedelta, timezone
 
