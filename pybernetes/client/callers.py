@@ -81,19 +81,19 @@ def _no_token(request: Request) -> str:
 class _ReviewCache(Generic[K, V]):
     """A TTL cache of review results; concurrent lookups of one key share a request."""
 
-    def __init__(self, clock: Clock, kept_s: Callable[[V], float]) -> None:
+    def __init__(self, clock: Clock, ttl_s: Callable[[V], float]) -> None:
         self._clock = clock
-        self._ttl_s = kept_s
+        self._ttl_s = ttl_s
         self._entries: dict[K, tuple[V, float]] = {}
         self._locks: WeakValueDictionary[K, asyncio.Lock] = WeakValueDictionary()
 
-    async def get(self, key: K, ask: Callable[[], Awaitable[V]]) -> V:
+    async def get(self, key: K, fetch: Callable[[], Awaitable[V]]) -> V:
         """Return the cached result, or fetch it. Raises ApiError, which is not cached."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
             result, until_s = self._entries.pop(key, (None, 0.0))
             if result is None or self._clock.monotonic_s() >= until_s:
-                result = await ask()
+                result = await fetch()
                 until_s = self._clock.monotonic_s() + self._ttl_s(result)
             self._entries[key] = (result, until_s)
             if len(self._entries) > REMEMBERED_MAX:

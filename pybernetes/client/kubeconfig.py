@@ -90,16 +90,16 @@ def load(
     earlier releases.
     Raises KubeconfigError.
     """
-    path, *others = [path] if path else _present(default_paths())
+    path, *others = [path] if path else _existing(default_paths())
     tree = _merged([path, *others]) if others else _tree(path)
-    found, cluster, user = _chosen(path, tree, context)
-    server = _server(path, found, cluster)
+    context_entry, cluster, user = _resolve_context(path, tree, context)
+    server = _server(path, context_entry, cluster)
     is_secure = server.scheme == "https"
     has_certificate = any(user.get(key) for key in _CERTIFICATE)
     if strict or (is_secure and not has_certificate):
-        _refuse_unsupported(path, found, {"cluster": cluster, "user": user})
+        _reject_unsupported(path, context_entry, {"cluster": cluster, "user": user})
         if server.path.strip("/"):  # it may choose one of several clusters behind a gateway
-            field = f"clusters[{found.get('cluster')}].cluster.server"
+            field = f"clusters[{context_entry.get('cluster')}].cluster.server"
             raise KubeconfigError(f"{path}: {field}: a path is not supported")
     if strict and not is_secure and (has_certificate or user.get("token") or user.get("tokenFile")):
         raise KubeconfigError(f"{path}: credentials require an https server")
@@ -109,26 +109,26 @@ def load(
         tls = _tls(path, scratch, cluster, user)
     elif is_secure:
         tls = _file(path, scratch, cluster, "certificate-authority")
-        token = _token(path, f"users[{found.get('user')}].user", user)
+        token = _token(path, f"users[{context_entry.get('user')}].user", user)
     port = server.port or (443 if server.scheme == "https" else 80)
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
     return Access(
         target=f"{host}:{port}",
         tls=tls,
-        namespace=str(found.get("namespace") or "default"),
+        namespace=str(context_entry.get("namespace") or "default"),
         server_name=str(cluster.get("tls-server-name") or ""),
         token=token,
     )
 
 
-def _refuse_unsupported(
-    path: Path, found: Mapping[str, Any], entries: Mapping[str, Mapping[str, Any]]
+def _reject_unsupported(
+    path: Path, context_entry: Mapping[str, Any], entries: Mapping[str, Mapping[str, Any]]
 ) -> None:
     for kind, entry in entries.items():
         for key in _UNSUPPORTED[kind]:
             if entry.get(key):
                 raise KubeconfigError(
-                    f"{path}: {kind}s[{found.get(kind)}].{kind}.{key}: not supported; use a "
+                    f"{path}: {kind}s[{context_entry.get(kind)}].{kind}.{key}: not supported; use a "
                     "kubeconfig with a CA and a client certificate, token or tokenFile"
                 )
 
@@ -148,12 +148,14 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     """Like `load`, for a kubeconfig whose user has a bearer token."""
-    found, cluster, user = _chosen(path, _tree(path), context)
-    server, token = _server(path, found, cluster), user.get("token")
+    context_entry, cluster, user = _resolve_context(path, _tree(path), context)
+    server, token = _server(path, context_entry, cluster), user.get("token")
     if server.scheme != "https":
         raise KubeconfigError(f"{path}: a token requires an https server")
     if not token:
-        raise KubeconfigError(f"{path}: users[{found.get('user')}].user.token: Required value")
+        raise KubeconfigError(
+            f"{path}: users[{context_entry.get('user')}].user.token: Required value"
+        )
     ca = _file(path, scratch, cluster, "certificate-authority")
     return TokenAccess(server.geturl().rstrip("/"), ca, str(token), _node_settings(cluster))
 
@@ -181,7 +183,7 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
 
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
-    return _node_settings(_chosen(path, _tree(path), "")[1])
+    return _node_settings(_resolve_context(path, _tree(path), "")[1])
 
 
 def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
@@ -218,22 +220,28 @@ def _merged(paths: Sequence[Path]) -> Mapping[str, Any]:
     return merged
 
 
-def _chosen(path: Path, tree: Mapping[str, Any], context: str) -> tuple[Mapping[str, Any], ...]:
+def _resolve_context(
+    path: Path, tree: Mapping[str, Any], context: str
+) -> tuple[Mapping[str, Any], ...]:
     """Return a context, its cluster and its user."""
     chosen = context or str(tree.get("current-context") or "")
     if not chosen:
         raise KubeconfigError(f"{path}: current-context: Required value")
-    found = _entry(path, tree, "context", chosen)
-    cluster = _entry(path, tree, "cluster", str(found.get("cluster") or ""))
-    return found, cluster, _entry(path, tree, "user", str(found.get("user") or ""))
+    context_entry = _entry(path, tree, "context", chosen)
+    cluster = _entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
+    return context_entry, cluster, _entry(path, tree, "user", str(context_entry.get("user") or ""))
 
 
-def _server(path: Path, found: Mapping[str, Any], cluster: Mapping[str, Any]) -> SplitResult:
+def _server(
+    path: Path, context_entry: Mapping[str, Any], cluster: Mapping[str, Any]
+) -> SplitResult:
     with suppress(ValueError):  # a malformed IPv6 address or port
         server = urlsplit(str(cluster.get("server") or ""))
         if server.scheme in ("http", "https") and server.hostname and server.port != 0:
             return server
-    raise KubeconfigError(f"{path}: clusters[{found.get('cluster')}].cluster.server: not a URL")
+    raise KubeconfigError(
+        f"{path}: clusters[{context_entry.get('cluster')}].cluster.server: not a URL"
+    )
 
 
 def default_paths() -> list[Path]:
@@ -242,7 +250,7 @@ def default_paths() -> list[Path]:
     return [Path(each) for each in dict.fromkeys(listed) if each] or [Path.home() / DEFAULT_PATH]
 
 
-def _present(paths: list[Path]) -> list[Path]:
+def _existing(paths: list[Path]) -> list[Path]:
     """Skip missing and empty files; if none remains, keep the first so that reading reports the
     error.
     """
@@ -271,15 +279,15 @@ def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path
     """Return the file that an entry references, or write its inline data to a scratch file."""
     inline = entry.get(f"{key}-data")
     if inline:
-        written = scratch / key
+        scratch_file = scratch / key
         try:
             data = base64.b64decode(str(inline), validate=True)
         except binascii.Error:
             raise KubeconfigError(f"{path}: {key}-data: not base64") from None
-        written.touch(mode=0o600)
-        written.write_bytes(data)
-        return written
-    named = entry.get(key)
-    if not named:
+        scratch_file.touch(mode=0o600)
+        scratch_file.write_bytes(data)
+        return scratch_file
+    file_name = entry.get(key)
+    if not file_name:
         raise KubeconfigError(f"{path}: {key}: Required value")
-    return path.parent / str(named)
+    return path.parent / str(file_name)

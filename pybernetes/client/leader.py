@@ -49,7 +49,7 @@ log = get_logger("leader")
 
 
 @dataclass(frozen=True, slots=True)
-class _Seen:
+class _Observation:
     """The Lease's last observed resourceVersion, and the local time of that observation."""
 
     version: str
@@ -90,7 +90,7 @@ class Elected:
         self._renew_s = renew_s
         self._retry_s = retry_s
         self._rng = rng or random.Random()
-        self._seen: _Seen | None = None
+        self._observed: _Observation | None = None
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the leader election metric: whether this replica is the leader."""
@@ -107,7 +107,7 @@ class Elected:
         regained. An exception in one of them ends `run`.
         """
         while True:
-            deadline_s = await self._win()
+            deadline_s = await self._acquire()
             log.info("leading", lease=self._lease, identity=self._identity)
             try:
                 await self._lead(lead, deadline_s)
@@ -117,11 +117,11 @@ class Elected:
                 await self._release()
             log.warning("lease lost", lease=self._lease, identity=self._identity)
 
-    async def _win(self) -> float:
+    async def _acquire(self) -> float:
         """Wait until the Lease is acquired; return the deadline for its first renewal."""
         while True:
             started_s = _now_s()
-            outcome = await self._try()
+            outcome = await self._try_acquire_or_renew()
             if outcome is not _Outcome.UNKNOWN:
                 self._client.progress.stand_by(stands_by=outcome is _Outcome.THEIRS)
             if outcome is _Outcome.OURS:
@@ -144,7 +144,7 @@ class Elected:
         while True:
             await asyncio.sleep(self._retry_s)
             started_s = _now_s()
-            outcome = await self._try()
+            outcome = await self._try_acquire_or_renew()
             if term.expired():
                 return
             if outcome is _Outcome.OURS:
@@ -159,17 +159,17 @@ class Elected:
         """
         self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
 
-    async def _try(self) -> _Outcome:
+    async def _try_acquire_or_renew(self) -> _Outcome:
         """Try once to acquire or renew the Lease."""
         try:
-            return await self._take_or_renew()
+            return await self._acquire_or_renew()
         except (errors.Conflict, errors.AlreadyExists):
             return _Outcome.UNKNOWN  # lost a race with another candidate
         except errors.ApiError as error:
             log.warning("cannot update the lease", lease=self._lease, message=error.message)
             return _Outcome.UNKNOWN
 
-    async def _take_or_renew(self) -> _Outcome:
+    async def _acquire_or_renew(self) -> _Outcome:
         try:
             lease = await self._client.get(Lease, self._lease, self._namespace)
         except errors.NotFound:
@@ -186,12 +186,12 @@ class Elected:
         holder = lease.spec.holder_identity or ""
         version = lease.metadata.resource_version
         now_s = _now_s()
-        if self._seen is None or self._seen.version != version:
-            self._seen = _Seen(version, now_s)
-        lasts_s = float(lease.spec.lease_duration_seconds or self._lease_s)
-        return holder not in ("", self._identity) and now_s < self._seen.at_s + lasts_s
+        if self._observed is None or self._observed.version != version:
+            self._observed = _Observation(version, now_s)
+        duration_s = float(lease.spec.lease_duration_seconds or self._lease_s)
+        return holder not in ("", self._identity) and now_s < self._observed.at_s + duration_s
 
-    def _spec(self, held: Lease | None) -> Json:
+    def _spec(self, current: Lease | None) -> Json:
         """Return the Lease spec that names this replica as the holder."""
         now = timestamps.format_micro(self._clock.now())
         spec: Json = {
@@ -199,8 +199,8 @@ class Elected:
             "leaseDurationSeconds": math.ceil(self._lease_s),
             "renewTime": now,
         }
-        if held is None or held.spec.holder_identity != self._identity:
-            transitions = 0 if held is None else (held.spec.lease_transitions or 0) + 1
+        if current is None or current.spec.holder_identity != self._identity:
+            transitions = 0 if current is None else (current.spec.lease_transitions or 0) + 1
             spec |= {"acquireTime": now, "leaseTransitions": transitions}
         return spec
 

@@ -161,10 +161,10 @@ class ObjectsClient(RawObjects):
         `create_raw` for responses of another kind.
         """
         tree = _tree(kind, obj, defaults=not subresource)
-        answer = await self._create(kind.resource, tree, namespace, subresource, name)
-        if subresource and orjson.loads(answer).get("kind") == "Status":
-            answer = b"{}"
-        return self._decode(kind, answer)
+        response = await self._create(kind.resource, tree, namespace, subresource, name)
+        if subresource and orjson.loads(response).get("kind") == "Status":
+            response = b"{}"
+        return self._decode(kind, response)
 
     async def update(
         self, kind: type[T], obj: Json, namespace: str = "", *, subresource: str = ""
@@ -174,7 +174,7 @@ class ObjectsClient(RawObjects):
         Raises Conflict if `obj` has a resourceVersion that is not the current one.
         """
         metadata = obj["metadata"]
-        answer = await self._calls.update(
+        response = await self._calls.update(
             pb.UpdateRequest(
                 ref=ref(
                     kind.resource,
@@ -186,7 +186,7 @@ class ObjectsClient(RawObjects):
                 options=self._options,
             )
         )
-        return self._decode(kind, answer)
+        return self._decode(kind, response)
 
     async def patch(
         self,
@@ -204,10 +204,10 @@ class ObjectsClient(RawObjects):
         The default is a JSON merge patch, in which `metadata.uid` and `metadata.resourceVersion`
         are preconditions. `force` applies only to server-side apply; see `apply`.
         """
-        answer = await self._patch(
+        response = await self._patch(
             kind.resource, name, patch, namespace, patch_type, subresource, force
         )
-        return self._decode(kind, answer)
+        return self._decode(kind, response)
 
     async def apply(
         self,
@@ -226,12 +226,12 @@ class ObjectsClient(RawObjects):
         """
         tree: Json = {"apiVersion": kind.resource.api_version, "kind": kind.resource.kind} | obj
         metadata = tree["metadata"]
-        where = namespace or metadata.get("namespace", "")
+        target_namespace = namespace or metadata.get("namespace", "")
         return await self.patch(
             kind,
             metadata["name"],
             tree,
-            where,
+            target_namespace,
             patch_type=PatchType.APPLY,
             subresource=subresource,
             force=force,

@@ -320,8 +320,10 @@ def delete_options(
     """Return a DeleteOptions with the given fields, as JSON."""
     options: Json = {"apiVersion": "v1", "kind": "DeleteOptions"}
     preconditions = {"uid": uid, "resourceVersion": resource_version}
-    if given := {key: value for key, value in preconditions.items() if value is not None}:
-        options["preconditions"] = given
+    if set_preconditions := {
+        key: value for key, value in preconditions.items() if value is not None
+    }:
+        options["preconditions"] = set_preconditions
     if grace_period_s is not None:
         options["gracePeriodSeconds"] = grace_period_s
     if propagation is not None:

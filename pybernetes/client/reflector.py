@@ -1,11 +1,11 @@
-"""Reflector: a mirror of one collection, as a state machine without I/O.
+"""Reflector: a local copy of one collection, as a state machine without I/O.
 
-    list ──▶ watch ──▶ watch …        the stream ended: go on from the last revision
+    list ──▶ watch ──▶ watch …        the stream ended: resume from the last revision
       ▲        │
-      └────────┘                      Gone, or an answer we do not understand: list again
+      └────────┘                      Gone, or an unexpected response: list again
 
-Rules of this file: it never waits and never calls; `next_request` says what to ask, the answer
-comes in through `listed`, `event` or `failed`, and the changes it means come out.
+`next_request` returns the request to make. The caller passes its result to `listed`, `event` or
+`failed`, and gets the resulting changes.
 Source: client-go tools/cache/reflector.go.
 """
 
@@ -63,8 +63,8 @@ class Reflector(Generic[T]):
         """Process a full list; cached objects that it lacks have been deleted."""
         self.failures = 0
         found = {key_of(item): item for item in answer.items}
-        vanished = [key for key in self.items if key not in found]
-        changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in vanished]
+        deleted = [key for key in self.items if key not in found]
+        changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in deleted]
         for item in found.values():
             changes.extend(self._put(item))
         self._advance(answer.resource_version)

@@ -31,7 +31,7 @@ class Requests:
 
     def __init__(self) -> None:
         self._codes: Counter[tuple[int, str]] = Counter()
-        self._took: dict[str, Histogram] = {}
+        self._latencies: dict[str, Histogram] = {}
 
     def answered(self, request: Any, took_s: float) -> None:
         """Count a successful call."""
@@ -61,11 +61,11 @@ class Requests:
             "rest_client_request_duration_seconds",
             "Latency of requests to the API server.",
             ("verb", "host"),
-            [((method, host), taken) for method, taken in self._took.items()],
+            [((method, host), latency) for method, latency in self._latencies.items()],
         )
 
     def _observe(self, method: str, took_s: float) -> None:
-        taken = self._took.get(method)
-        if taken is None:
-            taken = self._took[method] = Histogram(LIMITS_S)
-        taken.observe(took_s)
+        latency = self._latencies.get(method)
+        if latency is None:
+            latency = self._latencies[method] = Histogram(LIMITS_S)
+        latency.observe(took_s)

@@ -97,11 +97,11 @@ class Components:
     async def _round(self, deadline_s: float) -> Round:
         revision = int(await self._client.request_progress())
         async with asyncio.TaskGroup() as tasks:
-            answers = {
+            waits = {
                 name: tasks.create_task(_wait(stub, revision, deadline_s))
                 for name, stub in self._stubs.items()
             }
-        replies = {name: answer.result() for name, answer in answers.items()}
+        replies = {name: wait_task.result() for name, wait_task in waits.items()}
         return Round(
             {name: reply.writes for name, reply in replies.items()},
             {name: tuple(reply.left) for name, reply in replies.items() if reply.left},

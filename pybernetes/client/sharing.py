@@ -48,12 +48,12 @@ class CacheDecoder(Generic[T]):
         self._count += 1
         if self._count >= SHARED_AFTER:
             self._shared = sharing(self._kind, managed_fields=self._managed_fields)
-        made = self._whole.decode(raw)
-        metadata: Any = made.metadata
+        obj = self._whole.decode(raw)
+        metadata: Any = obj.metadata
         managed = getattr(metadata, _MANAGED, ())
         if managed and not self._managed_fields:
             force_setattr(metadata, _MANAGED, ())
-        return made
+        return obj
 
 
 def sharing(kind: type[T], *, managed_fields: bool) -> Callable[[bytes], T]:
@@ -117,57 +117,57 @@ def _inline(type_: Any, parts: _Parts, *, is_whole: bool = False) -> tuple[Any, 
     """
     fields = [each for each in msgspec.structs.fields(type_) if each.name != parts.left_out]
     members: dict[str, Any] = {}
-    makes: dict[str, tuple[str, Make | None]] = {}
+    converters: dict[str, tuple[str, Make | None]] = {}
     for field in fields:
         members[field.encode_name], make = _member(field, parts, is_whole=is_whole)
-        makes[field.encode_name] = field.name, make
+        converters[field.encode_name] = field.name, make
     empty: dict[str, Any] = {each.name: {} for each in fields if each.default_factory is dict}
 
-    def made(found: Mapping[str, Any]) -> Any:
-        given = {**empty}
+    def build(found: Mapping[str, Any]) -> Any:
+        arguments = {**empty}
         for key, value in found.items():
-            name, make = makes[key]
-            given[name] = value if make is None else make(value)
-        return type_(**given)
+            name, make = converters[key]
+            arguments[name] = value if make is None else make(value)
+        return type_(**arguments)
 
-    return TypedDict(type_.__name__, members, total=False), made  # type: ignore[operator]
+    return TypedDict(type_.__name__, members, total=False), build  # type: ignore[operator]
 
 
 def _member(
     field: msgspec.structs.FieldInfo, parts: _Parts, *, is_whole: bool
 ) -> tuple[Any, Make | None]:
-    type_, known = field.type, _but_none(field.type)
-    if known in (int, bool, float):
+    type_, inner = field.type, _without_none(field.type)
+    if inner in (int, bool, float):
         return type_, None
     if type_ is str:
         return str, None if field.name in _UNIQUE else sys.intern
-    if _is_struct(known) and (is_whole or _is_own(known)):
-        members, make = _inline(known, parts)
-        if known is type_:
+    if _is_struct(inner) and (is_whole or _is_unique(inner)):
+        members, make = _inline(inner, parts)
+        if inner is type_:
             return members, make
         return members | None, lambda found: None if found is None else make(found)
-    if get_origin(type_) is tuple and _is_own(item := get_args(type_)[0]):
+    if get_origin(type_) is tuple and _is_unique(item := get_args(type_)[0]):
         members, make = _inline(item, parts)
         return list[members], lambda found: tuple(map(make, found))  # type: ignore[valid-type]
     return msgspec.Raw, parts.of(type_).value
 
 
-def _but_none(type_: Any) -> Any:
+def _without_none(type_: Any) -> Any:
     """Return X for `X | None`."""
-    known = [each for each in get_args(type_) if each is not type(None)]
-    return known[0] if isinstance(type_, UnionType) and len(known) == 1 else type_
+    inner = [each for each in get_args(type_) if each is not type(None)]
+    return inner[0] if isinstance(type_, UnionType) and len(inner) == 1 else type_
 
 
 def _is_struct(type_: Any) -> bool:
     return isinstance(type_, type) and issubclass(type_, msgspec.Struct)
 
 
-def _is_own(type_: Any, within: tuple[Any, ...] = ()) -> bool:
+def _is_unique(type_: Any, within: tuple[Any, ...] = ()) -> bool:
     """Whether values of this type rarely repeat across objects because they hold timestamps."""
     if not _is_struct(type_) or type_ in within:
         return type_ is datetime
     return any(
-        _is_own(_but_none(field.type), (*within, type_))
+        _is_unique(_without_none(field.type), (*within, type_))
         for field in msgspec.structs.fields(type_)
         if field.name != "metadata"  # a template's metadata
     )

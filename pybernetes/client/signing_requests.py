@@ -36,13 +36,13 @@ class ByClient:
                 if certificate := answer(found):
                     return certificate
                 with suppress(Gone):
-                    await self._changed(found)
+                    await self._wait_for_change(found)
 
-    async def _changed(self, known: CertificateSigningRequest) -> None:
+    async def _wait_for_change(self, request: CertificateSigningRequest) -> None:
         changes = self._client.watch(
             CertificateSigningRequest,
-            resource_version=known.metadata.resource_version,
-            field_selector=f"metadata.name={known.metadata.name}",
+            resource_version=request.metadata.resource_version,
+            field_selector=f"metadata.name={request.metadata.name}",
             bookmarks=False,
         )
         async with aclosing(changes):

@@ -39,7 +39,7 @@ class Writes(Generic[K]):
     def wrote(self, key: K, cache: Cache, written: Kind) -> None:
         """Record that a create or a patch returned `written`, which `cache` will receive."""
         revision = int(written.metadata.resource_version or 0)
-        self._note(key, lambda: cache.revision >= revision)
+        self._record(key, lambda: cache.revision >= revision)
 
     def deleted(self, key: K, cache: Cache, gone: Kind) -> None:
         """Record that `gone` was deleted, or marked for deletion."""
@@ -54,7 +54,7 @@ class Writes(Generic[K]):
                 or cached.metadata.deletion_timestamp is not None
             )
 
-        self._note(key, seen)
+        self._record(key, seen)
 
     def settled(self, key: K) -> bool:
         """Whether the caches reflect every write recorded under `key`."""
@@ -69,5 +69,5 @@ class Writes(Generic[K]):
         """Drop the records of `key`, whose object no longer exists."""
         self._unseen.pop(key, None)
 
-    def _note(self, key: K, seen: Callable[[], bool]) -> None:
+    def _record(self, key: K, seen: Callable[[], bool]) -> None:
         self._unseen.setdefault(key, []).append(seen)

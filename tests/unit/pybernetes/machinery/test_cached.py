@@ -8,33 +8,33 @@ from pybernetes.machinery.cached import cached_property
 class Pair:
     """Each property depends on the opposite property of another instance."""
 
-    def __init__(self, other: "Pair | None", meeting: Barrier) -> None:
+    def __init__(self, other: "Pair | None", barrier: Barrier) -> None:
         self._other = other
-        self._meeting = meeting
+        self._barrier = barrier
         self.computed = 0
 
     @cached_property
     def left(self) -> int:
-        """The one."""
+        """The left value."""
         self.computed += 1
-        return self._meet() + (self._other.right if self._other else 1)
+        return self._wait_at_barrier() + (self._other.right if self._other else 1)
 
     @cached_property
     def right(self) -> int:
         """The right value."""
         self.computed += 1
-        return self._meet() + (self._other.left if self._other else 2)
+        return self._wait_at_barrier() + (self._other.left if self._other else 2)
 
-    def _meet(self) -> int:
+    def _wait_at_barrier(self) -> int:
         if self._other:
-            self._meeting.wait(5)
+            self._barrier.wait(5)
         return 0
 
 
-def test_two_threads_that_need_one_anothers_properties_both_end() -> None:
-    meeting = Barrier(2)
-    simple = Pair(None, meeting)
-    pair = Pair(simple, meeting)
+def test_interdependent_properties_do_not_deadlock_two_threads() -> None:
+    barrier = Barrier(2)
+    simple = Pair(None, barrier)
+    pair = Pair(simple, barrier)
     threads = [Thread(target=lambda name=name: getattr(pair, name)) for name in ("left", "right")]
     for thread in threads:
         thread.daemon = True
@@ -45,5 +45,5 @@ def test_two_threads_that_need_one_anothers_properties_both_end() -> None:
     assert (pair.left, pair.right, pair.computed) == (2, 1, 2)
 
 
-def test_the_class_says_what_it_is() -> None:
-    assert Pair.left.__doc__ == "The one."
+def test_docstring_is_preserved() -> None:
+    assert Pair.left.__doc__ == "The left value."

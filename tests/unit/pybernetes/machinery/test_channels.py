@@ -9,7 +9,7 @@ from pybernetes.machinery import channels
 
 
 @given(st.sampled_from(channels.WEBSOCKET_PROTOCOLS), st.integers(0, 9), st.binary())
-def test_what_is_framed_is_read_back(protocol: str, channel: int, data: bytes) -> None:
+def test_framing_round_trips(protocol: str, channel: int, data: bytes) -> None:
     framing = channels.framing(protocol)
     message = framing.encode(channel, data)
     assert isinstance(message, str) is framing.is_base64
@@ -18,7 +18,7 @@ def test_what_is_framed_is_read_back(protocol: str, channel: int, data: bytes) -
 
 
 @given(st.sampled_from(channels.WEBSOCKET_PROTOCOLS), st.binary())
-def test_any_message_says_something_or_nothing(protocol: str, message: bytes) -> None:
+def test_decoding_arbitrary_bytes_never_raises(protocol: str, message: bytes) -> None:
     found = channels.framing(protocol).decode(message)
     assert found is None or 0 <= found[0] <= 255
 
@@ -28,7 +28,7 @@ def test_only_v5_closes_channels() -> None:
     assert channels.framing(channels.V4).decode(b"\xff\0") is None
 
 
-def test_an_exit_code_is_a_cause() -> None:
+def test_nonzero_exit_code_is_reported_as_a_status_cause() -> None:
     status = channels.exit_status(["sh", "-c", "exit 3"], 3, "")
     assert status["reason"] == "NonZeroExitCode"
     assert status["details"] == {"causes": [{"reason": "ExitCode", "message": "3"}]}
@@ -36,7 +36,7 @@ def test_an_exit_code_is_a_cause() -> None:
     assert channels.framing(channels.V1).outcome(status) == status["message"].encode()
 
 
-def test_success_is_said_by_a_status_or_by_nothing() -> None:
+def test_success_is_a_status_or_empty_in_old_protocols() -> None:
     status = channels.exit_status(["true"], 0, "")
     assert status["status"] == "Success"
     assert channels.framing(channels.V5).outcome(status) == orjson.dumps(status)
@@ -55,5 +55,7 @@ def test_success_is_said_by_a_status_or_by_nothing() -> None:
         (b"", None),
     ],
 )
-def test_a_terminal_has_a_size_or_none(data: bytes, expected: tuple[int, int] | None) -> None:
+def test_terminal_size_is_parsed_or_none_if_invalid(
+    data: bytes, expected: tuple[int, int] | None
+) -> None:
     assert channels.terminal_size(data) == expected

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery import cron
 
 
-def test_a_schedule_says_what_may_come_in_each_field() -> None:
+def test_fields_expand_to_their_allowed_values() -> None:
     found = cron.parse("*/20 9-11,17 1 JAN,jul mon-FRI")
     assert found.minutes == {0, 20, 40}
     assert found.hours == {9, 10, 11, 17}
@@ -16,11 +16,11 @@ def test_a_schedule_says_what_may_come_in_each_field() -> None:
     assert found.weekdays == {1, 2, 3, 4, 5}
 
 
-def test_a_step_behind_one_number_goes_on_to_the_end() -> None:
+def test_step_after_a_single_number_runs_to_the_maximum() -> None:
     assert cron.parse("50/5 * * * *").minutes == {50, 55}
 
 
-def test_descriptors_stand_for_fields_or_for_a_duration() -> None:
+def test_descriptors_expand_to_fields_or_a_duration() -> None:
     assert cron.parse("@weekly") == cron.parse("0 0 * * 0")
     assert cron.parse("@every 90s").every_ns == 90 * 10**9
 
@@ -44,6 +44,6 @@ def test_descriptors_stand_for_fields_or_for_a_duration() -> None:
         ("*/-1 * * * *", "negative number (-1) not allowed: -1"),
     ],
 )
-def test_what_is_wrong_with_a_schedule_is_said_in_cron_s_words(text: str, message: str) -> None:
+def test_invalid_schedule_has_robfig_cron_error_message(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=f"^{re.escape(message)}$"):
         cron.parse(text)

@@ -36,18 +36,18 @@ def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
         ("@monthly", "2012-12-31T23:59:59", "2013-01-01T00:00"),
     ],
 )
-def test_the_next_time(schedule: str, after: str, expected: str) -> None:
+def test_next_time_matches_the_schedule(schedule: str, after: str, expected: str) -> None:
     moment = datetime.fromisoformat(after).replace(tzinfo=UTC)
     wanted = datetime.fromisoformat(expected).replace(tzinfo=UTC)
     assert next_time(cron.parse(schedule), moment) == wanted
 
 
-def test_what_never_comes() -> None:
+def test_impossible_date_has_no_next_time() -> None:
     never = cron.parse("0 0 31 2,4 *")
     assert next_time(never, datetime(2026, 1, 1, tzinfo=UTC)) is None
 
 
-def test_a_time_that_the_clock_skips_does_not_come() -> None:
+def test_time_skipped_by_dst_does_not_fire() -> None:
     new_york = "America/New_York"
     nightly = times("30 2 * * *", "2012-03-10T12:00-05:00", new_york, 2)
     assert nightly == ["2012-03-12T02:30-04:00", "2012-03-13T02:30-04:00"]
@@ -55,7 +55,7 @@ def test_a_time_that_the_clock_skips_does_not_come() -> None:
     assert hourly == ["2012-03-11T01:00-05:00", "2012-03-11T03:00-04:00", "2012-03-11T04:00-04:00"]
 
 
-def test_a_time_that_the_clock_shows_twice_comes_twice() -> None:
+def test_time_repeated_by_dst_fires_twice() -> None:
     found = times("30 1 * * *", "2012-11-04T00:00-04:00", "America/New_York", 3)
     assert found == ["2012-11-04T01:30-04:00", "2012-11-04T01:30-05:00", "2012-11-05T01:30-05:00"]
 
@@ -67,13 +67,13 @@ def test_a_time_that_the_clock_shows_twice_comes_twice() -> None:
         ("Asia/Beirut", "2022-03-26T12:00+02:00", "2022-03-27", "2022-03-28"),
     ],
 )
-def test_a_day_without_midnight_has_its_other_hours(
+def test_day_without_midnight_still_fires_at_other_hours(
     zone: str, before: str, day: str, after: str
 ) -> None:
     assert times("0 9 * * Sun", before, zone)[0].startswith(f"{day}T09:00")
     assert times("0 0 * * *", before, zone)[0].startswith(f"{after}T00:00")
 
 
-def test_half_an_hour_ahead() -> None:
+def test_time_zone_with_a_half_hour_offset() -> None:
     found = times("0 9 * * *", "2026-01-01T00:00+00:00", "Asia/Kolkata")
     assert found == ["2026-01-01T09:00+05:30"]

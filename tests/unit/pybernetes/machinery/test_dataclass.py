@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.machinery import dataclass as ours
 
-MAKERS = pytest.mark.parametrize("make", [ours.dataclass, dataclasses.dataclass])
+DECORATORS = pytest.mark.parametrize("decorator", [ours.dataclass, dataclasses.dataclass])
 
 
 @ours.dataclass(frozen=True, slots=True)
@@ -22,8 +22,8 @@ class Point:
     names: list[str] = dataclasses.field(default_factory=list)
 
 
-def written(make: Any, **options: bool) -> Any:
-    @make(**options)
+def define_class(decorator: Any, **options: bool) -> Any:
+    @decorator(**options)
     class Written:
         kind: ClassVar[str] = "Written"
         first: int
@@ -38,10 +38,10 @@ def written(make: Any, **options: bool) -> Any:
     return Written
 
 
-def said(act: Any) -> str:
+def outcome(call: Any) -> str:
     """Return the repr of a call's result, or a description of its error."""
     try:
-        return repr(act())
+        return repr(call())
     except (TypeError, AttributeError) as error:
         return type(error).__name__ + (str(error) if isinstance(error, TypeError) else "")
 
@@ -50,41 +50,41 @@ def said(act: Any) -> str:
 @pytest.mark.parametrize("slots", [True, False])
 @pytest.mark.parametrize("kw_only", [True, False])
 @pytest.mark.parametrize("eq", [True, False])
-def test_all_that_can_be_asked_of_one_is_answered_alike(
+def test_behavior_matches_the_standard_library_for_all_options(
     frozen: bool, slots: bool, kw_only: bool, eq: bool
 ) -> None:
-    def answers(make: Any) -> list[str]:
-        cls = written(make, frozen=frozen, slots=slots, kw_only=kw_only, eq=eq)
-        one = cls(first=1)
+    def outcomes(decorator: Any) -> list[str]:
+        cls = define_class(decorator, frozen=frozen, slots=slots, kw_only=kw_only, eq=eq)
+        instance = cls(first=1)
         return [
-            repr(one),
+            repr(instance),
             repr(cls(first=1, second="c", third=[3])),
-            said(lambda: cls(1, "c")),
-            said(cls),
-            said(lambda: cls(first=1, fourth=4)),
-            said(lambda: one == cls(first=1)),
-            said(lambda: one == cls(first=2)),
-            said(lambda: one == 1),
-            said(lambda: one == cls(first=1, uncompared=0)),
-            said(lambda: one == cls(first=1, unhashed=0)),
-            said(lambda: one == cls(first=1, unshown=0)),
-            said(lambda: (one.counted, one.collected)),
-            said(lambda: hash(one) == hash(cls(first=1))),
-            said(lambda: setattr(one, "first", 2)),
-            said(lambda: delattr(one, "second")),
-            said(lambda: dataclasses.replace(one, first=5)),
-            said(lambda: dataclasses.asdict(one)),
-            said(lambda: copy.deepcopy(one)),
-            said(lambda: cls.__match_args__),
-            said(lambda: list(inspect.signature(cls).parameters)),
-            said(lambda: hasattr(one, "__dict__")),
+            outcome(lambda: cls(1, "c")),
+            outcome(cls),
+            outcome(lambda: cls(first=1, fourth=4)),
+            outcome(lambda: instance == cls(first=1)),
+            outcome(lambda: instance == cls(first=2)),
+            outcome(lambda: instance == 1),
+            outcome(lambda: instance == cls(first=1, uncompared=0)),
+            outcome(lambda: instance == cls(first=1, unhashed=0)),
+            outcome(lambda: instance == cls(first=1, unshown=0)),
+            outcome(lambda: (instance.counted, instance.collected)),
+            outcome(lambda: hash(instance) == hash(cls(first=1))),
+            outcome(lambda: setattr(instance, "first", 2)),
+            outcome(lambda: delattr(instance, "second")),
+            outcome(lambda: dataclasses.replace(instance, first=5)),
+            outcome(lambda: dataclasses.asdict(instance)),
+            outcome(lambda: copy.deepcopy(instance)),
+            outcome(lambda: cls.__match_args__),
+            outcome(lambda: list(inspect.signature(cls).parameters)),
+            outcome(lambda: hasattr(instance, "__dict__")),
         ]
 
-    assert answers(ours.dataclass) == answers(dataclasses.dataclass)
+    assert outcomes(ours.dataclass) == outcomes(dataclasses.dataclass)
 
 
-@MAKERS
-def test_what_a_class_defines_itself_stays(make: Any) -> None:
+@DECORATORS
+def test_explicitly_defined_methods_are_kept(make: Any) -> None:
     @make(frozen=True)
     class Word:
         text: str
@@ -106,8 +106,8 @@ def test_what_a_class_defines_itself_stays(make: Any) -> None:
     assert hash(Word("A")) == 7
 
 
-@MAKERS
-def test_a_subclass_adds_its_fields_behind(make: Any) -> None:
+@DECORATORS
+def test_subclass_fields_follow_inherited_fields(make: Any) -> None:
     @make(slots=True)
     class Base:
         a: int
@@ -118,18 +118,18 @@ def test_a_subclass_adds_its_fields_behind(make: Any) -> None:
         c: int = 3
         later: int = dataclasses.field(init=False)
 
-    more = More(1, c=4)
-    assert (more.a, more.b, more.c) == (1, 2, 4)
-    assert not hasattr(more, "later")
-    assert more != Base(1, 2)
+    derived = More(1, c=4)
+    assert (derived.a, derived.b, derived.c) == (1, 2, 4)
+    assert not hasattr(derived, "later")
+    assert derived != Base(1, 2)
 
 
-def test_one_that_is_frozen_can_be_pickled() -> None:
+def test_frozen_instance_can_be_pickled() -> None:
     point = Point(1, names=["a"])
     assert pickle.loads(pickle.dumps(point)) == point
 
 
-def test_one_that_contains_itself_can_be_shown() -> None:
+def test_repr_handles_recursion() -> None:
     names: list[Any] = []
     names.append(Point(1, names=names))
     assert repr(names[0]) == "Point(x=1, y=2, names=[...])"

@@ -20,7 +20,7 @@ from pybernetes.machinery import durations
         ("7ns", 7, "7ns"),
     ],
 )
-def test_durations_are_read_and_spelled_as_go_does(
+def test_durations_are_parsed_and_formatted_like_go(
     text: str, nanoseconds: int, canonical: str
 ) -> None:
     assert durations.parse(text) == nanoseconds
@@ -37,7 +37,7 @@ def test_durations_are_read_and_spelled_as_go_does(
         ("1h ", 'unknown unit "h " in duration "1h "'),
     ],
 )
-def test_what_is_no_duration_is_refused_in_the_words_of_go(text: str, why: str) -> None:
+def test_invalid_duration_has_go_error_message(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=f"^time: {why}"):
         durations.parse(text)
 

@@ -7,7 +7,7 @@ PODS = Resource("", "v1", "Pod", "pods", True)
 BAD_REPLICAS = Cause("spec.replicas", "FieldValueInvalid", "Invalid value: -1: must be >= 0")
 
 
-def test_an_invalid_object_is_named_with_its_kind_group_and_the_field() -> None:
+def test_invalid_error_names_kind_group_and_field() -> None:
     error = errors.invalid(DEPLOYMENTS, "web", [BAD_REPLICAS])
     assert str(error) == (
         'Deployment.apps "web" is invalid: spec.replicas: Invalid value: -1: must be >= 0'
@@ -42,7 +42,7 @@ def test_several_causes_are_listed_in_brackets() -> None:
     )
 
 
-def test_a_status_returns_as_the_error_it_came_from() -> None:
+def test_errors_round_trip_through_status() -> None:
     for error in (
         errors.not_found(PODS, "web"),
         errors.conflict(DEPLOYMENTS, "web", "stale"),

@@ -51,12 +51,12 @@ def test_a_json_patch_edits_by_path_and_leaves_the_original() -> None:
         {"op": "add"},
     ],
 )
-def test_a_json_patch_that_does_not_fit_is_invalid(operation: object) -> None:
+def test_inapplicable_json_patch_is_invalid(operation: object) -> None:
     with pytest.raises(Invalid):
         patch.apply_json_patch(OBJECT, [operation])
 
 
-def test_a_json_patch_may_do_what_the_rfc_does_not_have() -> None:
+def test_json_patch_is_more_lenient_than_the_rfc() -> None:
     operations = [
         {"op": "replace", "path": "/spec/new", "value": 1},
         {"op": "add", "path": "/spec/null"},
@@ -70,12 +70,12 @@ def test_a_json_patch_may_do_what_the_rfc_does_not_have() -> None:
     assert spec == {"new": 1, "null": None, "none": None, "list": [2, 8, 9]}
 
 
-def test_a_merge_patch_takes_nulls_out_of_lists_too() -> None:
+def test_merge_patch_drops_nulls_from_objects_in_lists() -> None:
     assert patch.merge({"a": [1]}, {"a": [{"b": None}, None]}) == {"a": [{}, None]}
     assert patch.merge({"a": {}}, {"a": [{"b": None}]}) == {"a": [{"b": None}]}
 
 
-def test_a_json_patch_has_so_many_operations() -> None:
+def test_json_patch_operation_count_is_limited() -> None:
     operations = [{"op": "test", "path": "/x"}] * (patch.OPERATIONS_MAX + 1)
     with pytest.raises(RequestEntityTooLarge, match="maximum operations in a JSON patch is 10000"):
         patch.apply_json_patch(OBJECT, operations)
@@ -87,7 +87,7 @@ def test_a_malformed_json_patch_is_a_bad_request(operations: object) -> None:
         patch.apply_json_patch(OBJECT, operations)
 
 
-def test_a_condition_keeps_its_transition_time_while_its_status_lasts() -> None:
+def test_transition_time_changes_only_with_the_condition_status() -> None:
     start = datetime(2026, 1, 1, tzinfo=UTC)
     later = start + timedelta(minutes=1)
     first = conditions.put(None, "Ready", "False", now=start, reason="Starting")
@@ -101,7 +101,7 @@ def test_a_condition_keeps_its_transition_time_while_its_status_lasts() -> None:
     assert conditions.is_true(changed, "Ready")
 
 
-def test_names_are_refused_in_kubernetes_words() -> None:
+def test_invalid_names_have_kubernetes_error_messages() -> None:
     assert names.dns1123_subdomain("web.example-1") == ()
     assert names.dns1123_subdomain("Web") == (
         "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' "
@@ -118,7 +118,7 @@ def test_names_are_refused_in_kubernetes_words() -> None:
     assert names.generated("x" * 70, "abcde") == "x" * 58 + "abcde"
 
 
-def test_copies_of_copies_are_bounded() -> None:
+def test_json_patch_copy_size_is_limited() -> None:
     bomb = [{"op": "copy", "from": "/a", "path": "/a/-"}] * 64
     with pytest.raises(Invalid):
         patch.apply_json_patch({"a": ["x"]}, bomb)

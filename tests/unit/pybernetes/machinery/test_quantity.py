@@ -40,18 +40,18 @@ def test_quantities_are_stored_in_their_canonical_form(written: str, canonical: 
 
 
 @pytest.mark.parametrize("written", ["1.500", "+1", "007", "1E3", "1200e0", "5.", "03Ki"])
-def test_what_looks_canonical_to_kubernetes_stays_as_it_is_written(written: str) -> None:
+def test_text_accepted_as_canonical_by_kubernetes_is_unchanged(written: str) -> None:
     assert quantity.canonical(written) == written
 
 
 @pytest.mark.parametrize("written", ["", "1.5.2", "1GiB", "1 Gi", "0x10", "1,5", "aoeu", "٣", " 1"])
-def test_what_is_no_quantity_is_refused(written: str) -> None:
+def test_malformed_quantity_is_rejected(written: str) -> None:
     with pytest.raises(ValueError, match="quantities must match the regular expression"):
         quantity.parse(written)
 
 
 @pytest.mark.parametrize("written", ["1mi", "--1", "1e", "1m5", "1i", "3.01e-"])
-def test_an_unknown_suffix_is_named_as_the_fault(written: str) -> None:
+def test_unknown_suffix_has_its_own_error(written: str) -> None:
     with pytest.raises(ValueError, match="unable to parse quantity's suffix"):
         quantity.parse(written)
 

@@ -11,13 +11,13 @@ from pybernetes.machinery.quota import CLAIMS, PODS, SERVICES
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 
 
-def container(name: str = "c", **more: Any) -> dict[str, Any]:
-    return {"name": name, **more}
+def container(name: str = "c", **extra: Any) -> dict[str, Any]:
+    return {"name": name, **extra}
 
 
-def asks(cpu: str, limit: str = "", **more: Any) -> dict[str, Any]:
+def cpu_container(cpu: str, limit: str = "", **extra: Any) -> dict[str, Any]:
     resources = {"requests": {"cpu": cpu}, "limits": {"cpu": limit} if limit else {}}
-    return container(f"c{cpu}", resources=resources, **more)
+    return container(f"c{cpu}", resources=resources, **extra)
 
 
 def pod(*containers: dict[str, Any], status: dict[str, Any] | None = None, **spec: Any) -> Any:
@@ -42,15 +42,15 @@ def pod(*containers: dict[str, Any], status: dict[str, Any] | None = None, **spe
         ("nonsense", None),
     ],
 )
-def test_each_name_is_about_one_resource(name: str, which: quota.GroupResource | None) -> None:
+def test_quota_key_maps_to_its_resource(name: str, which: quota.GroupResource | None) -> None:
     assert quota.tracked_by(name) == which
 
 
-def test_a_pod_takes_the_most_that_runs_at_one_time() -> None:
+def test_pod_usage_is_the_peak_of_its_containers_plus_overhead() -> None:
     found = pod(
-        asks("100m", "1"),
-        asks("200m"),
-        initContainers=[asks("50m", restartPolicy="Always"), asks("600m")],
+        cpu_container("100m", "1"),
+        cpu_container("200m"),
+        initContainers=[cpu_container("50m", restartPolicy="Always"), cpu_container("600m")],
         overhead={"cpu": "10m"},
     )
     assert quota.usage(PODS, found, NOW) == {
@@ -62,35 +62,35 @@ def test_a_pod_takes_the_most_that_runs_at_one_time() -> None:
     }
 
 
-def test_amounts_keep_their_spelling() -> None:
+def test_sums_keep_the_quantity_suffix() -> None:
     memory = {"memory": "128Mi", "example.com/gpu": "1"}
     one = container(resources={"requests": memory})
-    taken = quota.usage(PODS, pod(one, {**one, "name": "d"}), NOW)
-    assert taken["requests.memory"] == "256Mi"
-    assert taken["requests.example.com/gpu"] == "2"
+    used = quota.usage(PODS, pod(one, {**one, "name": "d"}), NOW)
+    assert used["requests.memory"] == "256Mi"
+    assert used["requests.example.com/gpu"] == "2"
 
 
 def test_the_larger_size_counts_while_a_container_is_resized() -> None:
     running = {"name": "c1", "resources": {"requests": {"cpu": "3"}}, "allocatedResources": {}}
     status: dict[str, Any] = {"containerStatuses": [running]}
-    assert quota.usage(PODS, pod(asks("1"), status=status), NOW)["cpu"] == "3"
-    refused = {"type": "PodResizePending", "status": "True", "reason": "Infeasible"}
-    status["conditions"] = [refused]
+    assert quota.usage(PODS, pod(cpu_container("1"), status=status), NOW)["cpu"] == "3"
+    infeasible = {"type": "PodResizePending", "status": "True", "reason": "Infeasible"}
+    status["conditions"] = [infeasible]
     running["resources"] = {"requests": {"cpu": "500m"}}
-    assert quota.usage(PODS, pod(asks("1"), status=status), NOW)["cpu"] == "500m"
+    assert quota.usage(PODS, pod(cpu_container("1"), status=status), NOW)["cpu"] == "500m"
 
 
-def test_a_pod_that_has_ended_or_should_have_is_only_an_object() -> None:
+def test_terminal_or_overdue_pod_counts_only_as_an_object() -> None:
     only = {"count/pods": "1"}
     assert quota.usage(PODS, pod(status={"phase": "Failed"}), NOW) == only
-    going = pod()
-    going["metadata"] = {
+    terminating = pod()
+    terminating["metadata"] = {
         "deletionTimestamp": "2026-01-01T11:59:50Z",
         "deletionGracePeriodSeconds": 20,
     }
-    assert "pods" in quota.usage(PODS, going, NOW)
-    going["metadata"]["deletionGracePeriodSeconds"] = 5
-    assert quota.usage(PODS, going, NOW) == only
+    assert "pods" in quota.usage(PODS, terminating, NOW)
+    terminating["metadata"]["deletionGracePeriodSeconds"] = 5
+    assert quota.usage(PODS, terminating, NOW) == only
 
 
 @pytest.mark.parametrize(
@@ -102,14 +102,16 @@ def test_a_pod_that_has_ended_or_should_have_is_only_an_object() -> None:
         ({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}, "1", "1"),
     ],
 )
-def test_services_take_ports_of_nodes(spec: dict[str, Any], on_nodes: str, balancers: str) -> None:
+def test_service_usage_counts_node_ports_and_load_balancers(
+    spec: dict[str, Any], on_nodes: str, balancers: str
+) -> None:
     ports = [{"port": 80, "nodePort": 30080}, {"port": 81}]
-    taken = quota.usage(SERVICES, {"metadata": {}, "spec": {**spec, "ports": ports}}, NOW)
-    assert (taken["services.nodeports"], taken["services.loadbalancers"]) == (on_nodes, balancers)
-    assert taken["services"] == taken["count/services"] == "1"
+    used = quota.usage(SERVICES, {"metadata": {}, "spec": {**spec, "ports": ports}}, NOW)
+    assert (used["services.nodeports"], used["services.loadbalancers"]) == (on_nodes, balancers)
+    assert used["services"] == used["count/services"] == "1"
 
 
-def test_claims_take_storage_of_their_class() -> None:
+def test_pvc_usage_is_charged_to_its_storage_class() -> None:
     spec = {"storageClassName": "gold", "resources": {"requests": {"storage": "1Gi"}}}
     claim = {"metadata": {}, "spec": spec, "status": {"allocatedResources": {"storage": "2Gi"}}}
     assert quota.usage(CLAIMS, claim, NOW) == {
@@ -121,10 +123,10 @@ def test_claims_take_storage_of_their_class() -> None:
     }
 
 
-def test_device_claims_take_the_most_that_they_may_get() -> None:
+def test_resource_claim_usage_counts_the_largest_alternative() -> None:
     exactly = {"deviceClassName": "gold", "allocationMode": "ExactCount", "count": 2}
-    ways = [{**exactly, "count": 3}, {"deviceClassName": "tin", "allocationMode": "All"}]
-    requests = [{"exactly": exactly}, {"firstAvailable": [*ways, exactly]}]
+    alternatives = [{**exactly, "count": 3}, {"deviceClassName": "tin", "allocationMode": "All"}]
+    requests = [{"exactly": exactly}, {"firstAvailable": [*alternatives, exactly]}]
     claim = {"metadata": {}, "spec": {"devices": {"requests": requests}}}
     assert quota.usage(quota.DEVICE_CLAIMS, claim, NOW) == {
         "count/resourceclaims.resource.k8s.io": "1",
@@ -135,9 +137,9 @@ def test_device_claims_take_the_most_that_they_may_get() -> None:
 
 BEST_EFFORT = pod(status={"qosClass": "BestEffort"})
 BURSTABLE = pod(status={"qosClass": "Burstable"})
-SHORT = pod(activeDeadlineSeconds=5)
-URGENT = pod(priorityClassName="high")
-CURIOUS = pod(
+WITH_DEADLINE = pod(activeDeadlineSeconds=5)
+HIGH_PRIORITY = pod(priorityClassName="high")
+CROSS_NAMESPACE = pod(
     affinity={
         "podAntiAffinity": {
             "preferredDuringSchedulingIgnoredDuringExecution": [
@@ -153,13 +155,13 @@ CURIOUS = pod(
     [
         ("BestEffort", BEST_EFFORT, BURSTABLE),
         ("NotBestEffort", BURSTABLE, BEST_EFFORT),
-        ("Terminating", SHORT, URGENT),
-        ("NotTerminating", URGENT, SHORT),
-        ("PriorityClass", URGENT, SHORT),
-        ("CrossNamespacePodAffinity", CURIOUS, URGENT),
+        ("Terminating", WITH_DEADLINE, HIGH_PRIORITY),
+        ("NotTerminating", HIGH_PRIORITY, WITH_DEADLINE),
+        ("PriorityClass", HIGH_PRIORITY, WITH_DEADLINE),
+        ("CrossNamespacePodAffinity", CROSS_NAMESPACE, HIGH_PRIORITY),
     ],
 )
-def test_scopes_choose_pods(scope: str, inside: Any, outside: Any) -> None:
+def test_scopes_select_pods(scope: str, inside: Any, outside: Any) -> None:
     spec = {"scopes": [scope]}
     assert quota.is_in_scope(spec, PODS, inside)
     assert quota.is_in_scope(spec, PODS, quota.scope_part(inside))
@@ -176,7 +178,7 @@ def test_scopes_choose_pods(scope: str, inside: Any, outside: Any) -> None:
         ("DoesNotExist", [], [""]),
     ],
 )
-def test_priority_classes_are_chosen_by_name(
+def test_priority_class_scope_selects_by_name(
     operator: str, values: list[str], classes: list[str]
 ) -> None:
     term = {"scopeName": "PriorityClass", "operator": operator, "values": values}
@@ -185,9 +187,9 @@ def test_priority_classes_are_chosen_by_name(
     assert [name for name in pods if quota.is_in_scope(spec, PODS, pods[name])] == classes
 
 
-def test_claims_are_chosen_by_the_attributes_that_they_have_or_get() -> None:
+def test_volume_attributes_class_scope_matches_current_or_target() -> None:
     term = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["fast"]}
     spec = {"scopeSelector": {"matchExpressions": [term]}}
-    moving = {"modifyVolumeStatus": {"targetVolumeAttributesClassName": "fast"}}
-    assert quota.is_in_scope(spec, CLAIMS, {"spec": {}, "status": moving})
+    modifying = {"modifyVolumeStatus": {"targetVolumeAttributesClassName": "fast"}}
+    assert quota.is_in_scope(spec, CLAIMS, {"spec": {}, "status": modifying})
     assert not quota.is_in_scope(spec, CLAIMS, {"spec": {"volumeAttributesClassName": "slow"}})

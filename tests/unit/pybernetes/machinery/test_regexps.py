@@ -23,7 +23,7 @@ from pybernetes.machinery import regexps
         (r"^\\Z$", r"\Z", True),
     ],
 )
-def test_a_pattern_means_what_it_means_in_go(pattern: str, text: str, matches: bool) -> None:
+def test_patterns_match_as_in_go(pattern: str, text: str, matches: bool) -> None:
     assert (regexps.compile(pattern).search(text) is not None) is matches
 
 
@@ -43,11 +43,11 @@ def test_a_pattern_means_what_it_means_in_go(pattern: str, text: str, matches: b
         ("a\\", "trailing backslash at end of expression: ``"),
     ],
 )
-def test_what_go_does_not_take_is_refused_in_its_words(pattern: str, why: str) -> None:
-    with pytest.raises(regexps.RegexpError) as refused:
+def test_invalid_pattern_has_go_error_message(pattern: str, why: str) -> None:
+    with pytest.raises(regexps.RegexpError) as raised:
         regexps.compile(pattern)
-    assert str(refused.value) == f"error parsing regexp: {why}"
+    assert str(raised.value) == f"error parsing regexp: {why}"
 
 
-def test_no_pattern_takes_long() -> None:
+def test_matching_has_no_catastrophic_backtracking() -> None:
     assert regexps.compile("^(a+)+$").search("a" * 50_000 + "b") is None

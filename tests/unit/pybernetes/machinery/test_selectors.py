@@ -36,7 +36,7 @@ def test_malformed_label_selectors_are_bad_requests(text: str) -> None:
         labels.parse(text)
 
 
-def test_a_label_selector_object_prints_like_its_text() -> None:
+def test_label_selector_object_formats_as_selector_text() -> None:
     selector = labels.from_label_selector(
         {
             "matchLabels": {"app": "web"},

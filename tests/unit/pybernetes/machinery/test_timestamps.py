@@ -10,7 +10,7 @@ SECONDS = "2006-01-02T15:04:05Z07:00"
 MICROSECONDS = "2006-01-02T15:04:05.000000Z07:00"
 
 
-def test_times_are_spelled_in_utc_to_the_second_or_microsecond() -> None:
+def test_times_are_formatted_in_utc_to_the_second_or_microsecond() -> None:
     moment = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=timezone(timedelta(hours=2)))
     assert timestamps.format(moment) == "2026-01-02T01:04:05Z"
     assert timestamps.format_micro(moment) == "2026-01-02T01:04:05.678901Z"
@@ -26,12 +26,12 @@ def test_times_are_spelled_in_utc_to_the_second_or_microsecond() -> None:
         "2026-01-02T1:04:05.678901Z",
     ],
 )
-def test_zones_commas_and_short_hours_are_understood(text: str) -> None:
+def test_offsets_commas_and_single_digit_hours_are_parsed(text: str) -> None:
     moment = datetime(2026, 1, 2, 1, 4, 5, 678901, tzinfo=UTC)
     assert timestamps.parse(text) == timestamps.parse_micro(text) == moment
 
 
-def test_a_time_of_seconds_may_have_any_fraction() -> None:
+def test_time_accepts_any_fraction() -> None:
     moment = datetime(2026, 1, 2, 1, 4, 5, tzinfo=UTC)
     assert timestamps.parse("2026-01-02T01:04:05Z") == moment
     half = moment + timedelta(seconds=0.5)
@@ -47,10 +47,10 @@ def test_a_time_of_seconds_may_have_any_fraction() -> None:
         ("2026-01-02T01:04:05.678901234Z", "Z07:00", "234Z"),
     ],
 )
-def test_a_time_of_microseconds_has_six_decimals(text: str, element: str, rest: str) -> None:
-    with pytest.raises(ValueError, match="parsing time") as refused:
+def test_micro_time_requires_six_decimals(text: str, element: str, rest: str) -> None:
+    with pytest.raises(ValueError, match="parsing time") as raised:
         timestamps.parse_micro(text)
-    assert str(refused.value) == (
+    assert str(raised.value) == (
         f'parsing time "{text}" as "{MICROSECONDS}": cannot parse "{rest}" as "{element}"'
     )
 
@@ -72,11 +72,11 @@ def test_a_time_of_microseconds_has_six_decimals(text: str, element: str, rest: 
         ("9999-12-31T23:59:59-01:00", ": year out of range"),
     ],
 )
-def test_what_is_no_time_is_refused_in_the_words_of_go(text: str, why: str) -> None:
-    with pytest.raises(ValueError, match="parsing time") as refused:
+def test_invalid_time_has_go_error_message(text: str, why: str) -> None:
+    with pytest.raises(ValueError, match="parsing time") as raised:
         timestamps.parse(text)
-    assert str(refused.value) == f'parsing time "{text}"{why}'
+    assert str(raised.value) == f'parsing time "{text}"{why}'
 
 
-def test_strange_characters_are_quoted_as_bytes() -> None:
+def test_non_ascii_and_control_characters_are_quoted_as_bytes() -> None:
     assert timestamps.quoted('a"\\é\n') == r'"a\"\\\xc3\xa9\x0a"'
