@@ -34,7 +34,7 @@ _BUILD_LABELS = (
 
 
 class ApiServerMetrics:
-    """The figures of one API server, read when asked for."""
+    """The metrics of one API server, collected on demand."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class ApiServerMetrics:
         definitions: Definitions,
     ) -> None:
         self.outages: Counter[tuple[str, str]] = Counter()
-        """For the aggregator to count in."""
+        """APIService outages by name and reason, counted by the aggregator."""
         self._callers = callers
         self._definitions = definitions
         self._recorder = recorder
@@ -61,7 +61,6 @@ class ApiServerMetrics:
         self._flow_control = flow_control
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield every metric."""
         yield from self._requests()
         yield from self._load()
         yield from self._storage()
@@ -91,7 +90,7 @@ class ApiServerMetrics:
         )
 
     def _apiservices(self) -> "Iterator[tuple[tuple[str], int]]":
-        """Yield the name of each APIService, and whether something is wrong with it."""
+        """Yield each APIService's name, with 1 if it is unavailable."""
         found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         for entry in found:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1

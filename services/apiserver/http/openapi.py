@@ -27,34 +27,34 @@ from .negotiate import accepted
 from .static_documents import Document
 
 KEPT_FOR = timedelta(days=365)
-"""How long a client may keep what it asked for by its hash."""
+"""How long a client may cache a document requested by its hash."""
 
 _ANY = ("*/*", "application/*", JSON_TYPE)
 
 
 class OpenApi:
-    """The documents of all that is served."""
+    """The OpenAPI documents of all served resources."""
 
     def __init__(
         self, served: ServedResources, clock: Clock, others: Callable[[], Mapping[str, str]]
     ) -> None:
-        """`others` tells where schemas of other servers are, by the root that they describe."""
+        """`external` returns the schema URLs of extension API servers, by root path."""
         self._served = served
         self._others = others
         self._scheme = served.scheme
         self._clock = clock
         self._added: dict[str, _Document] = {}
-        """By the root that they describe: groups and versions with custom resources."""
+        """Documents of group versions with custom resources, by root path."""
         self._with_others: tuple[_Document, Mapping[str, Json], _Document] | None = None
-        """Our own document, those of others, and what they make together."""
+        """Cache of our document, the extension servers' documents, and their merge."""
         served.custom.listeners.append(self._heard)
 
     def forget_index(self) -> None:
-        """Make the list of all documents anew: other servers have changed theirs."""
+        """Invalidate the v3 index after an extension API server's schemas changed."""
         vars(self).pop("_index", None)
 
     def _heard(self, before: Definition | None, after: Definition | None) -> None:
-        """Forget what was said of a definition, and of everything at once."""
+        """Invalidate a changed CRD's documents and the combined documents."""
         for name in ("_whole", "_index", "_parts"):
             vars(self).pop(name, None)
         for definition in (before, after):
@@ -67,7 +67,7 @@ class OpenApi:
     ) -> Response | None:
         """Return the document at `/openapi/<parts>`; None if there is none.
 
-        `swaggers` are what other servers have at `/openapi/v2`, by the root that they describe.
+        `swaggers` are the `/openapi/v2` documents of extension API servers, by root path.
         """
         match parts:
             case ["v2"]:
@@ -82,7 +82,7 @@ class OpenApi:
         return None
 
     def _merged(self, swaggers: Mapping[str, Json]) -> "_Document":
-        """Return what describes everything at once; made when something in it has changed."""
+        """Return the merged OpenAPI v2 document, rebuilt when any input changes."""
         if not swaggers:
             return self._whole
         if self._with_others is None or self._with_others[:2] != (self._whole, swaggers):
@@ -103,7 +103,7 @@ class OpenApi:
         if digest != found.json.digest:
             where = f"/openapi/v3/{name}?hash={found.json.digest}"
             return Response(301, b"", JSON_TYPE, (("Location", where),))
-        # The hash names the content: what is fetched by it never changes.
+        # The URL contains the content hash, so the response is immutable.
         answer = wanted.answer(request, Vary="Accept", Cache_Control="public, immutable")
         expires = ("Expires", timestamps.format_http(self._clock.now() + KEPT_FOR))
         return Response(answer.status, answer.body, answer.content_type, (*answer.headers, expires))
@@ -143,7 +143,7 @@ class OpenApi:
 
 
 class _Document:
-    """One document in both of its forms."""
+    """An OpenAPI document in both JSON and protobuf."""
 
     def __init__(self, make: Callable[[], Json], version: str, named: str = "") -> None:
         self._wire_types = openapi_wire.MEDIA_TYPES[version]
@@ -151,7 +151,7 @@ class _Document:
         self.wire = Document(lambda: openapi_wire.encode(make()), self._wire_types[0])
 
     def negotiated(self, request: Request) -> Document:
-        """Return the form that a client likes best. Raises NotAcceptable."""
+        """Return the encoding that the client prefers. Raises NotAcceptable."""
         for media_type, _ in accepted(request.header("accept") or "*/*"):
             if media_type in _ANY:
                 return self.json

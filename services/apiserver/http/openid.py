@@ -1,7 +1,8 @@
 """OIDC discovery and JWKS endpoints, so that others can verify ServiceAccount tokens.
 
-Differs: the keys are by default at the issuer, not at our own address, which may be one that only
-this machine reaches.
+Differs: the JWKS URI defaults to the issuer's URL, not this server's address, which may be
+reachable only from this machine.
+
 Source: Kubernetes pkg/serviceaccount/openidmetadata.go.
 """
 
@@ -18,16 +19,16 @@ _CACHED = ("Cache-Control", "public, max-age=3600")
 
 
 class OpenId:
-    """The issuer's description of itself, and its public keys."""
+    """Serves the issuer's discovery document and public keys."""
 
     def __init__(self, signer: Signer, issuer: str, keys_uri: str = "") -> None:
-        """`keys_uri` is where others find the keys, if that is not at the issuer."""
+        """`keys_uri` overrides the JWKS URI derived from the issuer."""
         self._signer = signer
         self._issuer = issuer
         self._keys_uri = keys_uri or issuer.rstrip("/") + KEYS
 
     def answer(self, request: Request) -> Response | None:
-        """Return a document; None: the path is not ours."""
+        """Return the requested document, or None for any other path."""
         path = request.path.removesuffix("/")
         if path == CONFIGURATION:
             return Response(200, orjson.dumps(self._configuration()), JSON_TYPE, (_CACHED,))

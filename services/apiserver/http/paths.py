@@ -10,7 +10,7 @@ from pybernetes.transport.http.query import Query
 
 _OF_NAMESPACES = ("status", "finalize")
 REMEMBERED_CHARS_MAX = 256
-"""Clients ask for the same paths again and again; longer ones are not worth the memory."""
+"""Longest path that is cached; clients repeat the same short paths."""
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 
@@ -27,11 +27,11 @@ class ResourcePath:
     subresource: str = ""
     rest: str = ""
     is_watch: bool = False
-    """The elder form of a watch: `/api/v1/watch/pods` for `/api/v1/pods?watch=1`."""
+    """The legacy watch path: `/api/v1/watch/pods` for `/api/v1/pods?watch=1`."""
 
 
 def parse(path: str) -> ResourcePath | None:
-    """Return what a path names; None if it is no path of a resource."""
+    """Parse a resource path; None for a non-resource path."""
     return _remembered(path) if len(path) <= REMEMBERED_CHARS_MAX else _parsed(path)
 
 
@@ -61,7 +61,7 @@ _remembered = lru_cache(maxsize=4_000)(_parsed)
 
 
 def verb_of(method: str, path: ResourcePath, query: Query) -> str:
-    """Return the verb of a request, "" for a method that means nothing here."""
+    """Return a request's API verb; "" if the method has none."""
     if method in ("GET", "HEAD"):
         if path.is_watch:
             return "watch"

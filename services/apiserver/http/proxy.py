@@ -1,7 +1,6 @@
 """The proxy subresource: forwards HTTP to a pod, a Service or a node.
 
-The node agent makes the connection, to the pod's address. Only an endpoint that is no pod is
-called directly.
+The node agent connects to the pod's IP. Only endpoints that are not pods are dialed directly.
 """
 
 import asyncio
@@ -26,18 +25,18 @@ log = get_logger("proxy")
 
 PROXY_S = 4 * 3600.0
 HEAD_S = 3600.0
-"""How long an answer may take to begin; many watch or compute for long."""
+"""Timeout for response headers; many backends watch or compute for a long time."""
 
 
 class Proxying:
-    """One request through us."""
+    """One proxied request."""
 
     def __init__(self, upstream: Upstream, nodes: Nodes) -> None:
         self._upstream = upstream
         self._nodes = nodes
 
     async def run(self, opening: Opening) -> None:
-        """Ask, and hand on the answer. Raises ApiError when nobody answers."""
+        """Forward the request and relay the response. Raises ApiError if there is no response."""
         request = opening.request
         target = split_target(request.target).decode("latin-1")
         ours, path, query = self.split(target)
@@ -96,30 +95,30 @@ class Proxying:
             if page is not None:
                 await reply.write(page.finish())
         except (ApiError, Disconnected, ValueError) as error:
-            raise HttpError(502, str(error)) from None  # half is out: the connection breaks
+            raise HttpError(502, str(error)) from None  # response already started: abort
         reply.end()
 
     def split(self, target: str) -> tuple[str, str, str]:
-        """Cut what is asked for into our part, the path behind it, and the query."""
+        """Split a request target into the proxy prefix, the upstream path and the query."""
         return proxying.split_target(target)
 
     def identity(self) -> proxying.Fields:
-        """Return the headers that say who asks."""
+        """Return the headers that identify the user."""
         return []
 
     async def wrapped(self, pipe: Pipe) -> Pipe:
-        """Return the pipe on which HTTP is spoken."""
+        """Wrap the pipe in TLS for an https upstream."""
         return await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe
 
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
-        """Connect to who is asked. Raises Unavailable."""
+        """Connect to the upstream. Raises Unavailable."""
         async with connected(self._upstream, self._nodes) as pipe:
             yield await self.wrapped(pipe)
 
 
 async def _send_body(opening: Opening, pipe: Pipe) -> None:
-    """Hand on the request's body as it comes; an answer may come before all of it is wanted."""
+    """Stream the request body upstream; the response may arrive before it is all sent."""
     body = opening.request.body
     is_chunked = body.declared is None
     with suppress(Disconnected):
@@ -130,7 +129,7 @@ async def _send_body(opening: Opening, pipe: Pipe) -> None:
 
 
 async def _switched(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> None:
-    """Carry bytes both ways after an upgrade until either side ends."""
+    """Copy bytes in both directions after an upgrade, until either side closes."""
     fields = [
         (name, value)
         for name, value in head.fields
@@ -158,7 +157,7 @@ def _unreachable(error: Disconnected) -> Unavailable:
 
 
 def _meant(group: ExceptionGroup) -> Exception:
-    """Return the one error that is an answer."""
+    """Return the first error in the group that maps to a response, or else the group."""
     for each in group.exceptions:
         if isinstance(each, ApiError | HttpError | Disconnected):
             return each

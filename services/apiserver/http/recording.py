@@ -1,7 +1,7 @@
-"""Records request metrics on completion: labels are resolved once, then integers are added to.
+"""Records request metrics on completion: labels are resolved once, then counters increment.
 
-Labels name only what is served: whatever else callers ask for falls together, so that nobody can
-make the figures grow.
+Labels name only served resources; all other requests share one series, so that clients cannot
+increase the cardinality.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/metrics/metrics.go.
 """
@@ -43,14 +43,14 @@ _READING: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _NOWHERE: Final = ResourcePath("", "", "")
 
 PATHS_MAX: Final = 4_000
-"""Paths of reads whose series are remembered."""
+"""Size of the cache of series by GET path."""
 
 Key = tuple[str, str, str, str, str, str, str]
 """The values of LABELS, and of dry_run."""
 
 
 class Series:
-    """The figures of one combination of labels."""
+    """The metrics of one label combination."""
 
     __slots__ = ("codes", "key", "running", "seconds", "sizes", "sli_seconds", "throttled")
 
@@ -68,13 +68,13 @@ class Series:
 
 
 class Recorder:
-    """Every request that is answered, over REST or gRPC."""
+    """Records the metrics of all REST and gRPC requests."""
 
     def __init__(self, resources: ServedResources, now_s: Callable[[], float]) -> None:
-        """Take a clock that never goes back, in seconds."""
+        """`now_s` is a monotonic clock, in seconds."""
         self.now_s = now_s
         self.inflight = {"mutating": 0, "readOnly": 0}
-        """Requests under way that are no streams."""
+        """In-flight requests, excluding streams."""
         self.sli_seconds: dict[tuple[str, ...], Histogram] = {}
         """Latencies without the time in APF queues and admission webhooks, by LABELS."""
         self._series: dict[Key, Series] = {}
@@ -83,15 +83,15 @@ class Recorder:
         resources.custom.listeners.append(lambda before, after: self._reads.clear())
 
     def begin(self, request: http.Request) -> "RestRecording":
-        """Count a request that has come; whoever calls this ends it."""
+        """Start recording a request; the caller must end the recording."""
         return RestRecording(self, request)
 
     def series(self) -> list[Series]:
-        """Return the figures of every combination of labels that was seen."""
+        """Return all series recorded so far."""
         return list(self._series.values())
 
     def of(self, request: http.Request, *, is_stream: bool) -> Series:
-        """Return where a request is counted."""
+        """Return the series for a REST request."""
         if not is_stream and request.method == "GET":
             if (found := self._reads.get(request.path)) is not None:
                 return found
@@ -128,7 +128,7 @@ class Recorder:
         return self._named(verb, named, scope, dry_run)
 
     def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
-        """Return where a gRPC call is counted: with the same request over REST."""
+        """Return the series for a gRPC call, shared with the equivalent REST request."""
         if access.path:
             return self._named(verb, _endpoint(access.path), "", "")
         scope = "resource" if access.name or verb == "POST" else "cluster"
@@ -155,7 +155,7 @@ class Recorder:
 
 
 class Recording:
-    """One request on its way."""
+    """The metrics recording of one in-flight request."""
 
     __slots__ = ("_began_s", "_code", "_kind", "_recorder", "_series")
 
@@ -168,13 +168,13 @@ class Recording:
         recorder.inflight[self._kind] += 1
 
     def _stream(self, series: Series) -> None:
-        """A stream does not count as in flight any more."""
+        """Move the request from the in-flight count to the long-running count."""
         self._recorder.inflight[self._kind] -= 1
         self._code, self._kind, self._series = 200, "", series
         series.running += 1
 
     def end(self) -> None:
-        """Count it. A client that left before there was an answer is counted nowhere."""
+        """Record the request, unless the client disconnected before the response."""
         if self._kind:
             self._recorder.inflight[self._kind] -= 1
         series = self._series
@@ -204,7 +204,7 @@ class RestRecording(Recording):
         self._request = request
 
     def answered(self, answer: Answer) -> None:
-        """Note what will be sent."""
+        """Record the response's status code and size."""
         if not isinstance(answer, Response):
             self._stream(self._recorder.of(self._request, is_stream=True))
             return
@@ -229,18 +229,18 @@ class CallRecording(Recording):
             self.verb = "CONNECT"
 
     def answered(self, code: int) -> None:
-        """Note the status code that REST would have; that of a stream is settled at its start."""
+        """Record the equivalent HTTP status code; a stream's code is fixed when it starts."""
         if self._kind:
             self._code = code
             self._series = self._recorder.of_call(self._access, self.verb, self._dry_run)
 
     def streaming(self) -> None:
-        """Note that a long-running response begins."""
+        """Record the start of a long-running response."""
         verb = "CONNECT" if self._access.subresource else "WATCH"
         self._stream(self._recorder.of_call(self._access, verb, ""))
 
 
 def _endpoint(path: str) -> ResourcePath:
-    """Return the labels of what is no resource: only what we know is named."""
+    """Return the labels of a non-resource path; only known endpoints get a name."""
     top = path.split("/", 2)[1] if "/" in path else ""
     return ResourcePath("", "", "", subresource=f"/{top}" if top in _ENDPOINTS else "")

@@ -31,10 +31,10 @@ from .messages import JSON_TYPE, Response
 from .negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
 
 PRETTY_BYTES_MAX = 4 << 20
-"""Longer answers are for programs."""
+"""Larger responses are not pretty-printed."""
 
 YAML_PIECE = 8
-"""Items of a list written before others get a turn."""
+"""List items rendered before yielding to the event loop."""
 
 _META = "meta.k8s.io"
 _MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -42,7 +42,7 @@ _MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 class Renderer:
-    """Turns objects of one resource into answers of one form."""
+    """Renders objects of one resource in one negotiated format."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Renderer:
         now: Callable[[], datetime],
         strategy: Strategy | None = None,
     ) -> None:
-        """`strategy` has the columns of tables, if they are not the resource's own."""
+        """`strategy` overrides the resource's Table columns."""
         self._served = served
         self._strategy = strategy
         self._form = form
@@ -62,15 +62,15 @@ class Renderer:
 
     @property
     def sends_entries(self) -> bool:
-        """Whether `entry` makes an answer without reading the object's JSON again."""
+        """Whether `entry` can render a response without parsing the object's JSON again."""
         return self._form.media_type == PROTOBUF_TYPE and not self._form.convert
 
     def entry(self, entry: Entry) -> Response:
-        """Return the answer that is an object as caches hold it, in protobuf."""
+        """Render a cache entry as protobuf."""
         return Response(200, protobuf_of(self._served).body(entry), PROTOBUF_TYPE)
 
     def one(self, raw: bytes, status: int = 200) -> Response:
-        """Return the answer that is one object, or a Status."""
+        """Render one object or a Status."""
         match self._form.convert:
             case "":
                 return response(raw, self._form, status)
@@ -86,7 +86,7 @@ class Renderer:
                 )
 
     async def many(self, listed: Listed) -> Response:
-        """Return the answer that is a list; a long one gives others a turn as it is made."""
+        """Render a list, yielding to the event loop during a long one."""
         form = self._form
         if form.convert == TABLE:
             return self._tree(await self._table_of(listed), 200)
@@ -123,7 +123,7 @@ class Renderer:
         }
 
     async def _pieces(self, listed: Listed) -> AsyncIterator[Iterator[bytes]]:
-        """Yield the JSON of a list's objects, and give others a turn between the pieces."""
+        """Yield the JSON of a list's objects by segment, letting other tasks run in between."""
         for number, segment in enumerate(listed.segments):
             if number:
                 await asyncio.sleep(0)
@@ -160,7 +160,7 @@ class Renderer:
         return f"{self._served.resource.api_version} {self._form}"
 
     def error(self, error: ApiError) -> Response:
-        """Return a watch that ends as it begins, with the reason."""
+        """Return a watch response that consists of one ERROR event."""
         return Response(200, self._event("ERROR", error.to_status()), self.stream_type)
 
     def _shown(self, told: WatchItem) -> Json:
@@ -215,7 +215,7 @@ class Renderer:
 
 
 def _with_unparsed_managers(raw: bytes) -> Json:
-    """Return an object whose managedFields can only be serialised: they are half of its bytes."""
+    """Parse an object, leaving managedFields as raw JSON: they are half of its bytes."""
     members = _MEMBERS.decode(raw)
     metadata = {
         name: _unparsed(part) if name == "managedFields" else orjson.loads(memoryview(part))
@@ -242,21 +242,21 @@ def json_list(listed: Listed, served: ResourceType) -> ListBody:
 
 
 async def protobuf_list(listed: Listed, served: ResourceType) -> ListBody:
-    """Return a list in protobuf, which begins with its length: so every object is encoded."""
+    """Return a list in protobuf. Its length prefix requires encoding every object first."""
     encoding: Encoding = protobuf_of(served)
     metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], listed.metadata)
     head = wire.list_head(metadata)
     size = len(head)
     for segment in listed.segments:
         if size > len(head) and not segment.is_measured(encoding):
-            await asyncio.sleep(0)  # a long list: others get a turn
+            await asyncio.sleep(0)  # yield to the event loop in a long list
         size += segment.size(encoding)
     start = wire.envelope_head(served.resource.api_version, served.list_kind, size)
     return ListBody(start + head, listed.segments, encoding, wire.ENVELOPE_TAIL)
 
 
 async def yaml_list(listed: Listed, served: ResourceType) -> bytes:
-    """Return a list as YAML, its items one by one: that takes a millisecond for each."""
+    """Return a list as YAML, item by item, since each takes about a millisecond."""
     encoding = json_items_of(served)
     pieces = ["apiVersion: ", served.resource.api_version, "\nitems:"]
     for entry in listed.items:
@@ -274,9 +274,9 @@ def _yaml(tree: Json) -> str:
 
 
 def response(raw: bytes, form: Form, status: int = 200) -> Response:
-    """Return an answer whose JSON is made already.
+    """Return a response for already encoded JSON.
 
-    What has no message, such as a version, is JSON though protobuf was asked for.
+    A document without a protobuf message, such as the version, falls back to JSON.
     """
     match form.media_type:
         case protobuf.MEDIA_TYPE:
@@ -291,7 +291,7 @@ def response(raw: bytes, form: Form, status: int = 200) -> Response:
 
 
 def refusal(error: ApiError, form: Form) -> Response:
-    """Return the Status that says what is wrong."""
+    """Return the Status response for an error."""
     return response(
         orjson.dumps(error.to_status(), option=orjson.OPT_APPEND_NEWLINE), form, error.http_code
     )

@@ -28,7 +28,7 @@ _VALIDATIONS = ("", "Ignore", "Strict", "Warn")
 
 
 def selectors(query: Query) -> Selectors:
-    """Return which objects a request is about."""
+    """Return a request's label and field selectors."""
     return Selectors(query.text("labelSelector"), query.text("fieldSelector"))
 
 
@@ -55,7 +55,7 @@ def options(request: Request) -> Options:
 
 
 def is_dry(request: Request) -> bool:
-    """Return whether nothing is to be stored. Raises Invalid."""
+    """Return whether the request is a dry run. Raises Invalid."""
     given = [value for value in request.query.all("dryRun") if value]
     if any(value != "All" for value in given):
         cause = checks.not_supported("dryRun", given, ("All",))
@@ -64,7 +64,7 @@ def is_dry(request: Request) -> bool:
 
 
 def deletion(query: Query) -> Json:
-    """Return the options of a deletion that come in its URL."""
+    """Return the DeleteOptions in the query string."""
     given: Json = {}
     if (grace_s := query.number("gracePeriodSeconds")) is not None:
         given["gracePeriodSeconds"] = grace_s

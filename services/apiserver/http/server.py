@@ -45,13 +45,13 @@ if TYPE_CHECKING:
 AUDIT_ID = "Audit-Id"
 
 BODY_BYTES_MAX = 3 << 20
-"""As Kubernetes: what etcd takes, twice over."""
+"""As in Kubernetes: twice etcd's request size limit."""
 
 GZIP_BYTES_MIN = 128 << 10
-"""Smaller answers cost more to deflate than to send."""
+"""Smaller responses cost more to compress than to send."""
 
 JOINED_BYTES_MAX = 256 << 10
-"""A list up to this size is sent in one."""
+"""A list up to this size is sent in a single write."""
 
 LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX)
 
@@ -59,7 +59,7 @@ log = get_logger("http")
 
 
 class HttpServer:
-    """The listeners of REST, and of gRPC when `grpc` takes its streams."""
+    """The REST listeners, which also serve gRPC if `grpc` is given."""
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class HttpServer:
         }
 
     async def start(self) -> None:
-        """Bind and serve. Raises OSError when an address cannot be had."""
+        """Bind and serve. Raises OSError if an address cannot be bound."""
         for address, front in self._fronts.items():
             port = await front.start(address)
             log.info("serving REST", listen=address, port=port, tls=self._is_secure)
@@ -108,7 +108,7 @@ class HttpServer:
                 draining.create_task(front.drain(grace_s), name="http-drain")
 
     async def _serve(self, request: http.Request, reply: Reply) -> None:
-        """Answer one request, and count it."""
+        """Serve one request and record its metrics."""
         recording = self._recorder.begin(request)
         notes = [(AUDIT_ID, self._audit_id(request))]
         said = request_notes.begin() if request.method != "GET" else None
@@ -126,7 +126,7 @@ class HttpServer:
                 self._auditor.end()
 
     def _audit_id(self, request: http.Request) -> str:
-        """Return the id of a request, which its sender may have given it."""
+        """Return the request's audit ID: the client's, or a generated one."""
         given = request.headers.fields.get(b"audit-id")
         if given:
             return given.decode("latin-1")
@@ -134,7 +134,7 @@ class HttpServer:
         return f"{self._audit_prefix}{self._requests:012x}"
 
     async def _answer(self, request: http.Request, notes: Headers) -> Answer:
-        """Return the answer: the boundary at which every error becomes one."""
+        """Handle a request, converting every error into an error response."""
         try:
             return await self._handler.handle(_request(request, notes))
         except ApiError as error:
@@ -220,7 +220,7 @@ async def _whole(request: http.Request, reply: Reply, answer: Response, notes: H
 
 
 def _wants_gzip(request: http.Request, answer: Response) -> bool:
-    """Return whether an answer is to be compressed, and is not yet."""
+    """Return whether the client accepts gzip and the response is not yet compressed."""
     is_plain = all(name != "Content-Encoding" for name, _ in answer.headers)
     return is_plain and accepts_gzip(request.header("accept-encoding"))
 

@@ -11,7 +11,7 @@ from .encodings import accepts_gzip
 from .messages import Headers, Request, Response
 
 GZIP_BYTES_MIN = 1_400
-"""A smaller document fits one packet as it is."""
+"""A smaller document fits in one packet uncompressed."""
 
 _GZIP_LEVEL = 6
 _GZIP_WINDOW = 31  # 15 bits, and gzip's header
@@ -19,38 +19,36 @@ NO_CACHE = ("Cache-Control", "no-cache, private")
 
 
 class Document:
-    """One document in one media type; nothing is made before somebody asks."""
+    """One document in one media type, built on first use."""
 
     def __init__(self, make: Callable[[], bytes], content_type: str, named: str = "") -> None:
-        """Take a name that changes with the content, if there is one before there is content."""
+        """`digest` identifies the content, if it is known without building the document."""
         self._make = make
         self._named = named
         self.content_type = content_type
 
     @cached_property
     def raw(self) -> bytes:
-        """The bytes."""
         return trimmed(self._make())
 
     @cached_property
     def compressed(self) -> bytes:
-        """The bytes, as gzip."""
         return zlib.compress(self.raw, _GZIP_LEVEL, _GZIP_WINDOW)
 
     @cached_property
     def digest(self) -> str:
-        """A name that changes with the content."""
+        """A hash that changes with the content."""
         return self._named or hashlib.sha512(self.raw).hexdigest().upper()
 
     def answer(self, request: Request, **headers: str) -> Response:
-        """Return the answer to a request: 304 to who has it already.
+        """Return the response to a request; 304 if the client's ETag matches.
 
-        `headers` are further ones; `_` stands for a hyphen.
+        `headers` are extra response headers; `_` stands for a hyphen.
         """
         return self.named(self.digest, request, **headers)
 
     def named(self, digest: str, request: Request, **headers: str) -> Response:
-        """Return the answer under another name than that of its own content."""
+        """Return the response with `digest` as its ETag."""
         etag = f'"{digest}"'
         given = {name.replace("_", "-"): value for name, value in headers.items()}
         sent: Headers = [("ETag", etag), *given.items()]
@@ -72,11 +70,10 @@ class DocumentCache:
         self._kept: dict[str, Document] = {}
 
     def clear(self) -> None:
-        """Have all of them made anew."""
         self._kept.clear()
 
     def get(self, name: str, make: Callable[[], bytes], content_type: str) -> Document:
-        """Return a document; the first to ask for it says how it is made."""
+        """Return the cached document, creating it with `make` on first use."""
         found = self._kept.get(name)
         if found is None:
             found = self._kept[name] = Document(make, content_type)
@@ -84,7 +81,7 @@ class DocumentCache:
 
 
 def _is_known(etag: str, if_none_match: str) -> bool:
-    """Return whether a client has what an ETag names. Source: RFC 9110, 13.1.2."""
+    """Return whether If-None-Match matches an ETag. Source: RFC 9110, 13.1.2."""
     if not if_none_match:
         return False
     listed = [one.strip().removeprefix("W/") for one in if_none_match.split(",")]

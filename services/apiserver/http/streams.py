@@ -1,6 +1,6 @@
-"""Routes streaming subresources, and requests for other servers.
+"""Routes streaming subresources, and requests for extension API servers.
 
-What carries a stream is loaded with the first of its kind: a server that starts has none.
+Each streaming module is imported on first use, to keep startup fast.
 
 Source: Kubernetes pkg/registry/core/pod/rest/subresources.go and pkg/registry/core/pod/strategy.go
 (streamLocation).
@@ -38,13 +38,13 @@ CREATED = frozenset({"attach", "exec", "portforward"})
 """Streams that need the verb `create`, whatever the HTTP method."""
 
 KUBELET_PORT = "status.daemonEndpoints.kubeletEndpoint.Port"
-"""Where a node says that its agent listens."""
+"""The Node field with the node agent's port."""
 
 _ENDED = ("Succeeded", "Failed")
 
 
 class Streams:
-    """Answers requests for subresources that stream."""
+    """Serves the streaming subresources."""
 
     def __init__(
         self,
@@ -59,14 +59,14 @@ class Streams:
         self._tls = tls
 
     async def extension(self, group: str, version: str, user: User) -> "Extension | None":
-        """Return the server that answers for a group, if an APIService names one."""
+        """Return the extension API server of a group, if an APIService names one."""
         from .extensions import Extensions
 
         found = Extensions(self._operations, self._nodes, self._rng, self._tls)
         return await found.find(group, version, user)
 
     async def answer(self, target: Target, request: Request) -> Answer:
-        """Return the stream that a request asks for."""
+        """Return the response for a streaming subresource request."""
         if target.subresource == "proxy":
             await self._operations.connect(target, partial(_asked, request.query, request.path))
             return await self._proxy(target, request)
@@ -167,7 +167,7 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
 
 
 def _asked(query: Query, path: str, kind: Type) -> Json:
-    """Return the parameters of a request as the kind that stands for them."""
+    """Convert a request's query parameters to an options kind, such as PodExecOptions."""
     found: Json = {}
     if "path" in kind.fields:
         found["path"] = split_target(path)[1]
@@ -185,7 +185,7 @@ def _asked(query: Query, path: str, kind: Type) -> Json:
 
 
 def _protocols(request: Request) -> list[str]:
-    """Return the protocols over SPDY that a client speaks. Raises BadRequest without an upgrade."""
+    """Return the SPDY subprotocols that the client offers. Raises BadRequest without upgrade."""
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise BadRequest("Upgrade request required")
     wanted = request.header(PROTOCOL_HEADER)
@@ -193,7 +193,7 @@ def _protocols(request: Request) -> list[str]:
 
 
 def _node_of(pod: Json) -> str:
-    """Return the node of a pod. Raises BadRequest before it has one."""
+    """Return a pod's node. Raises BadRequest if the pod is not scheduled yet."""
     node = trees.text(pod, "spec.nodeName")
     if not node:
         raise BadRequest(f"pod {trees.name_of(pod)} does not have a host assigned")
@@ -201,7 +201,7 @@ def _node_of(pod: Json) -> str:
 
 
 def _start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
-    """Return what exec and attach ask for. Raises BadRequest."""
+    """Build the ExecStart message for exec or attach. Raises BadRequest."""
     container = choose(pod, query.text("container"))
     command = query.all("command") if is_exec else []
     if is_exec and not command:

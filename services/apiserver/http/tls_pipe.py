@@ -16,7 +16,7 @@ HANDSHAKE_S = 15.0
 
 
 class TlsPipe:
-    """The plain side."""
+    """The plaintext side of a TLS connection."""
 
     def __init__(self, inner: Pipe, context: ssl.SSLContext, host: str) -> None:
         self._inner = inner
@@ -24,7 +24,7 @@ class TlsPipe:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host or None)
 
     async def shake_hands(self) -> None:
-        """Agree on keys. Raises SSLError, Disconnected, TimeoutError."""
+        """Perform the TLS handshake. Raises SSLError, Disconnected, TimeoutError."""
         async with asyncio.timeout(HANDSHAKE_S):
             while True:
                 try:
@@ -37,7 +37,6 @@ class TlsPipe:
             await self._flush()
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end. Raises Disconnected."""
         while True:
             try:
                 return self._tls.read(CHUNK_BYTES)
@@ -51,7 +50,6 @@ class TlsPipe:
                 raise Disconnected(str(error)) from None
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
         view = memoryview(data)
         while view:
             try:
@@ -71,9 +69,9 @@ class TlsPipe:
 
 
 async def wrap(inner: Pipe, context: ssl.SSLContext | None = None, host: str = "") -> TlsPipe:
-    """Return the plain side of a pipe on which TLS is spoken. Raises Unavailable.
+    """Start TLS on a pipe and return its plaintext side. Raises Unavailable.
 
-    Without a context anybody is believed; `host` is whom a context may want to hear.
+    Without a context, certificates are not verified. `host` is the expected server name.
     """
     made = TlsPipe(inner, context or trusting(), host)
     try:
@@ -84,7 +82,7 @@ async def wrap(inner: Pipe, context: ssl.SSLContext | None = None, host: str = "
 
 
 def trusting() -> ssl.SSLContext:
-    """Return a context that checks no certificate."""
+    """Return a TLS context without certificate verification."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

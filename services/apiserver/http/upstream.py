@@ -15,39 +15,39 @@ SWITCHING = 101
 
 
 class Pipe(Protocol):
-    """What carries the bytes."""
+    """A bidirectional byte stream."""
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end. Raises Disconnected."""
+        """Return the next bytes; b"" at EOF. Raises Disconnected."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
+        """Send bytes. Raises Disconnected."""
         ...
 
 
 @dataclass(slots=True)
 class Head:
-    """How an answer begins."""
+    """The status and headers of a response."""
 
     status: int = 0
     fields: list[tuple[str, str]] = field(default_factory=list)
 
     @property
     def size(self) -> int | None:
-        """The length of the body, if that is said."""
+        """The Content-Length, if known."""
         fields = {name.lower(): value for name, value in self.fields}
         size = fields.get("content-length", "")
         return int(size) if size.isdecimal() and "transfer-encoding" not in fields else None
 
     @property
     def is_interim(self) -> bool:
-        """Whether the real answer comes after it."""
+        """Whether this is a 1xx response that precedes the final one."""
         return 100 <= self.status < 200 and self.status != SWITCHING
 
 
 class Exchange:
-    """A request and its answer."""
+    """A request and its response."""
 
     def __init__(self, pipe: Pipe, method: str) -> None:
         self._pipe = pipe
@@ -59,17 +59,17 @@ class Exchange:
         self._is_complete = False
         self._head_bytes = 0
         self.is_kept = False
-        """The answer is over, and another request may follow."""
+        """The response is complete and the connection can be reused (keep-alive)."""
         self.rest = b""
-        """What came after the head of an answer that switches protocols."""
+        """Bytes received after the headers of a 101 Switching Protocols response."""
 
     @property
     def is_answered(self) -> bool:
-        """Whether anything of an answer has come."""
+        """Whether any response bytes have arrived."""
         return self._head_bytes > 0
 
     async def ask(self, target: str, fields: Sequence[tuple[str, str]], body: bytes = b"") -> None:
-        """Send the head of the request, and a body that is there. Raises Disconnected."""
+        """Send the request head and an optional body. Raises Disconnected."""
         lines = [f"{self._method} {target} HTTP/1.1"]
         lines += [f"{name}: {value}" for name, value in fields]
         text = "\r\n".join(lines)
@@ -78,7 +78,7 @@ class Exchange:
         await self._pipe.write(text.encode("latin-1") + b"\r\n\r\n" + body)
 
     async def head(self) -> Head:
-        """Return how the answer begins. Raises Unavailable when there is none, Disconnected."""
+        """Return the final response's head. Raises Unavailable without one, or Disconnected."""
         while True:
             while self._heads:
                 found = self._heads.pop(0)
@@ -93,7 +93,7 @@ class Exchange:
                 raise Unavailable("error trying to reach service: response headers too large")
 
     async def body(self, head: Head) -> AsyncGenerator[bytes, None]:
-        """Yield the answer's body. Raises Unavailable when it is cut short, Disconnected."""
+        """Yield the response body. Raises Unavailable if it is truncated, or Disconnected."""
         if self._method == "HEAD" or head.status in BODILESS:
             return
         is_framed = any(
@@ -119,35 +119,32 @@ class Exchange:
             self.rest = data[upgrade.args[0] :]
         except httptools.HttpParserError as error:
             self.is_kept = False
-            if not self._is_complete:  # else it is what comes after an answer
+            if not self._is_complete:  # ignore garbage after a complete response
                 text = f"error trying to reach service: malformed HTTP response: {error}"
                 raise Unavailable(text) from None
 
     # --- called by the parser ---
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Take one header."""
         self._head.fields.append((name.decode("latin-1"), _text(value)))
 
     def on_headers_complete(self) -> None:
-        """Know that the head is whole."""
         self._head.status = self._parser.get_status_code()
         self._heads.append(self._head)
         self._head = Head()
 
     def on_body(self, data: bytes) -> None:
-        """Take a piece of the body."""
         self._pieces.append(data)
 
     def on_message_complete(self) -> None:
-        """Know that the answer is whole, unless it was an interim one."""
+        """Mark the response as complete, unless it was an interim one."""
         status = self._parser.get_status_code()
         self._is_complete = not 100 <= status < 200 or status == SWITCHING
         self.is_kept = self._is_complete and self._parser.should_keep_alive()
 
 
 def _text(value: bytes) -> str:
-    """Return a header's value: UTF-8, or what was before it."""
+    """Decode a header value as UTF-8, falling back to Latin-1."""
     try:
         return value.decode()
     except UnicodeDecodeError:

@@ -21,14 +21,14 @@ NODE_ADDRESSES = ("InternalIP", "Hostname", "ExternalIP")
 
 
 class Upstreams:
-    """Finds them."""
+    """Resolves proxy targets to backends."""
 
     def __init__(self, operations: Operations, rng: random.Random) -> None:
         self._operations = operations
         self._rng = rng
 
     async def find(self, target: Target) -> Upstream:
-        """Return whom to ask. Raises NotFound, BadRequest, Unavailable."""
+        """Return the backend for a proxy target. Raises NotFound, BadRequest, Unavailable."""
         what = target.served.resource.plural
         named = parse_name(target.name, what[:-1])
         tree: Json = orjson.loads(
@@ -57,7 +57,7 @@ class Upstreams:
 
 
 def of_pod(pod: Json, named: Named) -> Upstream:
-    """Return a pod's port: the one that is named, or the first that it declares."""
+    """Return a pod backend: the requested port, or else its first declared port."""
     host = trees.text(pod, "status.podIP")
     if not host:
         raise Unavailable(f'pod "{named.name}" has no address yet')
@@ -79,7 +79,7 @@ def of_pod(pod: Json, named: Named) -> Upstream:
 
 
 def of_node(node: Json, named: Named) -> Upstream:
-    """Return a port of a node."""
+    """Return a node backend at the requested port."""
     addresses = {each["type"]: each["address"] for each in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
     host = trees.annotations_of(node).get(node_agents.NODE_IP, host)
@@ -90,7 +90,7 @@ def of_node(node: Json, named: Named) -> Upstream:
 
 
 def _port_name(service: Json, named: Named) -> str:
-    """Return the name of the port that is meant."""
+    """Return the name of the requested Service port."""
     if not named.port.isdigit():
         return named.port
     return port_named(service, int(named.port))

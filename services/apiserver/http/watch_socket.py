@@ -14,8 +14,8 @@ from .messages import JSON_TYPE, Request, Response, Upgrade, WatchEncoder
 
 
 def answer(request: Request, watch: Watch, teller: WatchEncoder, content_type: str) -> Upgrade:
-    """Return the conversation that is a watch; it ends with it, or when the client leaves."""
-    protocols = sockets.protocols(request)  # any name will do: events look the same
+    """Return an upgrade that streams a watch until it ends or the client disconnects."""
+    protocols = sockets.protocols(request)  # events are the same in any subprotocol
 
     async def run(opening: Opening) -> None:
         try:
@@ -29,8 +29,8 @@ def answer(request: Request, watch: Watch, teller: WatchEncoder, content_type: s
 
 
 def refusal(request: Request, event: Response) -> Upgrade:
-    """Return the conversation that is one event, which says why there is no watch."""
-    protocols = sockets.protocols(request)  # any name will do: events look the same
+    """Return an upgrade that sends one error event, for a watch that failed to start."""
+    protocols = sockets.protocols(request)  # events are the same in any subprotocol
     body = event.body
     assert isinstance(body, bytes)
 
@@ -49,5 +49,5 @@ async def _tell(socket: Socket, watch: Watch, teller: WatchEncoder, *, is_text: 
 
 
 def _message(event: bytes, *, is_text: bool) -> str | bytes:
-    """Return an event without the length before it: messages have their own."""
+    """Return an event without its length prefix, since WebSocket messages are framed."""
     return event.decode() if is_text else event[wire.FRAME_HEAD_BYTES :]

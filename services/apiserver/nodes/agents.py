@@ -17,7 +17,7 @@ from ..reading.reader import Reader
 from ..served_resources import ServedResources
 
 IDLE_MAX = 100
-"""Connections kept open, one for each of so many nodes."""
+"""Maximum idle connections, at most one per node."""
 
 
 class Nodes:
@@ -31,22 +31,22 @@ class Nodes:
 
     @asynccontextmanager
     async def agent(self, node_name: str) -> AsyncGenerator["pb_grpc.NodeAgentAsyncStub", None]:
-        """Connect to a node's agent for a while. Raises NotFound, Unavailable."""
+        """Yield a stub for a node's agent. Raises NotFound, Unavailable."""
         async with self.channel(node_name) as channel:
             yield pb_grpc.NodeAgentStub(channel)
 
     @asynccontextmanager
     async def channel(self, node_name: str) -> AsyncGenerator[grpc.aio.Channel, None]:
-        """The same for whatever else is served there."""
+        """Yield a gRPC channel to a node's agent, for its other services."""
         address = await self.address(node_name)
         async with self.connection(address, node_name) as channel:
             yield channel
 
     @asynccontextmanager
     async def connection(self, address: str, whose: str) -> AsyncGenerator[grpc.aio.Channel, None]:
-        """Connect to an agent by its address for a while. Raises Unavailable.
+        """Yield a channel to the agent at an address. Raises Unavailable.
 
-        Nobody shares a connection: who reads slowly would hold up the others.
+        Connections are not shared, because a slow reader would block the others.
         """
         channel = self._idle.pop(address, None) or dial(address, self._tls)
         is_sound = False
@@ -59,12 +59,12 @@ class Nodes:
             await self._release(address, channel, is_sound=is_sound)
 
     async def close(self) -> None:
-        """Close what is kept open."""
+        """Close the idle connections."""
         while self._idle:
             await self._idle.popitem()[1].close()
 
     async def _release(self, address: str, channel: grpc.aio.Channel, *, is_sound: bool) -> None:
-        """Keep one connection for whoever comes next; close the one unused for longest."""
+        """Keep a healthy connection for reuse; evict the least recently used over the limit."""
         before = self._idle.pop(address, None)
         if is_sound:
             self._idle[address] = channel
@@ -76,7 +76,7 @@ class Nodes:
             await self._idle.popitem(last=False)[1].close()
 
     async def address(self, node_name: str) -> str:
-        """Return where a node's agent listens; several may share one. Raises NotFound."""
+        """Return the address of a node's agent; nodes may share one. Raises NotFound."""
         node = (await self._reader.entry(self._served, "", node_name, "0")).tree()
         if address := agent_address(node):
             return address

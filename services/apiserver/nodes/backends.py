@@ -1,6 +1,6 @@
 """Resolves and connects to backends in pods, behind Services and on nodes.
 
-The node agent connects to a pod's address. Only an endpoint that is no pod is called directly.
+The node agent connects to a pod's IP. Only endpoints that are not pods are dialed directly.
 """
 
 from collections.abc import AsyncGenerator, Iterable
@@ -22,20 +22,20 @@ from .direct import Connection, direct
 
 @dataclass(frozen=True, slots=True)
 class Upstream:
-    """Who is asked."""
+    """A backend to connect to."""
 
     scheme: str
     host: str
     port: int
     node: str = ""
-    """Whose agent connects; empty: we do, to `host`."""
+    """The node whose agent makes the connection; empty to dial `host` directly."""
     namespace: str = ""
     pod: str = ""
     pod_uid: str = ""
 
     @property
     def start(self) -> pb.ForwardStart:
-        """The connection, as it is asked of an agent."""
+        """The port-forward request for the node agent."""
         return pb.ForwardStart(
             namespace=self.namespace,
             pod=self.pod,
@@ -46,14 +46,14 @@ class Upstream:
 
     @property
     def authorities(self) -> tuple[str, ...]:
-        """How a Location may name it."""
+        """The authorities by which a Location header may refer to this backend."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return (host, f"{host}:{self.port}")
 
 
 @asynccontextmanager
 async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Connection, None]:
-    """Connect for a while. Raises Unavailable."""
+    """Yield a connection to the backend. Raises Unavailable."""
     if not upstream.node:
         async with direct(upstream.host, upstream.port) as pipe:
             yield pipe
@@ -68,7 +68,7 @@ async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Connecti
 
 
 def behind(slices: Iterable[Json], namespace: str, port_name: str, scheme: str) -> list[Upstream]:
-    """Return who is ready at a service's port, as its EndpointSlices say."""
+    """Return the ready endpoints of a Service port, from its EndpointSlices."""
     return [
         _endpoint(each, int(port["port"]), namespace, scheme)
         for piece in slices

@@ -14,33 +14,32 @@ CONNECT_S = 30.0
 
 
 class Connection(Protocol):
-    """What carries bytes both ways."""
+    """A bidirectional byte stream."""
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end. Raises Disconnected."""
+        """Return the next bytes; b"" at EOF. Raises Disconnected."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
+        """Send bytes. Raises Disconnected."""
         ...
 
 
 class _Direct:
-    """A connection of our own."""
+    """A direct TCP connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end. Raises Disconnected."""
         try:
             return await self._reader.read(CHUNK_BYTES)
         except OSError as error:
             raise Disconnected(str(error)) from None
 
     async def write(self, data: bytes) -> None:
-        """Send; return once the other side is not far behind. Raises Disconnected."""
+        """Send bytes, with backpressure. Raises Disconnected."""
         try:
             self._writer.write(data)
             await self._writer.drain()
@@ -50,10 +49,10 @@ class _Direct:
 
 @asynccontextmanager
 async def direct(host: str, port: int) -> AsyncGenerator[Connection, None]:
-    """Connect to an address that is on no node of ours. Raises Unavailable, BadRequest."""
+    """Connect to an address outside the cluster's nodes. Raises Unavailable, BadRequest."""
     address = ipaddress.ip_address(host)
     if address.is_loopback or address.is_link_local or address.is_multicast:
-        raise BadRequest("address not allowed")  # it would be something of our own machine
+        raise BadRequest("address not allowed")  # it would reach this machine
     try:
         reader, writer = await _connect(host, port)
     except OSError as error:
