@@ -26,7 +26,7 @@ from .admission.chain import Chain
 from .admission.mutating import mutating
 from .admission.policies import POLICIES
 from .admission.policy_settings import PolicySettings
-from .admission.selection import enabled_plugins as acting_of
+from .admission.selection import enabled_plugins
 from .admission.settings import Settings, read_configurations
 from .admission.validating import validating
 from .admission.webhook_settings import WebhookSettings
@@ -112,16 +112,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
-    authorizers, admission = _authorizers_and_admission(
-        config, caches, hooks, lambda: registry, resources
-    )
-    registry, direct = (
-        Registry(transactor, clock, ids, admission),
-        Registry(transactor, clock, ids),
-    )
-    _start_background(
-        tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run
-    )
+    authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
+    registry, bare = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
+    _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
         config, served, reader, registry, authorizers, clock, ids, tls, resources
@@ -129,9 +122,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served, direct, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, direct, caches, clock)
-    addresses = partial(settle_addresses, served, direct, caches, clock, config.service_cidr)
+    roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served, bare, caches, clock)
+    addresses = partial(settle_addresses, served, bare, caches, clock, config.service_cidr)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     may_compact = bool(config.compaction_interval_s)
     await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
@@ -139,7 +132,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served, clock.monotonic_s)
-    flow_control = optional.flow_control(config, served, direct, caches, watches, clock, tasks)
+    flow_control = optional.flow_control(config, served, bare, caches, watches, clock, tasks)
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
@@ -159,11 +152,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, direct, reader, watches, clock, tls, config)
-        _start_background(tasks, "cluster-trust", trust.run)
+        trust = ClusterTrust(served, bare, reader, watches, clock, tls, config)
+        _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
-    _start_background(tasks, "aggregator", Aggregator(*parts).run)
+    _supervise(tasks, "aggregator", Aggregator(*parts).run)
     _compact(config, etcd, reader, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
     return Service(partial(_drain, documents.health, withdraw, caches, http, rpc))
@@ -181,7 +174,7 @@ def _advertise(
 
     server = config.advertise_address, config.advertise_port
     reconciler = LeaseReconciler(etcd, bootstrap, server, config.components)
-    _start_background(tasks, "endpoints", reconciler.run)
+    _supervise(tasks, "endpoints", reconciler.run)
     tasks.create_task(watch_quorum(etcd, caches), name="quorum")
     return reconciler.withdraw
 
@@ -211,9 +204,7 @@ def _transactor(
     return Transactor(etcd, caches, allocation, Leases(etcd, clock))
 
 
-def _start_background(
-    tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]
-) -> None:
+def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
     tasks.create_task(restarted_on_error(name, run), name=name)
 
 
@@ -249,7 +240,7 @@ async def _drain(
     await rpc.drain(DRAIN_S)
 
 
-def _authorizers_and_admission(
+def _access_control(
     config: Config,
     caches: Caches,
     webhooks: WebhookSettings,
@@ -259,7 +250,7 @@ def _authorizers_and_admission(
     """Build the authorizers and the admission chain."""
     rbac = Rbac(caches)
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
-    enabled = acting_of(config.enable_admission_plugins, config.disable_admission_plugins)
+    enabled = enabled_plugins(config.enable_admission_plugins, config.disable_admission_plugins)
     settings = Settings(
         enabled=enabled,
         toleration_s=config.default_toleration_s,
@@ -349,8 +340,8 @@ async def _create_system_objects(
     async with asyncio.TaskGroup() as creating:
         creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
-    _start_background(tasks, "default-roles", roles.reconcile)
-    _start_background(tasks, "essentials", SystemObjects(served, caches, bootstrap).run)
+    _supervise(tasks, "default-roles", roles.reconcile)
+    _supervise(tasks, "essentials", SystemObjects(served, caches, bootstrap).run)
 
 
 def _documents(

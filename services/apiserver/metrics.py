@@ -173,7 +173,7 @@ class ApiServerMetrics:
             "apiserver_storage_objects",
             "Stored objects.",
             ("resource",),
-            [((_whole(*owner),), count) for owner, count in counts.items()],
+            [((_qualified_name(*owner),), count) for owner, count in counts.items()],
         )
         yield labelled(
             "apiserver_resource_objects",
@@ -212,7 +212,7 @@ def _names(resource: Resource) -> tuple[str, str, str]:
     return resource.group, resource.version, resource.plural
 
 
-def _whole(group: str, plural: str) -> str:
+def _qualified_name(group: str, plural: str) -> str:
     return f"{plural}.{group}" if group else plural
 
 

@@ -53,7 +53,7 @@ class Conversions:
         self._ids = ids
         self.tasks = tasks
         """Runs conversions for watches, which cannot await."""
-        self.under_way: dict[tuple[Entry, str], asyncio.Event] = {}
+        self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
         """Conversions in flight, by cache entry and target version; the event is set when done."""
 
     async def ask(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
@@ -87,9 +87,9 @@ async def ensure_converted(
     waiting = list(entries)
     while missing := _missing(waiting, served):
         converter = missing[0][1].converter
-        idle = [each for each in missing if (each[0], served.form) not in converter.under_way]
+        idle = [each for each in missing if (each[0], served.form) not in converter.in_flight]
         if not idle:
-            await converter.under_way[missing[0][0], served.form].wait()
+            await converter.in_flight[missing[0][0], served.form].wait()
             continue
         sizes = accumulate(len(entry.raw) for entry, _ in idle[:ANSWERS_MAX])
         count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
@@ -113,7 +113,7 @@ async def _convert(
     """Convert entries that have no conversion in flight yet."""
     converter, done = missing[0][1].converter, asyncio.Event()
     pending = [(entry, served.form) for entry, _ in missing]
-    converter.under_way.update(dict.fromkeys(pending, done))
+    converter.in_flight.update(dict.fromkeys(pending, done))
     try:
         await converter.ask([found for _, found in missing], is_list=is_list)
         for entry, _ in missing:
@@ -128,5 +128,5 @@ async def _convert(
         raise
     finally:
         for place in pending:
-            del converter.under_way[place]
+            del converter.in_flight[place]
         done.set()

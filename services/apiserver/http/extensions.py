@@ -110,7 +110,7 @@ class Extension(Proxying):
         try:
             async with asyncio.timeout(TIMEOUT_S), self.connected() as pipe:
                 exchange = Exchange(pipe, method)
-                await exchange.ask(path, [*fields, *self.identity()])
+                await exchange.send_request(path, [*fields, *self.identity()])
                 head = await exchange.head()
                 body = b"".join([piece async for piece in exchange.body(head)])
         except TimeoutError:
@@ -140,7 +140,7 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
     """Build the TLS context from the APIService's CA bundle and our client certificate."""
     bundle = spec.get("caBundle")
     if spec.get("insecureSkipTLSVerify"):
-        context = tls_pipe.trusting()
+        context = tls_pipe.insecure_context()
     else:
         context = client_context(ca_pem=base64.b64decode(bundle).decode() if bundle else "")
     if tls is not None:

@@ -46,9 +46,9 @@ from .documents import RESOURCE_METRICS, Documents
 from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
 from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
-from .paths import REMEMBERED_CHARS_MAX, ResourcePath, parse, verb_of
+from .paths import CACHE_KEY_CHARS_MAX, ResourcePath, parse, verb_of
 from .render import Renderer
-from .streams import CREATED, Streams
+from .streams import NEEDS_CREATE, Streams
 
 if TYPE_CHECKING:
     from ..audit.auditor import Auditor
@@ -157,7 +157,7 @@ class Handler:
         if control is None or access.subresource in STREAMED:
             return await self._dispatch(request, path, verb, route, user)
         flow = control.flow_of(user, access)
-        request.notes += flow.headers
+        request.response_headers += flow.headers
         width = control.width(access)
         await control.begin(flow, user, access, width)
         try:
@@ -196,13 +196,13 @@ class Handler:
                 raise NotFound(NOT_FOUND_TEXT)
         target = Target(route.served, path.namespace, path.name, path.subresource, user)
         if path.subresource in STREAMED and target.subresource in target.served.subresources:
-            if request.upgrade and path.subresource in CREATED:  # a websocket has to be a GET
+            if request.upgrade and path.subresource in NEEDS_CREATE:  # a websocket has to be a GET
                 await self._authorizers.check(user, replace(route.access, verb="create"))
             return await self._streams.answer(target, request)
         if not verb:
             raise NotFound(NOT_FOUND_TEXT)
         if route.warning:
-            request.notes += warning_headers([route.warning])
+            request.response_headers += warning_headers([route.warning])
         if verb == "create":
             return await self._create(target, request, user)
         return await self._verbs[verb](target, request)
@@ -253,7 +253,7 @@ class Handler:
             if is_too_long or lacks_namespace or is_misplaced:
                 served = None
         route = _Route(access, served, "" if served is None else deprecation_warning(served))
-        if served is not None and len(requested) <= REMEMBERED_CHARS_MAX:
+        if served is not None and len(requested) <= CACHE_KEY_CHARS_MAX:
             if len(self._routes) >= ROUTES_MAX:
                 del self._routes[next(iter(self._routes))]
             self._routes[verb, requested] = route
@@ -315,12 +315,12 @@ class Handler:
         except (Gone, Timeout) as error:
             error_response = renderer.error(error)
             return (
-                watch_socket.refusal(request, error_response)
+                watch_socket.upgrade_with_error(request, error_response)
                 if is_websocket
                 else _no_cache(error_response)
             )
         if is_websocket:
-            return watch_socket.answer(request, watch, renderer, renderer.stream_type)
+            return watch_socket.upgrade(request, watch, renderer, renderer.stream_type)
         return Events(watch, renderer, renderer.stream_type, (_NO_CACHE,))
 
     async def _create(self, target: Target, request: Request, user: User) -> Response:
@@ -364,7 +364,7 @@ class Handler:
         written = await self._operations.delete(
             target,
             await request.read(),
-            request_options.is_dry(request),
+            request_options.is_dry_run(request),
             request_options.deletion(query),
             request_options.media_type(request),
         )
@@ -378,7 +378,7 @@ class Handler:
             target,
             request_options.selectors(query),
             await request.read(),
-            request_options.is_dry(request),
+            request_options.is_dry_run(request),
             request_options.deletion(query),
             request_options.media_type(request),
         )

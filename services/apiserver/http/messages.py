@@ -35,7 +35,7 @@ class Request:
     target: str = ""
     """The raw path and query."""
     audit_id: str = ""
-    notes: "Headers" = field(default_factory=list)
+    response_headers: "Headers" = field(default_factory=list)
     """Headers to add to the response, including an error response."""
     upgrade: str = ""
     """The Upgrade header in lower case: `websocket`, `spdy/3.1`."""

@@ -26,7 +26,7 @@ from .messages import JSON_TYPE, Request, Response
 from .negotiate import accepted
 from .static_documents import Document
 
-KEPT_FOR = timedelta(days=365)
+CACHE_LIFETIME = timedelta(days=365)
 """How long a client may cache a document requested by its hash."""
 
 _ANY = ("*/*", "application/*", JSON_TYPE)
@@ -36,31 +36,31 @@ class OpenApi:
     """The OpenAPI documents of all served resources."""
 
     def __init__(
-        self, served: ServedResources, clock: Clock, others: Callable[[], Mapping[str, str]]
+        self, served: ServedResources, clock: Clock, external: Callable[[], Mapping[str, str]]
     ) -> None:
         """`external` returns the schema URLs of extension API servers, by root path."""
         self._served = served
-        self._others = others
+        self._external = external
         self._scheme = served.scheme
         self._clock = clock
-        self._added: dict[str, _Document] = {}
+        self._custom: dict[str, _Document] = {}
         """Documents of group versions with custom resources, by root path."""
-        self._with_others: tuple[_Document, Mapping[str, Json], _Document] | None = None
+        self._merge_cache: tuple[_Document, Mapping[str, Json], _Document] | None = None
         """Cache of our document, the extension servers' documents, and their merge."""
-        served.custom.listeners.append(self._heard)
+        served.custom.listeners.append(self._on_crd_change)
 
     def forget_index(self) -> None:
         """Invalidate the v3 index after an extension API server's schemas changed."""
         vars(self).pop("_index", None)
 
-    def _heard(self, before: Definition | None, after: Definition | None) -> None:
+    def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Invalidate a changed CRD's documents and the combined documents."""
         for name in ("_whole", "_index", "_parts"):
             vars(self).pop(name, None)
         for definition in (before, after):
             if definition is not None:
                 for version in definition.versions:
-                    self._added.pop(root(definition.group, version.name), None)
+                    self._custom.pop(root(definition.group, version.name), None)
 
     async def answer(
         self, parts: list[str], request: Request, swaggers: Mapping[str, Json]
@@ -71,9 +71,9 @@ class OpenApi:
         """
         match parts:
             case ["v2"]:
-                wanted = self._merged(swaggers).negotiated(request)
-                await asyncio.to_thread(lambda: (wanted.raw, wanted.compressed))
-                return wanted.answer(request, Vary="Accept")
+                document = self._merged(swaggers).negotiated(request)
+                await asyncio.to_thread(lambda: (document.raw, document.compressed))
+                return document.answer(request, Vary="Accept")
             case ["v3"]:
                 await asyncio.to_thread(lambda: self._index.raw)
                 return self._index.answer(request)
@@ -85,28 +85,30 @@ class OpenApi:
         """Return the merged OpenAPI v2 document, rebuilt when any input changes."""
         if not swaggers:
             return self._whole
-        if self._with_others is None or self._with_others[:2] != (self._whole, swaggers):
-            ours = self._whole
-            made = _Document(lambda: merged(orjson.loads(ours.json.raw), swaggers), "v2")
-            self._with_others = ours, dict(swaggers), made
-        return self._with_others[2]
+        if self._merge_cache is None or self._merge_cache[:2] != (self._whole, swaggers):
+            local = self._whole
+            combined = _Document(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
+            self._merge_cache = local, dict(swaggers), combined
+        return self._merge_cache[2]
 
     async def _part(self, name: str, request: Request) -> Response | None:
         found = self._parts.get(name)
         if found is None:
             return None
-        wanted = found.negotiated(request)
-        await asyncio.to_thread(lambda: (wanted.raw, found.json.digest))
+        document = found.negotiated(request)
+        await asyncio.to_thread(lambda: (document.raw, found.json.digest))
         digest = request.query.text("hash")
         if not digest:
-            return wanted.answer(request, Vary="Accept")
+            return document.answer(request, Vary="Accept")
         if digest != found.json.digest:
-            where = f"/openapi/v3/{name}?hash={found.json.digest}"
-            return Response(301, b"", JSON_TYPE, (("Location", where),))
+            location = f"/openapi/v3/{name}?hash={found.json.digest}"
+            return Response(301, b"", JSON_TYPE, (("Location", location),))
         # The URL contains the content hash, so the response is immutable.
-        answer = wanted.answer(request, Vary="Accept", Cache_Control="public, immutable")
-        expires = ("Expires", timestamps.format_http(self._clock.now() + KEPT_FOR))
-        return Response(answer.status, answer.body, answer.content_type, (*answer.headers, expires))
+        response = document.answer(request, Vary="Accept", Cache_Control="public, immutable")
+        expires = ("Expires", timestamps.format_http(self._clock.now() + CACHE_LIFETIME))
+        return Response(
+            response.status, response.body, response.content_type, (*response.headers, expires)
+        )
 
     @cached_property
     def _whole(self) -> "_Document":
@@ -121,10 +123,10 @@ class OpenApi:
         found = dict(self._built_in)
         for (group, version), added in custom_documents.by_version(self._served).items():
             name = root(group, version)
-            if name not in self._added:
+            if name not in self._custom:
                 make = partial(custom_documents.document, self._scheme, added, group, version)
-                self._added[name] = _Document(make, "v3", custom_documents.digest(added))
-            found[name] = self._added[name]
+                self._custom[name] = _Document(make, "v3", custom_documents.digest(added))
+            found[name] = self._custom[name]
         return found
 
     @cached_property
@@ -135,7 +137,7 @@ class OpenApi:
     @cached_property
     def _index(self) -> Document:
         return Document(
-            lambda: orjson.dumps(openapi.index(self._hashes(), self._others())), JSON_TYPE
+            lambda: orjson.dumps(openapi.index(self._hashes(), self._external())), JSON_TYPE
         )
 
     def _hashes(self) -> Mapping[str, str]:
@@ -145,9 +147,9 @@ class OpenApi:
 class _Document:
     """An OpenAPI document in both JSON and protobuf."""
 
-    def __init__(self, make: Callable[[], Json], version: str, named: str = "") -> None:
+    def __init__(self, make: Callable[[], Json], version: str, digest: str = "") -> None:
         self._wire_types = openapi_wire.MEDIA_TYPES[version]
-        self.json = Document(lambda: orjson.dumps(make()), JSON_TYPE, named)
+        self.json = Document(lambda: orjson.dumps(make()), JSON_TYPE, digest)
         self.wire = Document(lambda: openapi_wire.encode(make()), self._wire_types[0])
 
     def negotiated(self, request: Request) -> Document:

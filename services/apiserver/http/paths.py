@@ -8,8 +8,8 @@ from functools import lru_cache
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.http.query import Query
 
-_OF_NAMESPACES = ("status", "finalize")
-REMEMBERED_CHARS_MAX = 256
+_NAMESPACE_SUBRESOURCES = ("status", "finalize")
+CACHE_KEY_CHARS_MAX = 256
 """Longest path that is cached; clients repeat the same short paths."""
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
@@ -32,10 +32,10 @@ class ResourcePath:
 
 def parse(path: str) -> ResourcePath | None:
     """Parse a resource path; None for a non-resource path."""
-    return _remembered(path) if len(path) <= REMEMBERED_CHARS_MAX else _parsed(path)
+    return _parse_cached(path) if len(path) <= CACHE_KEY_CHARS_MAX else _parse(path)
 
 
-def _parsed(path: str) -> ResourcePath | None:
+def _parse(path: str) -> ResourcePath | None:
     parts = path.strip("/").split("/")
     if parts[0] == "api" and len(parts) >= 3:
         group, version, parts = "", parts[1], parts[2:]
@@ -47,7 +47,7 @@ def _parsed(path: str) -> ResourcePath | None:
     if is_watch:
         parts = parts[1:]
     namespace = ""
-    if parts[0] == "namespaces" and len(parts) >= 3 and parts[2] not in _OF_NAMESPACES:
+    if parts[0] == "namespaces" and len(parts) >= 3 and parts[2] not in _NAMESPACE_SUBRESOURCES:
         namespace, parts = parts[1], parts[2:]
     resource, name, subresource, *rest = [*parts, "", ""][: max(len(parts), 3)]
     if is_watch:  # only collections and objects are watched
@@ -57,7 +57,7 @@ def _parsed(path: str) -> ResourcePath | None:
     )
 
 
-_remembered = lru_cache(maxsize=4_000)(_parsed)
+_parse_cached = lru_cache(maxsize=4_000)(_parse)
 
 
 def verb_of(method: str, path: ResourcePath, query: Query) -> str:

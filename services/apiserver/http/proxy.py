@@ -39,16 +39,16 @@ class Proxying:
         """Forward the request and relay the response. Raises ApiError if there is no response."""
         request = opening.request
         target = split_target(request.target).decode("latin-1")
-        ours, path, query = self.split(target)
+        prefix, path, query = self.split(target)
         if not path and request.method in ("GET", "HEAD") and not opening.upgrade:
-            await opening.reply.respond(301, [("Location", f"{ours}/{query}")])
+            await opening.reply.respond(301, [("Location", f"{prefix}/{query}")])
             return
         path = path or "/"
         is_upgrade = bool(opening.upgrade)
         fields = proxying.request_fields(
             request.headers,
             peer=request.peer.address.rpartition(":")[0].strip("[]"),
-            uri=f"{ours}{path}",
+            uri=f"{prefix}{path}",
             scheme="https" if opening.is_secure else "http",
             is_upgrade=is_upgrade,
         )
@@ -61,18 +61,18 @@ class Proxying:
         try:
             async with asyncio.timeout(PROXY_S), self.connected() as pipe:
                 exchange = Exchange(pipe, request.method)
-                await exchange.ask(path + query, fields)
+                await exchange.send_request(path + query, fields)
                 async with asyncio.TaskGroup() as tasks:
                     sending = tasks.create_task(_send_body(opening, pipe), name="proxy-body")
                     async with asyncio.timeout(HEAD_S):
                         head = await exchange.head()
                     if head.status == SWITCHING and is_upgrade:
-                        await _switched(opening, head, exchange.rest, pipe)
+                        await _relay_upgraded(opening, head, exchange.rest, pipe)
                     else:
-                        await self._answer(opening, ours, head, exchange)
+                        await self._relay_response(opening, prefix, head, exchange)
                     sending.cancel()
         except ExceptionGroup as group:
-            error = _meant(group)
+            error = _response_error(group)
             if isinstance(error, Disconnected) and not opening.reply.is_started:
                 error = _unreachable(error)
             raise error from None
@@ -81,11 +81,15 @@ class Proxying:
         except Disconnected as error:
             raise _unreachable(error) from None
 
-    async def _answer(self, opening: Opening, ours: str, head: Head, exchange: Exchange) -> None:
+    async def _relay_response(
+        self, opening: Opening, prefix: str, head: Head, exchange: Exchange
+    ) -> None:
         hosts = (*self._upstream.authorities, opening.request.header("host"))
-        page = page_of(head.status, head.fields, partial(proxying.location, ours=ours, hosts=hosts))
+        page = page_of(
+            head.status, head.fields, partial(proxying.location, ours=prefix, hosts=hosts)
+        )
         reply = opening.reply
-        fields = proxying.answer_fields(head.fields, ours, hosts)
+        fields = proxying.answer_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
         try:
             async with aclosing(exchange.body(head)) as pieces:
@@ -128,7 +132,7 @@ async def _send_body(opening: Opening, pipe: Pipe) -> None:
             await pipe.write(b"0\r\n\r\n")
 
 
-async def _switched(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> None:
+async def _relay_upgraded(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> None:
     """Copy bytes in both directions after an upgrade, until either side closes."""
     fields = [
         (name, value)
@@ -139,15 +143,15 @@ async def _switched(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> No
     if rest:
         await duplex.write(rest)
 
-    async def carry(source: Pipe, target: Pipe) -> None:
+    async def copy(source: Pipe, target: Pipe) -> None:
         while data := await source.read():
             await target.write(data)
         raise Disconnected("one side closed the connection")
 
     try:
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(carry(duplex, pipe), name="proxy-up")
-            tasks.create_task(carry(pipe, duplex), name="proxy-down")
+            tasks.create_task(copy(duplex, pipe), name="proxy-up")
+            tasks.create_task(copy(pipe, duplex), name="proxy-down")
     except* Disconnected as group:
         log.debug("proxied connection closed", why=str(group.exceptions[0]))
 
@@ -156,7 +160,7 @@ def _unreachable(error: Disconnected) -> Unavailable:
     return Unavailable(f"error trying to reach service: {error}")
 
 
-def _meant(group: ExceptionGroup) -> Exception:
+def _response_error(group: ExceptionGroup) -> Exception:
     """Return the first error in the group that maps to a response, or else the group."""
     for each in group.exceptions:
         if isinstance(each, ApiError | HttpError | Disconnected):

@@ -39,8 +39,8 @@ _OTHER: Final = "other"
 _CONNECTS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
 _ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz", "version"))
 _SIZED: Final = frozenset(("GET", "LIST"))
-_READING: Final = frozenset(("GET", "HEAD", "OPTIONS"))
-_NOWHERE: Final = ResourcePath("", "", "")
+_READ_METHODS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
+_UNKNOWN_RESOURCE: Final = ResourcePath("", "", "")
 
 PATHS_MAX: Final = 4_000
 """Size of the cache of series by GET path."""
@@ -107,30 +107,30 @@ class Recorder:
         verb = _VERBS.get(method, _OTHER)
         dry_run = ""
         if path is None:
-            named, scope = _endpoint(request.path), ""
+            labelled, scope = _endpoint(request.path), ""
         else:
-            named = path if self._is_served(path) else _NOWHERE
+            labelled = path if self._is_served(path) else _UNKNOWN_RESOURCE
             scope = "resource" if path.name or method == "POST" else "cluster"
             if path.namespace and scope == "cluster":
                 scope = "namespace"
-            if is_stream or named.subresource in _CONNECTS:
-                verb = "CONNECT" if named.subresource else "WATCH"
+            if is_stream or labelled.subresource in _CONNECTS:
+                verb = "CONNECT" if labelled.subresource else "WATCH"
             elif not path.name:
                 verb = {"GET": "LIST", "DELETE": "DELETECOLLECTION"}.get(verb, verb)
-            if method not in _READING and any(
-                name == "dryRun" and given for name, given in request.query
+            if method not in _READ_METHODS and any(
+                name == "dryRun" and value for name, value in request.query
             ):
                 dry_run = "All"
             if method == "PATCH" and request.header("content-type").startswith(
                 "application/apply-patch"
             ):
                 verb = "APPLY"
-        return self._named(verb, named, scope, dry_run)
+        return self._series_for(verb, labelled, scope, dry_run)
 
     def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
         if access.path:
-            return self._named(verb, _endpoint(access.path), "", "")
+            return self._series_for(verb, _endpoint(access.path), "", "")
         scope = "resource" if access.name or verb == "POST" else "cluster"
         if access.namespace and scope == "cluster":
             scope = "namespace"
@@ -139,10 +139,20 @@ class Recorder:
         if (found := self._series.get(key)) is not None:
             return found
         path = ResourcePath(group, version, resource, subresource=access.subresource)
-        return self._named(verb, path if self._is_served(path) else _NOWHERE, scope, dry_run)
+        return self._series_for(
+            verb, path if self._is_served(path) else _UNKNOWN_RESOURCE, scope, dry_run
+        )
 
-    def _named(self, verb: str, named: ResourcePath, scope: str, dry_run: str) -> Series:
-        key = (verb, named.group, named.version, named.resource, named.subresource, scope, dry_run)
+    def _series_for(self, verb: str, labelled: ResourcePath, scope: str, dry_run: str) -> Series:
+        key = (
+            verb,
+            labelled.group,
+            labelled.version,
+            labelled.resource,
+            labelled.subresource,
+            scope,
+            dry_run,
+        )
         found = self._series.get(key)
         if found is None:
             sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_S))
@@ -157,11 +167,11 @@ class Recorder:
 class Recording:
     """The metrics recording of one in-flight request."""
 
-    __slots__ = ("_began_s", "_code", "_kind", "_recorder", "_series")
+    __slots__ = ("_code", "_kind", "_recorder", "_series", "_started_s")
 
     def __init__(self, recorder: Recorder, is_read: bool) -> None:
         self._recorder = recorder
-        self._began_s = recorder.now_s()
+        self._started_s = recorder.now_s()
         self._series: Series | None = None
         self._code = 0
         self._kind = "readOnly" if is_read else "mutating"
@@ -184,14 +194,14 @@ class Recording:
             series.running -= 1
         codes, code = series.codes, self._code
         codes[code] = codes.get(code, 0) + 1
-        took_s = self._recorder.now_s() - self._began_s
-        series.seconds.observe(took_s)
+        duration_s = self._recorder.now_s() - self._started_s
+        series.seconds.observe(duration_s)
         notes = request_notes.current()
         if notes is not None and (notes.waited_s or notes.is_throttled):
-            took_s = max(0.0, took_s - notes.waited_s)
+            duration_s = max(0.0, duration_s - notes.waited_s)
             series.throttled += notes.is_throttled
             notes.waited_s, notes.is_throttled = 0.0, False  # a later read may inherit the notes
-        series.sli_seconds.observe(took_s)
+        series.sli_seconds.observe(duration_s)
 
 
 class RestRecording(Recording):
@@ -200,18 +210,18 @@ class RestRecording(Recording):
     __slots__ = ("_request",)
 
     def __init__(self, recorder: Recorder, request: http.Request) -> None:
-        Recording.__init__(self, recorder, request.method in _READING)
+        Recording.__init__(self, recorder, request.method in _READ_METHODS)
         self._request = request
 
-    def answered(self, answer: Answer) -> None:
+    def record_response(self, response: Answer) -> None:
         """Record the response's status code and size."""
-        if not isinstance(answer, Response):
+        if not isinstance(response, Response):
             self._stream(self._recorder.of(self._request, is_stream=True))
             return
-        self._code = answer.status
+        self._code = response.status
         series = self._series = self._recorder.of(self._request, is_stream=False)
         if series.key[0] in _SIZED:
-            body = answer.body
+            body = response.body
             series.sizes.observe(len(body) if isinstance(body, bytes) else body.size)
 
 
@@ -228,7 +238,7 @@ class CallRecording(Recording):
         if access.subresource in _CONNECTS:
             self.verb = "CONNECT"
 
-    def answered(self, code: int) -> None:
+    def record_response(self, code: int) -> None:
         """Record the equivalent HTTP status code; a stream's code is fixed when it starts."""
         if self._kind:
             self._code = code

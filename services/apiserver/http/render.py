@@ -33,7 +33,7 @@ from .negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
 PRETTY_BYTES_MAX = 4 << 20
 """Larger responses are not pretty-printed."""
 
-YAML_PIECE = 8
+YAML_BATCH_SIZE = 8
 """List items rendered before yielding to the event loop."""
 
 _META = "meta.k8s.io"
@@ -103,13 +103,13 @@ class Renderer:
 
     async def _table_of(self, listed: Listed) -> Json:
         is_custom = isinstance(self._served, CustomResource)  # its columns may show any field
-        read = orjson.loads if is_custom else _with_unparsed_managers
-        whole = self._table([], listed.metadata)
+        read = orjson.loads if is_custom else _parse_except_managed_fields
+        result = self._table([], listed.metadata)
         async for piece in self._pieces(listed):
-            whole["rows"] += self._table(map(read, piece), listed.metadata)["rows"]
+            result["rows"] += self._table(map(read, piece), listed.metadata)["rows"]
         if (column := (self._strategy or strategies.of(self._served)).sort_column) is not None:
-            whole["rows"].sort(key=lambda row: row["cells"][column])
-        return whole
+            result["rows"].sort(key=lambda row: row["cells"][column])
+        return result
 
     async def _partial_list(self, listed: Listed) -> Json:
         items: list[Json] = []
@@ -135,19 +135,19 @@ class Renderer:
         is_protobuf = self._form.media_type == PROTOBUF_TYPE
         return protobuf.WATCH_TYPE if is_protobuf else JSON_TYPE
 
-    def event(self, told: WatchItem) -> bytes:
+    def event(self, item: WatchItem) -> bytes:
         """Return one event of a watch: a line, or a frame of protobuf."""
-        if self._streams_stored_json and isinstance(told, Delivery):
-            return told.frame
+        if self._streams_stored_json and isinstance(item, Delivery):
+            return item.frame
         if not self._form.convert and self._form.media_type != PROTOBUF_TYPE:
-            return watching.frame_of(told, self._served)
-        if self._form.convert != TABLE and isinstance(told, Delivery):
-            return told.form(self._form_name, self._frame)
-        shown = self._shown(told)
+            return watching.frame_of(item, self._served)
+        if self._form.convert != TABLE and isinstance(item, Delivery):
+            return item.form(self._form_name, self._frame)
+        obj = self._event_object(item)
         if self._form.convert == TABLE:
-            version = {"resourceVersion": trees.text(shown, "metadata.resourceVersion")}
-            shown = self._table([shown], version)
-        return self._event(watching.type_of(told), shown)
+            version = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
+            obj = self._table([obj], version)
+        return self._event(watching.type_of(item), obj)
 
     @cached_property
     def _streams_stored_json(self) -> bool:
@@ -163,25 +163,25 @@ class Renderer:
         """Return a watch response that consists of one ERROR event."""
         return Response(200, self._event("ERROR", error.to_status()), self.stream_type)
 
-    def _shown(self, told: WatchItem) -> Json:
-        if isinstance(told, Bookmark):
-            shown = told.tree(self._served.resource)
+    def _event_object(self, item: WatchItem) -> Json:
+        if isinstance(item, Bookmark):
+            obj = item.tree(self._served.resource)
         else:
-            shown = self._tree_of(told.entry)
+            obj = self._tree_of(item.entry)
         if self._form.convert == PARTIAL:
-            return self._partial(trees.members(shown, "metadata"))
-        return shown
+            return self._partial(trees.members(obj, "metadata"))
+        return obj
 
     def _frame(self, delivery: Delivery) -> bytes:
         if self._form.convert:
-            return self._event(delivery.type, self._shown(delivery))
+            return self._event(delivery.type, self._event_object(delivery))
         body = protobuf_of(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 
-    def _event(self, type: str, shown: Json) -> bytes:
+    def _event(self, type: str, obj: Json) -> bytes:
         if self._form.media_type != PROTOBUF_TYPE:
-            return orjson.dumps({"type": type, "object": shown}) + b"\n"
-        body = protobuf.encode(shown)
+            return orjson.dumps({"type": type, "object": obj}) + b"\n"
+        body = protobuf.encode(obj)
         assert body is not None
         return wire.watch_frame(type, body)
 
@@ -195,7 +195,7 @@ class Renderer:
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
         strategy = self._strategy or strategies.of(self._served)
         with_columns, self._has_columns = not self._has_columns, True
-        made = table.of(
+        rendered = table.of(
             objects,
             strategy,
             self._now(),
@@ -203,8 +203,8 @@ class Renderer:
             list_metadata=metadata,
             with_columns=with_columns,
         )
-        made["apiVersion"] = f"{_META}/{self._form.version}"
-        return made
+        rendered["apiVersion"] = f"{_META}/{self._form.version}"
+        return rendered
 
     def _tree(self, tree: Json, status: int) -> Response:
         return response(orjson.dumps(tree), self._form, status)
@@ -214,7 +214,7 @@ class Renderer:
         return tree
 
 
-def _with_unparsed_managers(raw: bytes) -> Json:
+def _parse_except_managed_fields(raw: bytes) -> Json:
     """Parse an object, leaving managedFields as raw JSON: they are half of its bytes."""
     members = _MEMBERS.decode(raw)
     metadata = {
@@ -261,7 +261,7 @@ async def yaml_list(listed: Listed, served: ResourceType) -> bytes:
     pieces = ["apiVersion: ", served.resource.api_version, "\nitems:"]
     for entry in listed.items:
         pieces.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
-        if len(pieces) % YAML_PIECE == 0:
+        if len(pieces) % YAML_BATCH_SIZE == 0:
             await asyncio.sleep(0)
     if len(pieces) == 3:
         pieces.append(" []")
@@ -290,7 +290,7 @@ def response(raw: bytes, form: Form, status: int = 200) -> Response:
     return Response(status, raw, JSON_TYPE)
 
 
-def refusal(error: ApiError, form: Form) -> Response:
+def error_response(error: ApiError, form: Form) -> Response:
     """Return the Status response for an error."""
     return response(
         orjson.dumps(error.to_status(), option=orjson.OPT_APPEND_NEWLINE), form, error.http_code

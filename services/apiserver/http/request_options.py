@@ -47,34 +47,34 @@ def options(request: Request) -> Options:
         cause = checks.not_supported("fieldValidation", validation, _VALIDATIONS)
         raise errors.invalid(_OPTIONS[request.method], "", [cause])
     return Options(
-        is_dry(request),
+        is_dry_run(request),
         field_validation(validation),
         manager=manager,
         force=query.flag("force"),
     )
 
 
-def is_dry(request: Request) -> bool:
+def is_dry_run(request: Request) -> bool:
     """Return whether the request is a dry run. Raises Invalid."""
-    given = [value for value in request.query.all("dryRun") if value]
-    if any(value != "All" for value in given):
-        cause = checks.not_supported("dryRun", given, ("All",))
+    values = [value for value in request.query.all("dryRun") if value]
+    if any(value != "All" for value in values):
+        cause = checks.not_supported("dryRun", values, ("All",))
         raise errors.invalid(_OPTIONS[request.method], "", [cause])
-    return bool(given)
+    return bool(values)
 
 
 def deletion(query: Query) -> Json:
     """Return the DeleteOptions in the query string."""
-    given: Json = {}
+    delete_options: Json = {}
     if (grace_s := query.number("gracePeriodSeconds")) is not None:
-        given["gracePeriodSeconds"] = grace_s
+        delete_options["gracePeriodSeconds"] = grace_s
     if policy := query.text("propagationPolicy"):
-        given["propagationPolicy"] = policy
+        delete_options["propagationPolicy"] = policy
     if (orphans := query.optional_flag("orphanDependents")) is not None:
-        given["orphanDependents"] = orphans
+        delete_options["orphanDependents"] = orphans
     if query.optional_flag(OPTION):
-        given[OPTION] = True
-    return given
+        delete_options[OPTION] = True
+    return delete_options
 
 
 def media_type(request: Request) -> str:

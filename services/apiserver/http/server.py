@@ -37,7 +37,7 @@ from .messages import (
 )
 from .negotiate import error_form
 from .recording import Recorder
-from .render import refusal
+from .render import error_response
 
 if TYPE_CHECKING:
     from ..audit.auditor import Auditor
@@ -110,16 +110,16 @@ class HttpServer:
     async def _serve(self, request: http.Request, reply: Reply) -> None:
         """Serve one request and record its metrics."""
         recording = self._recorder.begin(request)
-        notes = [(AUDIT_ID, self._audit_id(request))]
-        said = request_notes.begin() if request.method != "GET" else None
+        extra_headers = [(AUDIT_ID, self._audit_id(request))]
+        notes = request_notes.begin() if request.method != "GET" else None
         try:
-            answer = await self._answer(request, notes)
-            if said is not None and said.warnings:
-                answer = with_warnings(answer, said.warnings)
-            recording.answered(answer)
+            response = await self._handle(request, extra_headers)
+            if notes is not None and notes.warnings:
+                response = with_warnings(response, notes.warnings)
+            recording.record_response(response)
             if self._auditor is not None:
-                self._auditor.record_response(answer, said)
-            await self._send(request, reply, answer, notes)
+                self._auditor.record_response(response, notes)
+            await self._send(request, reply, response, extra_headers)
         finally:
             recording.end()
             if self._auditor is not None:
@@ -127,13 +127,13 @@ class HttpServer:
 
     def _audit_id(self, request: http.Request) -> str:
         """Return the request's audit ID: the client's, or a generated one."""
-        given = request.headers.fields.get(b"audit-id")
-        if given:
-            return given.decode("latin-1")
+        client_id = request.headers.fields.get(b"audit-id")
+        if client_id:
+            return client_id.decode("latin-1")
         self._requests += 1
         return f"{self._audit_prefix}{self._requests:012x}"
 
-    async def _answer(self, request: http.Request, notes: Headers) -> Answer:
+    async def _handle(self, request: http.Request, notes: Headers) -> Answer:
         """Handle a request, converting every error into an error response."""
         try:
             return await self._handler.handle(_request(request, notes))
@@ -153,16 +153,16 @@ class HttpServer:
             )
 
     async def _send(
-        self, request: http.Request, reply: Reply, answer: Answer, notes: Headers
+        self, request: http.Request, reply: Reply, response: Answer, notes: Headers
     ) -> None:
-        match answer:
+        match response:
             case Response():
-                await _whole(request, reply, answer, notes)
+                await _send_response(request, reply, response, notes)
             case Stream():
-                await _streamed(reply, answer, notes)
+                await _send_stream(reply, response, notes)
             case Events():
-                headers = (*answer.headers, *notes)
-                await Broadcast(reply, replace(answer, headers=headers), self._fan_out).run()
+                headers = (*response.headers, *notes)
+                await Broadcast(reply, replace(response, headers=headers), self._fan_out).run()
             case Upgrade():
                 opening = HttpOpening(
                     request,
@@ -170,7 +170,7 @@ class HttpServer:
                     is_secure=self._is_secure,
                     message_bytes_max=BODY_BYTES_MAX,
                 )
-                await _upgraded(opening, answer, notes)
+                await _run_upgrade(opening, response, notes)
 
 
 def _request(request: http.Request, notes: Headers) -> Request:
@@ -183,7 +183,7 @@ def _request(request: http.Request, notes: Headers) -> Request:
         peer=request.peer,
         target=request.target.decode("latin-1"),
         audit_id=notes[0][1],
-        notes=notes,
+        response_headers=extra_headers,
         upgrade=request.upgrade,
     )
 
@@ -194,54 +194,56 @@ def _error(error: ApiError, request: http.Request) -> Response:
         headers.append(("Retry-After", str(wait_s)))
     if error.http_code == 401:
         headers.append(("WWW-Authenticate", 'Bearer realm="pybernetes"'))
-    answer = refusal(error, error_form(request.header("accept")))
-    return replace(answer, headers=headers)
+    response = error_response(error, error_form(request.header("accept")))
+    return replace(response, headers=headers)
 
 
-async def _whole(request: http.Request, reply: Reply, answer: Response, notes: Headers) -> None:
-    body = answer.body
-    headers = (*notes, *answer.headers, ("Content-Type", answer.content_type))
+async def _send_response(
+    request: http.Request, reply: Reply, response: Response, notes: Headers
+) -> None:
+    body = response.body
+    headers = (*notes, *response.headers, ("Content-Type", response.content_type))
     size = len(body) if isinstance(body, bytes) else body.size
-    if size >= GZIP_BYTES_MIN and _wants_gzip(request, answer):
+    if size >= GZIP_BYTES_MIN and _wants_gzip(request, response):
         headers += (("Content-Encoding", "gzip"), ("Vary", "Accept-Encoding"))
         if isinstance(body, bytes):
             body = await asyncio.to_thread(deflate.compress, body)
         else:
             parts = await body.gzipped()
             return await reply.respond_in_pieces(
-                answer.status, headers, sum(map(len, parts)), parts
+                response.status, headers, sum(map(len, parts)), parts
             )
     if isinstance(body, bytes):
-        await reply.respond(answer.status, headers, body)
+        await reply.respond(response.status, headers, body)
     elif size <= JOINED_BYTES_MAX:
-        await reply.respond(answer.status, headers, body.whole())
+        await reply.respond(response.status, headers, body.whole())
     else:
-        await reply.respond_in_pieces(answer.status, headers, size, body.pieces())
+        await reply.respond_in_pieces(response.status, headers, size, body.pieces())
 
 
-def _wants_gzip(request: http.Request, answer: Response) -> bool:
+def _wants_gzip(request: http.Request, response: Response) -> bool:
     """Return whether the client accepts gzip and the response is not yet compressed."""
-    is_plain = all(name != "Content-Encoding" for name, _ in answer.headers)
+    is_plain = all(name != "Content-Encoding" for name, _ in response.headers)
     return is_plain and accepts_gzip(request.header("accept-encoding"))
 
 
-async def _streamed(reply: Reply, answer: Stream, notes: Headers) -> None:
-    async with aclosing(answer.chunks) as chunks:
-        headers = [*notes, *answer.headers, ("Content-Type", answer.content_type)]
-        reply.start(answer.status, headers)
+async def _send_stream(reply: Reply, response: Stream, notes: Headers) -> None:
+    async with aclosing(response.chunks) as chunks:
+        headers = [*notes, *response.headers, ("Content-Type", response.content_type)]
+        reply.start(response.status, headers)
         async for chunk in chunks:
             await reply.write(chunk)
         reply.end()
 
 
-async def _upgraded(opening: HttpOpening, answer: Upgrade, notes: Headers) -> None:
+async def _run_upgrade(opening: HttpOpening, response: Upgrade, notes: Headers) -> None:
     request, reply = opening.request, opening.reply
     try:
-        await answer.run(opening)
+        await response.run(opening)
     except ApiError as error:
         if reply.is_started:
             raise
-        await _whole(request, reply, _error(error, request), notes)
+        await _send_response(request, reply, _error(error, request), notes)
     except Disconnected:
         log.debug("client disconnected", path=request.path)
     await opening.close()

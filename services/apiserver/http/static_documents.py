@@ -21,10 +21,10 @@ NO_CACHE = ("Cache-Control", "no-cache, private")
 class Document:
     """One document in one media type, built on first use."""
 
-    def __init__(self, make: Callable[[], bytes], content_type: str, named: str = "") -> None:
+    def __init__(self, make: Callable[[], bytes], content_type: str, digest: str = "") -> None:
         """`digest` identifies the content, if it is known without building the document."""
         self._make = make
-        self._named = named
+        self._known_digest = digest
         self.content_type = content_type
 
     @cached_property
@@ -38,49 +38,49 @@ class Document:
     @cached_property
     def digest(self) -> str:
         """A hash that changes with the content."""
-        return self._named or hashlib.sha512(self.raw).hexdigest().upper()
+        return self._known_digest or hashlib.sha512(self.raw).hexdigest().upper()
 
     def answer(self, request: Request, **headers: str) -> Response:
         """Return the response to a request; 304 if the client's ETag matches.
 
         `headers` are extra response headers; `_` stands for a hyphen.
         """
-        return self.named(self.digest, request, **headers)
+        return self.with_etag(self.digest, request, **headers)
 
-    def named(self, digest: str, request: Request, **headers: str) -> Response:
+    def with_etag(self, digest: str, request: Request, **headers: str) -> Response:
         """Return the response with `digest` as its ETag."""
         etag = f'"{digest}"'
-        given = {name.replace("_", "-"): value for name, value in headers.items()}
-        sent: Headers = [("ETag", etag), *given.items()]
-        if "Cache-Control" not in given:
-            sent.append(NO_CACHE)
-        if _is_known(etag, request.header("if-none-match")):
-            return Response(304, b"", self.content_type, sent)
+        extra = {name.replace("_", "-"): value for name, value in headers.items()}
+        response_headers: Headers = [("ETag", etag), *extra.items()]
+        if "Cache-Control" not in extra:
+            response_headers.append(NO_CACHE)
+        if _etag_matches(etag, request.header("if-none-match")):
+            return Response(304, b"", self.content_type, response_headers)
         accepted = request.header("accept-encoding")
         if accepted and len(self.raw) >= GZIP_BYTES_MIN and accepts_gzip(accepted):
-            sent.append(("Content-Encoding", "gzip"))
-            return Response(200, self.compressed, self.content_type, sent)
-        return Response(200, self.raw, self.content_type, sent)
+            response_headers.append(("Content-Encoding", "gzip"))
+            return Response(200, self.compressed, self.content_type, response_headers)
+        return Response(200, self.raw, self.content_type, response_headers)
 
 
 class DocumentCache:
     """Documents by name."""
 
     def __init__(self) -> None:
-        self._kept: dict[str, Document] = {}
+        self._documents: dict[str, Document] = {}
 
     def clear(self) -> None:
-        self._kept.clear()
+        self._documents.clear()
 
     def get(self, name: str, make: Callable[[], bytes], content_type: str) -> Document:
         """Return the cached document, creating it with `make` on first use."""
-        found = self._kept.get(name)
+        found = self._documents.get(name)
         if found is None:
-            found = self._kept[name] = Document(make, content_type)
+            found = self._documents[name] = Document(make, content_type)
         return found
 
 
-def _is_known(etag: str, if_none_match: str) -> bool:
+def _etag_matches(etag: str, if_none_match: str) -> bool:
     """Return whether If-None-Match matches an ETag. Source: RFC 9110, 13.1.2."""
     if not if_none_match:
         return False

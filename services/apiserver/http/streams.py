@@ -34,13 +34,13 @@ from .messages import Answer, Request, Upgrade
 if TYPE_CHECKING:
     from .extensions import Extension
 
-CREATED = frozenset({"attach", "exec", "portforward"})
+NEEDS_CREATE = frozenset({"attach", "exec", "portforward"})
 """Streams that need the verb `create`, whatever the HTTP method."""
 
 KUBELET_PORT = "status.daemonEndpoints.kubeletEndpoint.Port"
 """The Node field with the node agent's port."""
 
-_ENDED = ("Succeeded", "Failed")
+_TERMINAL_PHASES = ("Succeeded", "Failed")
 
 
 class Streams:
@@ -68,7 +68,9 @@ class Streams:
     async def answer(self, target: Target, request: Request) -> Answer:
         """Return the response for a streaming subresource request."""
         if target.subresource == "proxy":
-            await self._operations.connect(target, partial(_asked, request.query, request.path))
+            await self._operations.connect(
+                target, partial(_connect_options, request.query, request.path)
+            )
             return await self._proxy(target, request)
         pod = await self.pod(target, request.query)
         if target.subresource == "log":
@@ -84,7 +86,7 @@ class Streams:
     async def pod(self, target: Target, query: Query) -> Json:
         """Run admission for a stream to a pod, and return the pod."""
         if target.subresource != "log":
-            await self._operations.connect(target, partial(_asked, query, ""))
+            await self._operations.connect(target, partial(_connect_options, query, ""))
         return await self._get(target)
 
     async def _proxy(self, target: Target, request: Request) -> Answer:
@@ -145,9 +147,9 @@ def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.Ex
     """Return the node and the first message of an exec or attach session. Raises BadRequest."""
     start, node = _start(pod, query, is_exec=is_exec), _node_of(pod)
     phase = trees.text(pod, "status.phase")
-    if phase in _ENDED:
-        what = "exec into a container" if is_exec else "attach to a container"
-        raise BadRequest(f"cannot {what} in a completed pod; current phase is {phase}")
+    if phase in _TERMINAL_PHASES:
+        action = "exec into a container" if is_exec else "attach to a container"
+        raise BadRequest(f"cannot {action} in a completed pod; current phase is {phase}")
     return node, start
 
 
@@ -166,7 +168,7 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
     )
 
 
-def _asked(query: Query, path: str, kind: Type) -> Json:
+def _connect_options(query: Query, path: str, kind: Type) -> Json:
     """Convert a request's query parameters to an options kind, such as PodExecOptions."""
     found: Json = {}
     if "path" in kind.fields:
@@ -188,8 +190,8 @@ def _protocols(request: Request) -> list[str]:
     """Return the SPDY subprotocols that the client offers. Raises BadRequest without upgrade."""
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise BadRequest("Upgrade request required")
-    wanted = request.header(PROTOCOL_HEADER)
-    return [each.strip() for each in wanted.split(",") if each.strip()]
+    offered = request.header(PROTOCOL_HEADER)
+    return [each.strip() for each in offered.split(",") if each.strip()]
 
 
 def _node_of(pod: Json) -> str:
@@ -207,9 +209,9 @@ def _start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
     if is_exec and not command:
         raise BadRequest("you must specify at least 1 command for the container")
     tty, stderr = query.flag("tty"), query.flag("stderr")
-    given = spec_of(pod, container)
+    spec = spec_of(pod, container)
     if not is_exec:
-        tty = tty and bool(given.get("tty"))
+        tty = tty and bool(spec.get("tty"))
     start = pb.ExecStart(
         container=pb.ContainerRef(
             namespace=trees.namespace_of(pod),

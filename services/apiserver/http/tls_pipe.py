@@ -23,7 +23,7 @@ class TlsPipe:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host or None)
 
-    async def shake_hands(self) -> None:
+    async def handshake(self) -> None:
         """Perform the TLS handshake. Raises SSLError, Disconnected, TimeoutError."""
         async with asyncio.timeout(HANDSHAKE_S):
             while True:
@@ -32,7 +32,7 @@ class TlsPipe:
                     break
                 except ssl.SSLWantReadError:
                     await self._flush()
-                    if not await self._more():
+                    if not await self._receive():
                         raise Disconnected("EOF") from None
             await self._flush()
 
@@ -42,7 +42,7 @@ class TlsPipe:
                 return self._tls.read(CHUNK_BYTES)
             except ssl.SSLWantReadError:
                 await self._flush()
-                if not await self._more():
+                if not await self._receive():
                     return b""
             except ssl.SSLZeroReturnError:
                 return b""
@@ -59,10 +59,10 @@ class TlsPipe:
             await self._flush()
 
     async def _flush(self) -> None:
-        if sent := self._outgoing.read():
-            await self._inner.write(sent)
+        if pending := self._outgoing.read():
+            await self._inner.write(pending)
 
-    async def _more(self) -> bool:
+    async def _receive(self) -> bool:
         data = await self._inner.read()
         self._incoming.write(data)
         return bool(data)
@@ -73,15 +73,15 @@ async def wrap(inner: Pipe, context: ssl.SSLContext | None = None, host: str = "
 
     Without a context, certificates are not verified. `host` is the expected server name.
     """
-    made = TlsPipe(inner, context or trusting(), host)
+    pipe = TlsPipe(inner, context or insecure_context(), host)
     try:
-        await made.shake_hands()
+        await pipe.handshake()
     except (ssl.SSLError, Disconnected, TimeoutError) as error:
         raise Unavailable(f"error trying to reach service: {error}") from None
-    return made
+    return pipe
 
 
-def trusting() -> ssl.SSLContext:
+def insecure_context() -> ssl.SSLContext:
     """Return a TLS context without certificate verification."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

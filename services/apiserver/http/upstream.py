@@ -58,7 +58,7 @@ class Exchange:
         self._pieces: list[bytes] = []
         self._is_complete = False
         self._head_bytes = 0
-        self.is_kept = False
+        self.is_reusable = False
         """The response is complete and the connection can be reused (keep-alive)."""
         self.rest = b""
         """Bytes received after the headers of a 101 Switching Protocols response."""
@@ -68,7 +68,9 @@ class Exchange:
         """Whether any response bytes have arrived."""
         return self._head_bytes > 0
 
-    async def ask(self, target: str, fields: Sequence[tuple[str, str]], body: bytes = b"") -> None:
+    async def send_request(
+        self, target: str, fields: Sequence[tuple[str, str]], body: bytes = b""
+    ) -> None:
         """Send the request head and an optional body. Raises Disconnected."""
         lines = [f"{self._method} {target} HTTP/1.1"]
         lines += [f"{name}: {value}" for name, value in fields]
@@ -118,7 +120,7 @@ class Exchange:
         except httptools.HttpParserUpgrade as upgrade:
             self.rest = data[upgrade.args[0] :]
         except httptools.HttpParserError as error:
-            self.is_kept = False
+            self.is_reusable = False
             if not self._is_complete:  # ignore garbage after a complete response
                 text = f"error trying to reach service: malformed HTTP response: {error}"
                 raise Unavailable(text) from None
@@ -140,7 +142,7 @@ class Exchange:
         """Mark the response as complete, unless it was an interim one."""
         status = self._parser.get_status_code()
         self._is_complete = not 100 <= status < 200 or status == SWITCHING
-        self.is_kept = self._is_complete and self._parser.should_keep_alive()
+        self.is_reusable = self._is_complete and self._parser.should_keep_alive()
 
 
 def _text(value: bytes) -> str:

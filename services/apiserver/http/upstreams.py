@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 
 from ..core import trees
 from ..core.streams.proxying import DEFAULT_PORTS, HTTP, Named, parse_name, parse_port
-from ..nodes.backends import Upstream, behind, port_named
+from ..nodes.backends import Upstream, port_named, ready_endpoints
 from ..operations import Operations, Selectors, Target
 from ..reading.reader import ListOptions
 
@@ -29,14 +29,14 @@ class Upstreams:
 
     async def find(self, target: Target) -> Upstream:
         """Return the backend for a proxy target. Raises NotFound, BadRequest, Unavailable."""
-        what = target.served.resource.plural
-        named = parse_name(target.name, what[:-1])
+        plural = target.served.resource.plural
+        named = parse_name(target.name, plural[:-1])
         tree: Json = orjson.loads(
             await self._operations.get(Target(target.served, target.namespace, named.name))
         )
-        if what == "pods":
+        if plural == "pods":
             return of_pod(tree, named)
-        if what == "nodes":
+        if plural == "nodes":
             return of_node(tree, named)
         return await self._of_service(tree, named)
 
@@ -50,7 +50,7 @@ class Upstreams:
             ListOptions(resource_version="0"),
         )
         slices = (entry.tree() for entry in listed.items)
-        found = behind(slices, namespace, port_name, named.scheme or HTTP)
+        found = ready_endpoints(slices, namespace, port_name, named.scheme or HTTP)
         if not found:
             raise Unavailable(f'no endpoints available for service "{named.name}"')
         return self._rng.choice(found)

@@ -13,22 +13,22 @@ from ..reading.watching import Watch
 from .messages import JSON_TYPE, Request, Response, Upgrade, WatchEncoder
 
 
-def answer(request: Request, watch: Watch, teller: WatchEncoder, content_type: str) -> Upgrade:
+def upgrade(request: Request, watch: Watch, encoder: WatchEncoder, content_type: str) -> Upgrade:
     """Return an upgrade that streams a watch until it ends or the client disconnects."""
     protocols = sockets.protocols(request)  # events are the same in any subprotocol
 
     async def run(opening: Opening) -> None:
         try:
             socket = opening.websocket(protocols)
-            telling = _tell(socket, watch, teller, is_text=content_type == JSON_TYPE)
-            await sockets.speak(socket, telling)
+            sending = _send_events(socket, watch, encoder, is_text=content_type == JSON_TYPE)
+            await sockets.speak(socket, sending)
         finally:
             watch.close()
 
     return Upgrade(run)
 
 
-def refusal(request: Request, event: Response) -> Upgrade:
+def upgrade_with_error(request: Request, event: Response) -> Upgrade:
     """Return an upgrade that sends one error event, for a watch that failed to start."""
     protocols = sockets.protocols(request)  # events are the same in any subprotocol
     body = event.body
@@ -41,11 +41,13 @@ def refusal(request: Request, event: Response) -> Upgrade:
     return Upgrade(run)
 
 
-async def _tell(socket: Socket, watch: Watch, teller: WatchEncoder, *, is_text: bool) -> None:
+async def _send_events(
+    socket: Socket, watch: Watch, encoder: WatchEncoder, *, is_text: bool
+) -> None:
     async with aclosing(watch.batches()) as batches:
         async for batch in batches:
-            for told in batch:
-                await socket.send(_message(teller.event(told), is_text=is_text))
+            for item in batch:
+                await socket.send(_message(encoder.event(item), is_text=is_text))
 
 
 def _message(event: bytes, *, is_text: bool) -> str | bytes:

@@ -43,35 +43,37 @@ class Nodes:
             yield channel
 
     @asynccontextmanager
-    async def connection(self, address: str, whose: str) -> AsyncGenerator[grpc.aio.Channel, None]:
+    async def connection(
+        self, address: str, node_name: str
+    ) -> AsyncGenerator[grpc.aio.Channel, None]:
         """Yield a channel to the agent at an address. Raises Unavailable.
 
         Connections are not shared, because a slow reader would block the others.
         """
         channel = self._idle.pop(address, None) or dial(address, self._tls)
-        is_sound = False
+        is_healthy = False
         try:
             yield channel
-            is_sound = True
+            is_healthy = True
         except grpc.aio.AioRpcError as error:
-            raise translated(error, whose, address) from None
+            raise translated(error, node_name, address) from None
         finally:
-            await self._release(address, channel, is_sound=is_sound)
+            await self._release(address, channel, is_healthy=is_healthy)
 
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
             await self._idle.popitem()[1].close()
 
-    async def _release(self, address: str, channel: grpc.aio.Channel, *, is_sound: bool) -> None:
+    async def _release(self, address: str, channel: grpc.aio.Channel, *, is_healthy: bool) -> None:
         """Keep a healthy connection for reuse; evict the least recently used over the limit."""
-        before = self._idle.pop(address, None)
-        if is_sound:
+        previous = self._idle.pop(address, None)
+        if is_healthy:
             self._idle[address] = channel
         else:
             await channel.close()
-        if before is not None:
-            await before.close()
+        if previous is not None:
+            await previous.close()
         if len(self._idle) > IDLE_MAX:
             await self._idle.popitem(last=False)[1].close()
 

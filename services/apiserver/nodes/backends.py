@@ -60,21 +60,23 @@ async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Connecti
         return
     async with nodes.agent(upstream.node) as agent:
         try:
-            async with tunnel(agent, upstream.start) as carried:
-                yield carried
+            async with tunnel(agent, upstream.start) as connection:
+                yield connection
         except grpc.aio.AioRpcError as error:
             text = f"error trying to reach service: {translated(error).message}"
             raise Unavailable(text) from None
 
 
-def behind(slices: Iterable[Json], namespace: str, port_name: str, scheme: str) -> list[Upstream]:
+def ready_endpoints(
+    slices: Iterable[Json], namespace: str, port_name: str, scheme: str
+) -> list[Upstream]:
     """Return the ready endpoints of a Service port, from its EndpointSlices."""
     return [
         _endpoint(each, int(port["port"]), namespace, scheme)
-        for piece in slices
-        for port in trees.items(piece, "ports")
+        for endpoint_slice in slices
+        for port in trees.items(endpoint_slice, "ports")
         if (port.get("name") or "") == port_name and port.get("port")
-        for each in trees.items(piece, "endpoints")
+        for each in trees.items(endpoint_slice, "endpoints")
         if trees.at(each, "conditions.ready") is not False and each["addresses"]
     ]
 

@@ -17,7 +17,7 @@ from pybernetes.transport.http.query import Query
 
 from ..core.auth.accesses import SELECTOR_VERBS, access_to
 from ..core.auth.grants import Access
-from ..http.paths import REMEMBERED_CHARS_MAX, parse, verb_of
+from ..http.paths import CACHE_KEY_CHARS_MAX, parse, verb_of
 from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
@@ -29,7 +29,7 @@ _cached_access = lru_cache(maxsize=ACCESSES_MAX)(access_to)
 def access_of(ref: pb.ResourceRef, verb: str) -> Access:
     """Return the attributes that a call is authorized and audited with."""
     place = (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource)
-    is_short = ref.ByteSize() <= REMEMBERED_CHARS_MAX
+    is_short = ref.ByteSize() <= CACHE_KEY_CHARS_MAX
     return (_cached_access if is_short else access_to)(verb, *place)
 
 

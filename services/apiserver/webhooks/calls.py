@@ -25,7 +25,7 @@ from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
 from ..core.webhooks.client_config import HTTPS, Place, place_of
 from ..nodes.agents import Nodes
-from ..nodes.backends import Upstream, behind, port_named
+from ..nodes.backends import Upstream, port_named, ready_endpoints
 from ..storage import paths
 from . import responses
 from .connections import Call, ConnectionKey, Connections, WebhookResponse
@@ -125,7 +125,7 @@ class Calls:
         selection = Selection(place.namespace, by_labels=_of_service(place.service))
         prefix = paths.collection(SLICES, place.namespace)
         slices = (each.tree() for each in self._cache_of(SLICES).select(prefix, selection))
-        ready = behind(slices, place.namespace, port_name, place.scheme)
+        ready = ready_endpoints(slices, place.namespace, port_name, place.scheme)
         if not ready:
             raise Unavailable(f'no endpoints available for service "{place.service}"')
         return self._rng.choice(ready)

@@ -74,7 +74,7 @@ class Open:
         self.is_sound = self.is_answered = False
         exchange = Exchange(self._pipe, call.method)
         try:
-            await exchange.ask(call.target, call.fields, call.body)
+            await exchange.send_request(call.target, call.fields, call.body)
             head = await exchange.head()
             pieces, size = [], 0
             async for piece in exchange.body(head):
@@ -84,7 +84,7 @@ class Open:
                     raise Unavailable(f"the response has more than {ANSWER_BYTES_MAX} bytes")
         finally:
             self.is_answered = exchange.is_answered
-        self.is_sound = exchange.is_kept
+        self.is_sound = exchange.is_reusable
         kinds = [value for name, value in head.fields if name.lower() == "content-type"]
         return WebhookResponse(head.status, "".join(kinds[:1]), b"".join(pieces))
 
@@ -134,7 +134,7 @@ class Connections:
                 pipe = await stack.enter_async_context(connected(upstream, self._nodes))
             if line.context is not None:
                 secured = TlsPipe(pipe, line.context, line.server_name)
-                await secured.shake_hands()
+                await secured.handshake()
                 pipe = secured
             return Open(line, pipe, stack.pop_all())
 

@@ -22,7 +22,9 @@ class Identity:
 
     def context(self, bundle: str) -> ssl.SSLContext:
         """Return how TLS is spoken; `bundle` vouches for who is called. Raises OSError."""
-        context = tls_pipe.trusting() if self.trusts_anybody else client_context(ca_pem=bundle)
+        context = (
+            tls_pipe.insecure_context() if self.trusts_anybody else client_context(ca_pem=bundle)
+        )
         if self.cert is not None:
             context.load_cert_chain(self.cert, self.key)
         context.set_alpn_protocols(["http/1.1"])  # each endpoint gets its share of requests

@@ -34,7 +34,7 @@ async def external(upstream: Upstream) -> AsyncGenerator[Connection, None]:
             pipe = await stack.enter_async_context(dialled(proxy_host, proxy_port))
             if proxy.scheme == "https":
                 pipe = TlsPipe(pipe, client_context(), proxy_host)
-                await pipe.shake_hands()
+                await pipe.handshake()
         except OSError as error:
             raise ProxyError(f"proxyconnect {proxy_host}:{proxy_port}: {error}") from None
         exchange = Exchange(pipe, "CONNECT")

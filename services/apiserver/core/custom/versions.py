@@ -41,7 +41,7 @@ class WebhookConverter(Protocol):
         ...
 
     @property
-    def under_way(self) -> Any:
+    def in_flight(self) -> Any:
         """What is being converted."""
         ...
 

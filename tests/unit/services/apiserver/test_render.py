@@ -22,7 +22,7 @@ from pybernetes.services.apiserver.http.negotiate import (
     TABLE,
     Form,
 )
-from pybernetes.services.apiserver.http.render import Renderer, refusal
+from pybernetes.services.apiserver.http.render import Renderer, error_response
 from pybernetes.services.apiserver.reading.reader import Listed
 from pybernetes.services.apiserver.reading.watching import Bookmark
 from tests.support import kube_messages
@@ -205,8 +205,8 @@ def test_metadata_of_an_event_is_made_once_for_all_who_watch_it() -> None:
 
 
 def test_refusals_come_in_the_form_asked_for() -> None:
-    assert opened(refusal(Gone("too old"), PROTOBUF).body)["code"] == 410
-    as_yaml = refusal(Gone("too old"), Form("application/yaml")).body
+    assert opened(error_response(Gone("too old"), PROTOBUF).body)["code"] == 410
+    as_yaml = error_response(Gone("too old"), Form("application/yaml")).body
     assert isinstance(as_yaml, bytes)
     assert yaml.safe_load(as_yaml)["reason"] == "Expired"
 
@@ -238,7 +238,7 @@ async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
 
 
 def test_an_error_has_the_bytes_that_kubernetes_sends() -> None:
-    assert refusal(not_found(served().resource, "a"), JSON).body == (
+    assert error_response(not_found(served().resource, "a"), JSON).body == (
         b'{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",'
         b'"message":"configmaps \\"a\\" not found","reason":"NotFound",'
         b'"details":{"name":"a","kind":"configmaps"},"code":404}\n'
