@@ -15,7 +15,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Folder:
-    """Tells when files come to a folder, are written, or go."""
+    """Reports when files in a directory are created, written, moved or deleted."""
 
     def __init__(self, path: Path) -> None:
         path.mkdir(parents=True, exist_ok=True)
@@ -30,13 +30,13 @@ class Folder:
         asyncio.get_running_loop().add_reader(self._descriptor, self._read)
 
     async def changed(self) -> set[Path]:
-        """Return what is there, once something has changed; the first time at once."""
+        """Wait for a change and return the entries; the first call returns immediately."""
         await self._changed.wait()
         self._changed.clear()
         return set(self._path.iterdir())
 
     def close(self) -> None:
-        """Look no longer."""
+        """Stop watching."""
         asyncio.get_running_loop().remove_reader(self._descriptor)
         os.close(self._descriptor)
 

@@ -10,26 +10,26 @@ from ..core.devices.health import PreparedDevice
 
 
 class Prepared(msgspec.Struct, frozen=True, kw_only=True):
-    """A claim whose drivers were asked to prepare its devices."""
+    """A ResourceClaim for which NodePrepareResources has been requested."""
 
     namespace: str
     name: str
     uid: str
     drivers: tuple[str, ...]
     pods: tuple[str, ...]
-    """Uids of those that use it on this node."""
+    """UIDs of the pods on this node that use the claim."""
     devices: tuple[PreparedDevice, ...] = ()
 
 
 def read(folder: Path) -> dict[str, Prepared]:
-    """Return all notes, by uid of the claim."""
+    """Return all checkpoint entries, by claim UID."""
     paths = sorted(folder.glob("*.json")) if folder.is_dir() else ()
     found = (msgspec.json.decode(path.read_bytes(), type=Prepared) for path in paths)
     return {each.uid: each for each in found}
 
 
 def write(folder: Path, note: Prepared) -> None:
-    """Write a note, or remove it if no pod is left; it is there whole, or as it was."""
+    """Write an entry atomically, or remove it if no pod is left."""
     path = folder / f"{note.uid}.json"
     if not note.pods:
         path.unlink(missing_ok=True)

@@ -18,14 +18,14 @@ from ..core.pods.environment import ConfigError
 
 TYPE: Final = "DRAPlugin"
 SERVICES: Final = {"v1.DRAPlugin": "k8s.io.kubelet.pkg.apis.dra.v1", "v1beta1.DRAPlugin": "v1beta1"}
-"""What drivers call what they serve, and the packages of these services: equal but for that."""
+"""Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
-"""As Kubernetes."""
+"""The same as the kubelet's."""
 Answer = TypeVar("Answer", bound=Message)
 
 
 class Driver:
-    """One driver, over its socket. What it is asked for may be asked again. Raises ConfigError."""
+    """The gRPC client of one DRA driver. Calls are idempotent and raise ConfigError."""
 
     def __init__(self, name: str, endpoint: str, package: str) -> None:
         self.name = name
@@ -33,11 +33,10 @@ class Driver:
         self.channel = dial(f"unix:{endpoint}", None)
 
     async def close(self) -> None:
-        """Close the connection."""
         await self.channel.close()
 
     async def prepare(self, claim: pb.Claim) -> Sequence[pb.Device]:
-        """Make a claim's devices ready for containers."""
+        """Call NodePrepareResources for a claim."""
         request = pb.NodePrepareResourcesRequest(claims=[claim])
         name = "NodePrepareResources"
         answer = await self._call(name, request, pb.NodePrepareResourcesResponse)
@@ -45,7 +44,7 @@ class Driver:
         return answer.claims[claim.uid].devices
 
     async def unprepare(self, claim: pb.Claim) -> None:
-        """Undo that."""
+        """Call NodeUnprepareResources for a claim."""
         request = pb.NodeUnprepareResourcesRequest(claims=[claim])
         name = "NodeUnprepareResources"
         answer = await self._call(name, request, pb.NodeUnprepareResourcesResponse)
@@ -74,17 +73,16 @@ class Driver:
 
 
 class Drivers:
-    """Knows the drivers of this node."""
+    """The registry of this node's DRA drivers."""
 
     def __init__(self) -> None:
         self.on_driver: Callable[[str], None] = lambda _name: None
-        """Told the name of each driver that comes, goes or is replaced."""
+        """Called with the name of each driver that is added, removed or replaced."""
         self.left = asyncio.Event()
-        """Set when a driver goes."""
+        """Set when a driver deregisters."""
         self._drivers: Sequence[Driver] = ()
 
     def names(self) -> set[str]:
-        """Return what the drivers that are there are called."""
         return {each.name for each in self._drivers}
 
     def get(self, name: str) -> Driver:
@@ -95,7 +93,7 @@ class Drivers:
         return found
 
     async def connect(self, about: registration_pb2.PluginInfo, endpoint: str) -> Driver:
-        """Return a driver that we can speak with. Raises ConfigError."""
+        """Connect to a driver using a supported API version. Raises ConfigError."""
         offered = list(about.supported_versions)
         for service in offered:
             if service in SERVICES:
@@ -104,7 +102,7 @@ class Drivers:
         raise ConfigError(f"{text} ({[*SERVICES]})")
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
-        """Take the drivers that are there now."""
+        """Replace the set of registered drivers."""
         before = {each.name: each for each in self._drivers}
         after = {each.name: each for each in plugins}
         if before.keys() - after.keys():

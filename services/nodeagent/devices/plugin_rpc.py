@@ -46,18 +46,17 @@ class Plugin:
         self._stub = pb_grpc.DevicePluginStub(self._channel)
 
     async def connect(self) -> None:
-        """Wait until it responds, and read its options."""
+        """Wait until the plugin responds, and read its options."""
         get = self._stub.GetDevicePluginOptions
         self.options = await _answer(
             get(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
         )
 
     async def close(self) -> None:
-        """Close the connection."""
         await self._channel.close()
 
     async def watch(self) -> AsyncIterator[dict[str, bool]]:
-        """Yield its devices, and whether each is healthy, until the plugin is gone."""
+        """Yield the health of each device, by ID, until the plugin disconnects."""
         try:
             async for listed in self._stub.ListAndWatch(pb.Empty()):
                 yield {each.ID: each.health == HEALTHY for each in listed.devices}
@@ -67,7 +66,7 @@ class Plugin:
     async def preferred(
         self, count: int, included: Collection[str], free: Collection[str]
     ) -> Sequence[str]:
-        """Return the devices that it would choose, if it has a preference."""
+        """Return the plugin's preferred devices; empty if it has no preference."""
         if not self.options.get_preferred_allocation_available:
             return ()
         request = pb.PreferredAllocationRequest()
@@ -80,7 +79,7 @@ class Plugin:
         return found.container_responses[0].deviceIDs if found.container_responses else ()
 
     async def allocate(self, ids: Sequence[str]) -> bytes:
-        """Return what a container needs for these devices, a ContainerAllocateResponse."""
+        """Allocate devices; return the serialized ContainerAllocateResponse."""
         request = pb.AllocateRequest()
         request.container_requests.add(devices_ids=ids)
         found = await _answer(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
@@ -89,7 +88,7 @@ class Plugin:
         return found.container_responses[0].SerializeToString()
 
     async def pre_start(self, ids: Sequence[str]) -> None:
-        """Let it prepare these devices for a container's start."""
+        """Call PreStartContainer for these devices."""
         request = pb.PreStartContainerRequest(devices_ids=ids)
         await _answer(self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S))
 
@@ -129,7 +128,7 @@ class Registration(pb_grpc.RegistrationServicer):
         return pb.Empty()
 
     async def serve(self, listener: socket.socket, first: socket.socket | None) -> None:
-        """Serve for ever; `first` was accepted already.
+        """Serve until cancelled; `first` is an already accepted connection.
 
         grpcio cannot take over a socket, so connections are relayed to the server's own.
         """
@@ -164,7 +163,7 @@ async def _relay(peer: socket.socket, path: str) -> None:
 
 async def _copy(source: socket.socket, target: socket.socket) -> None:
     loop = asyncio.get_running_loop()
-    with suppress(ConnectionError):  # either side has left, which ends the relay
+    with suppress(ConnectionError):  # either side has disconnected, which ends the relay
         while data := await loop.sock_recv(source, CHUNK_BYTES):
             await loop.sock_sendall(target, data)
     with suppress(OSError):

@@ -32,32 +32,32 @@ from .plugin_socket import PluginSocket
 from .slices import PublishedSlices
 
 CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
-"""Where vendors say what their devices are; the later folder counts more."""
+"""Directories of CDI spec files; the later one takes precedence."""
 
 
 class PodDevices:
-    """Has claims prepared, once for all pods that use them; and asks device plugins."""
+    """Prepares DRA claims, once for all their pods, and allocates device plugin devices."""
 
     def __init__(self, client: ObjectsClient, config: Config) -> None:
         self._client = client
         self._config = config
         self._folder = config.data_dir.absolute() / "devices"
-        self._is_needed = config.runtime != "fake"  # its containers would find nothing
+        self._is_needed = config.runtime != "fake"  # fake containers use no devices
         self._reads_cdi = config.runtime == "cri"
         self.drivers = Drivers()
         self.drivers.on_driver = self._driver_changed
         self.on_change: Callable[[str], None] = lambda _uid: None
-        """Told the uid of a pod whose devices can be had now."""
+        """Called with a pod's UID when its devices become available or change health."""
         self._waiting: dict[str, set[str]] = {}
-        """Pods that want a driver which is not there, by its name; or for a claim to go, by uid."""
+        """Waiting pod UIDs, by the name of a missing driver or the UID of an old claim."""
         self.plugins = PluginSocket(config.data_dir, self._pod_changed)
         self._health: dict[DeviceKey, Health] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
-        """By driver, what follows the health of its devices."""
+        """The device health watch of each driver."""
         self._tasks: asyncio.TaskGroup | None = None
         self._notes = checkpoint.read(self._folder)
         self._devices: dict[str, Sequence[pb.Device]] = {}
-        """By uid of the claim, what drivers said of it since we began."""
+        """By claim UID, the devices that drivers have returned since the agent started."""
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
@@ -68,7 +68,7 @@ class PodDevices:
             await PublishedSlices(self._client, self._config, self.drivers).run()
 
     def pods(self) -> set[str]:
-        """Return the uids of all pods that have devices here."""
+        """Return the UIDs of all pods that have devices on this node."""
         allocated = self.plugins.devices.pods() if self.plugins.devices else set()
         return allocated | {uid for note in self._notes.values() for uid in note.pods}
 
@@ -82,12 +82,12 @@ class PodDevices:
         return found
 
     async def allocate(self, pod: Pod) -> None:
-        """Give a pod the devices of device plugins. Raises Rejected, or StartError."""
+        """Allocate device plugin devices to a pod. Raises Rejected or StartError."""
         if self.plugins.devices:
             await self.plugins.devices.allocate(pod)
 
     async def prepare(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:
-        """Have all devices of a pod ready; return them by name of the claim.
+        """Prepare a pod's ResourceClaims; return the devices by claim name.
 
         Raises ConfigError, ApiError.
         """
@@ -106,10 +106,10 @@ class PodDevices:
         return found
 
     async def edits(self, pod: Pod, container: Container) -> tuple[list[str], cdi.Edits]:
-        """Return the devices of a container: by their CDI names if the runtime knows what these
-        mean, else what that is.
+        """Return a container's CDI device names and edits.
 
-        Raises ConfigError, ApiError.
+        The names are resolved to edits here unless the runtime supports CDI. Raises ConfigError,
+        ApiError.
         """
         found = await self.prepare(pod)
         names = [
@@ -127,9 +127,9 @@ class PodDevices:
         return [], cdi.edits(edits.names, await in_thread(lambda: [*_files()]), edits)
 
     async def release(self, uid: str) -> None:
-        """Give back the devices of a pod whose containers are all done for good.
+        """Release the devices of a terminated pod.
 
-        Raises ConfigError while a driver cannot do its part.
+        Raises ConfigError if a driver fails to unprepare them.
         """
         if self.plugins.devices:
             await self.plugins.devices.release(uid)
@@ -145,14 +145,14 @@ class PodDevices:
                 await self._note(msgspec.structs.replace(note, pods=left))
 
     def _turn(self, claim_uid: str) -> asyncio.Lock:
-        """Return what keeps a claim from being prepared for one pod while another gives it back."""
+        """Return the lock that serializes preparing and unpreparing a claim."""
         turn = self._turns.get(claim_uid)
         if turn is None:
             turn = self._turns[claim_uid] = asyncio.Lock()
         return turn
 
     async def _claim(self, pod: Pod, name: str) -> ResourceClaim:
-        """Return a claim that a pod may use."""
+        """Fetch a ResourceClaim and check that it is allocated and reserved for the pod."""
         claim = await self._client.get(ResourceClaim, name, pod.metadata.namespace)
         if claim.status.allocation is None:
             raise ConfigError(f"ResourceClaim {name}: not allocated")
@@ -171,7 +171,7 @@ class PodDevices:
             drivers=(*_drivers_of(claim),),
             pods=(),
         )
-        if uid not in note.pods:  # noted first: whatever happens then is undone
+        if uid not in note.pods:  # checkpoint first, so that a partial prepare is undone
             await self._note(msgspec.structs.replace(note, pods=(*note.pods, uid)))
         if meta.uid not in self._devices:
             asked = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
@@ -193,7 +193,10 @@ class PodDevices:
             self._wake(note.uid)
 
     def _refuse_successor(self, claim: ResourceClaim, pod: Pod) -> None:
-        """A force-deleted claim may still be prepared, and hold the same devices as the new one."""
+        """Reject a claim while a force-deleted one of the same name is still prepared.
+
+        The old claim may hold the same devices.
+        """
         meta = claim.metadata
         for old in self._notes.values():
             if (old.namespace, old.name) == (meta.namespace, meta.name) and old.uid != meta.uid:
@@ -250,7 +253,7 @@ def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
 
 
 def _files() -> Iterator[Json]:
-    """Yield what vendors say of their devices. Raises ConfigError for what nobody can read."""
+    """Yield the parsed CDI spec files. Raises ConfigError for an unreadable one."""
     for folder in CDI:
         for path in sorted(folder.iterdir()) if folder.is_dir() else ():
             if path.suffix in (".json", ".yaml", ".yml"):

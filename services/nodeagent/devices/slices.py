@@ -15,13 +15,13 @@ from ..config import Config
 from .drivers import Drivers
 
 GONE_S: Final = 30.0
-"""A driver that is replaced is back by then."""
+"""A restarting driver re-registers within this time."""
 
 log = get_logger("devices")
 
 
 class PublishedSlices:
-    """Looks at them a while after a driver has gone, and after the agent's own start."""
+    """Removes stale ResourceSlices after a driver deregisters, and after the agent starts."""
 
     def __init__(
         self, client: ObjectsClient, config: Config, drivers: Drivers, *, gone_s: float = GONE_S
@@ -32,7 +32,7 @@ class PublishedSlices:
         self._gone_s = gone_s
 
     async def run(self) -> None:
-        """Delete slices that nobody stands for, for ever."""
+        """Delete the slices of unregistered drivers until cancelled."""
         while True:
             self._drivers.left.clear()
             await asyncio.sleep(self._gone_s)

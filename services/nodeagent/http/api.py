@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 READ: Final = ("GET", "HEAD")
 CONVERSE: Final = ("GET", "POST")
 POD_DEPTHS: Final = (3, 4)
-"""How many words name a container: namespace, pod, maybe its uid, container."""
+"""Path segments that identify a container: namespace, pod, optional UID, container."""
 
 NOT_ALLOWED: Final = text_answer("405: Method Not Allowed", 405)
 PROFILING: Final = "profiling endpoint is disabled.\n"
@@ -48,12 +48,12 @@ class Pods(PodLookup, Protocol):
     """The pods of this node."""
 
     def pods(self) -> Iterable[Pod]:
-        """Return all of them."""
+        """Return all pods."""
         ...
 
 
 class KubeletApi:
-    """Answers what may be asked of a kubelet."""
+    """The request handlers of the kubelet API."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class KubeletApi:
 
     @property
     def routes(self) -> Mapping[str, Route]:
-        """What answers, by the first word of the path."""
+        """The handlers, by first path segment."""
         return {
             "healthz": self._healthz,
             "pods": self._listed(self._all_pods),
@@ -176,7 +176,7 @@ class KubeletApi:
 
 
 def _only(route: Route, methods: Sequence[str], depths: Sequence[int]) -> Route:
-    """Return a route that answers these methods only, and so many words after the first."""
+    """Restrict a route to these methods and these numbers of further path segments."""
 
     async def answer(request: Request, reply: Reply, words: list[str]) -> Response | None:
         if len(words) not in depths or not all(words):

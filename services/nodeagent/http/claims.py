@@ -18,14 +18,14 @@ Claim = tuple[str, str]
 
 
 class Claims:
-    """Looks at pods that use claims, and at no others."""
+    """Collects the volume metrics of PVCs that running pods mount."""
 
     def __init__(self, runtime: ContainerRuntime, pods: Callable[[], Iterable[Pod]]) -> None:
         self._runtime = runtime
         self._pods = pods
 
     async def metrics(self) -> bytes:
-        """Return the figures, as Prometheus reads them."""
+        """Return the metrics in Prometheus text format."""
         places: dict[Claim, str] = {}
         for pod in list(self._pods()):
             claims = {
@@ -42,7 +42,7 @@ class Claims:
 
 
 def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
-    """Yield each volume that a running container has, and where we see it."""
+    """Yield the name and /proc path of each volume that a running container mounts."""
     mounts = {each.name: each.volume_mounts for each in pod.spec.containers}
     for run in observed.running():
         for mount in mounts.get(run.name, ()) if run.pid else ():
@@ -52,7 +52,7 @@ def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
 def _rooms(places: dict[Claim, str]) -> dict[Claim, VolumeCapacity]:
     found = {}
     for claim, path in places.items():
-        with suppress(OSError):  # the container has just ended
+        with suppress(OSError):  # the container has just exited
             seen = os.statvfs(path)
             found[claim] = VolumeCapacity(
                 capacity_bytes=seen.f_blocks * seen.f_frsize,

@@ -1,7 +1,7 @@
-"""Serves the log files of the machine, as Go's file server does.
+"""Serves the host's log files, as Go's file server does.
 
-Differs: what a link leads to is served only if it lies among them, too.
-Source: kubelet, pkg/kubelet/kubelet.go (logServer), and Go, net/http/fs.go.
+Differs: a symlink is followed only if its target is also inside the log directory. Source: kubelet,
+pkg/kubelet/kubelet.go (logServer), and Go, net/http/fs.go.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ NOT_FOUND: Final = text_answer("404 page not found\n", 404)
 
 
 async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
-    """Answer with a file, or with the names in a folder. `path` is relative; None: it is out."""
+    """Serve a file or directory listing; `path` is relative. None if already streamed."""
     try:
         file = await asyncio.to_thread(_open, root, path)
     except (OSError, ValueError):
@@ -41,7 +41,7 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
         changed = timestamps.format_http(datetime.fromtimestamp(stat.st_mtime, UTC))
         kind = mimetypes.guess_type(path)[0] or TEXT_TYPE
         reply.start(200, [("Content-Type", kind), ("Last-Modified", changed)], stat.st_size)
-        left = stat.st_size  # it may grow meanwhile
+        left = stat.st_size  # the file may grow meanwhile
         while left and (piece := await asyncio.to_thread(os.read, file, min(left, PIECE_BYTES))):
             left -= len(piece)
             await reply.write(piece)
@@ -52,7 +52,7 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
 
 
 def _open(root: Path, path: str) -> int:
-    """Open what a path leads to. Raises OSError, ValueError when it leads elsewhere."""
+    """Open a path below `root`. Raises OSError, or ValueError if it escapes `root`."""
     top = root.resolve()
     found = (top / path).resolve(strict=True)
     found.relative_to(top)
@@ -62,7 +62,7 @@ def _open(root: Path, path: str) -> int:
 def _listing(folder: int) -> bytes:
     with os.scandir(folder) as entries:
         names = sorted(f"{each.name}/" if each.is_dir() else each.name for each in entries)
-    from html import escape  # with the names of all characters: 0.4 MiB, for few
+    from html import escape  # rarely needed, and its entity table takes 0.4 MiB
 
     lines = [f'<a href="{quote(name)}">{escape(name)}</a>\n' for name in names]
     return f"<!doctype html>\n<pre>\n{''.join(lines)}</pre>\n".encode()

@@ -1,6 +1,6 @@
-"""In-process calls of our own gRPC service, without a connection.
+"""In-process calls of the agent's gRPC service, without a connection.
 
-Whoever carries streams between a client and a node agent takes these in place of a stub's.
+The streaming handlers use them in place of a gRPC stub.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from ..servicers.node import NodeAgent
 
 QUEUED_MAX: Final = 16
-"""Messages that wait on either side, before whoever sends waits, too."""
+"""Messages buffered in each direction before the sender blocks."""
 
 _END: Final = object()
 
@@ -25,7 +25,7 @@ Method = Callable[[AsyncIterator[Any], None], AsyncIterator[Any]]
 
 
 def local_agent(agent: NodeAgent, tasks: asyncio.TaskGroup) -> "pb_grpc.NodeAgentAsyncStub":
-    """Return the streaming calls of an agent, as its stub has them; they run in `tasks`."""
+    """Return a stub for an agent's streaming methods; the calls run in `tasks`."""
     return cast("pb_grpc.NodeAgentAsyncStub", _Local(agent, tasks))
 
 
@@ -37,7 +37,7 @@ class _Local:
 
 
 class LocalCall:
-    """One call, messages both ways."""
+    """A bidirectional streaming call."""
 
     def __init__(self, method: Method, tasks: asyncio.TaskGroup, *, timeout: float) -> None:
         self._inputs: asyncio.Queue[Any] = asyncio.Queue(QUEUED_MAX)
@@ -47,14 +47,14 @@ class LocalCall:
         self._task = tasks.create_task(self._run(method, timeout), name="local-call")
 
     async def write(self, message: Any) -> None:
-        """Send; return once it may be far behind no more. Raises InvalidStateError at its end."""
+        """Send a message, blocking while the queue is full. InvalidStateError after the end."""
         if not self._task.done():
             await self._inputs.put(message)
         if self._task.done():
             raise asyncio.InvalidStateError("the call has ended")
 
     async def read(self) -> Any:
-        """Return the next answer, EOF after the last. Raises AioRpcError when it has failed."""
+        """Return the next response, or EOF after the last. Raises AioRpcError on failure."""
         found = _END if self._is_read else await self._outputs.get()
         if found is not _END:
             return found
@@ -64,15 +64,14 @@ class LocalCall:
         return grpc.aio.EOF
 
     def cancel(self) -> None:
-        """End it."""
         self._task.cancel()
 
     async def code(self) -> grpc.StatusCode:
-        """Return how it has ended."""
+        """Return the call's status code."""
         return grpc.StatusCode.OK if self._error is None else self._error.code()
 
     async def details(self) -> str:
-        """Return why it has failed."""
+        """Return the call's error message."""
         return "" if self._error is None else self._error.details() or ""
 
     async def _run(self, method: Method, timeout_s: float) -> None:
@@ -86,7 +85,7 @@ class LocalCall:
             nothing = grpc.aio.Metadata()
             self._error = grpc.aio.AioRpcError(code, nothing, grpc.aio.Metadata(*trailer), text)
         finally:
-            while not self._inputs.empty():  # whoever waits to send more need not
+            while not self._inputs.empty():  # unblock waiting writers
                 self._inputs.get_nowait()
         await self._outputs.put(_END)
 

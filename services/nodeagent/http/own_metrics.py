@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class OwnMetrics:
-    """Of one agent."""
+    """Collects the metrics of one agent."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class OwnMetrics:
         credentials: Credentials,
         clock: Clock,
     ) -> None:
-        """`requests` come to us; `asked` tells of those that we send to the API server."""
+        """`requests` counts incoming requests; `client_metrics` covers those to the API server."""
         self._actions = actions
         self._pods = pods
         self._evictions = evictions
@@ -47,7 +47,6 @@ class OwnMetrics:
         self._clock = clock
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield all."""
         pods, actions = list(self._pods()), self._actions
         running = sum(pod.status.phase == "Running" for pod in pods)
         yield labelled(
@@ -91,7 +90,8 @@ class OwnMetrics:
                 left = end_of(_certificate(files.cert)) - self._clock.now()
                 name = f"kubelet_certificate_manager_{side}_ttl_seconds"
                 yield gauge(name, "Seconds until the certificate expires.", left.total_seconds())
-        if credentials.directory is None:  # the agent does not renew certificates that it was given
+        # the agent does not rotate externally provided certificates
+        if credentials.directory is None:
             return
         for prefix, purpose in (("certificate_manager_client", CLIENT), ("server", SERVING)):
             name = f"kubelet_{prefix}_expiration_renew_errors"
@@ -100,7 +100,7 @@ class OwnMetrics:
 
 
 def _certificate(file: Path) -> bytes:
-    """Return our certificate (DER), the first of a file that may hold others, and the key."""
+    """Return the first certificate (DER) of a PEM file that may also hold a chain and key."""
     text = file.read_text()
     begin, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
     return ssl.PEM_cert_to_DER_cert(text[begin:end])

@@ -25,14 +25,14 @@ PATHS: Final = frozenset(
         *("portForward", "run", "runningpods", "stats"),
     )
 )
-"""Counted by name."""
+"""Paths with their own label value; the rest are counted as `other`."""
 OTHER: Final = "other"
 
 Kind = tuple[str, str, str, str]
 
 
 class Requests:
-    """How many there were, and how long they took."""
+    """Request counts and latencies."""
 
     def __init__(self) -> None:
         self._begun: Counter[Kind] = Counter()
@@ -40,19 +40,18 @@ class Requests:
         self._took: dict[Kind, Histogram] = {}
 
     def begin(self, request: Request) -> None:
-        """Count one more."""
+        """Record the start of a request."""
         kind = self._kind(request)
         self._begun[kind] += 1
         self._open[kind] += 1
 
     def end(self, request: Request, took_s: float) -> None:
-        """Know that it is over."""
+        """Record the end of a request."""
         kind = self._kind(request)
         self._open[kind] -= 1
         self._took.setdefault(kind, Histogram(LIMITS_S)).observe(took_s)
 
     def collect(self) -> "Iterable[Metric]":
-        """Return what was counted."""
         prefix = "kubelet_http"
         yield labelled(
             f"{prefix}_requests_total",

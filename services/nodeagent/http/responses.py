@@ -12,7 +12,7 @@ TEXT_TYPE = "text/plain; charset=utf-8"
 
 
 class Refused(Exception):
-    """Nothing but this text is the answer."""
+    """An error that is returned as a plain-text response."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -22,7 +22,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A whole answer."""
+    """A complete, non-streaming response."""
 
     body: bytes
     content_type: str = TEXT_TYPE
@@ -31,10 +31,8 @@ class Response:
 
 
 def json_answer(tree: Json) -> Response:
-    """Return a tree as JSON."""
     return Response(orjson.dumps(tree), JSON_TYPE)
 
 
 def text_answer(text: str, status: int = 200) -> Response:
-    """Return a text."""
     return Response(text.encode(), TEXT_TYPE, status)

@@ -47,9 +47,9 @@ async def serve(
     clock: Clock,
     tasks: asyncio.TaskGroup,
 ) -> Drain:
-    """Listen; return what lets requests in flight finish for some seconds.
+    """Start listening; return a function that drains in-flight requests.
 
-    Without certificates there is gRPC only. Raises OSError.
+    Without certificates, only gRPC is served. Raises OSError.
     """
     config, runtime, counts = actions.config, actions.runtime, actions.prober.counts
     agent = NodeAgent(

@@ -1,6 +1,6 @@
 """The kubelet API server: authenticates, authorizes and routes each request.
 
-Differs: without TLS there is none, for anybody on the machine, a browser too, could call it.
+Differs: it is not served without TLS, since any local process, even a browser, could call it.
 Source: kubelet, pkg/kubelet/server/server.go.
 """
 
@@ -24,7 +24,7 @@ from .requests import Requests
 from .responses import Refused, Response, text_answer
 
 Route = Callable[[Request, Reply, list[str]], Awaitable[Response | None]]
-"""Answers a request, whose path has these words after the first. None: the answer is out."""
+"""Handles a request, given the path segments after the first. None if already sent."""
 
 NOT_FOUND: Final = text_answer("404: Page Not Found", 404)
 
@@ -32,7 +32,7 @@ log = get_logger("http")
 
 
 class KubeletServer:
-    """One listener of HTTPS and gRPC."""
+    """Serves HTTPS and gRPC on one port."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class KubeletServer:
         tasks: asyncio.TaskGroup,
         clock: Clock,
     ) -> None:
-        """`routes` are by the first word of a path."""
+        """`routes` is keyed by the first path segment."""
         self._node_name = node_name
         self._rpc = rpc
         self._callers = callers
@@ -60,13 +60,13 @@ class KubeletServer:
         )
 
     async def start(self) -> None:
-        """Bind and serve. Raises OSError when the address cannot be had."""
+        """Bind and serve. Raises OSError if the address cannot be bound."""
         await self._front.start(self._rpc.listen)
         await self._rpc.start(binds=False)
         log.info("serving HTTPS and gRPC", listen=self._rpc.listen)
 
     async def drain(self, grace_s: float) -> None:
-        """Let what is in flight finish for `grace_s` seconds, then end it."""
+        """Let in-flight requests finish for `grace_s` seconds, then cancel them."""
         await self._front.drain(grace_s)
         await self._rpc.drain(grace_s)
 
@@ -82,7 +82,7 @@ class KubeletServer:
             self._requests.end(request, perf_counter() - began_s)
 
     async def _answer(self, request: Request, reply: Reply) -> Response | None:
-        """Return the answer, or None if it is out."""
+        """Return the response, or None if the handler has already sent it."""
         try:
             await self._admit(request)
             first, *words = request.path.strip("/").split("/")
@@ -96,7 +96,7 @@ class KubeletServer:
             return text_answer(error.message, error.http_code)
 
     async def _admit(self, request: Request) -> None:
-        """Return if the caller may do this. Raises Refused."""
+        """Authenticate and authorize a request. Raises HttpError."""
         try:
             user = await self._callers.identify(request)
         except Unauthorized as error:

@@ -34,7 +34,7 @@ BLOCK_DEVICES: Final = Path("/sys/dev/block")
 
 
 class Measuring:
-    """Measures for whoever asks; nothing is measured otherwise."""
+    """Collects statistics on demand."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class Measuring:
         *,
         shares_network: bool,
     ) -> None:
-        """`shares_network`: no pod has a network of its own."""
+        """`shares_network` means that all pods use the host's network namespace."""
         self._config = config
         self._statistics = statistics
         self._pods = pods
@@ -53,11 +53,11 @@ class Measuring:
         self._clock = clock
 
     async def summary(self, *, with_storage: bool = True) -> Summary:
-        """Return what the node and its pods use now."""
+        """Return the current usage of the node and its pods."""
         return await self._statistics.summary(with_storage=with_storage)
 
     async def cadvisor(self) -> bytes:
-        """Return the metrics of control groups, as Prometheus reads them."""
+        """Return the cAdvisor metrics in Prometheus text format."""
         pods = list(self._pods())
         measured = await self._statistics.meter.measure({each.metadata.uid for each in pods})
         return await asyncio.to_thread(self._counted, pods, measured)
@@ -94,7 +94,7 @@ class Measuring:
         )
 
     def _traffic(self, pods: Iterable[Pod], measured: Measured) -> dict[str, Sequence[Traffic]]:
-        """Return what went through the networks of pods that have one, and of the node: ""."""
+        """Return interface counters by UID for pods with their own network; "" is the node."""
         own = {each.metadata.uid for each in pods if not each.spec.host_network}
         pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in own}
         pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}

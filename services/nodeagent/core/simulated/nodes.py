@@ -19,18 +19,18 @@ from .behaviour import PREFIX
 from .settings import USUAL, Group, Settings
 
 LABEL: Final = SIMULATED
-"""Nodes with this label are ours, whoever made them; its value is the name of their group."""
+"""Marks a Node as simulated, regardless of its creator; the value is its group's name."""
 FAILS: Final = f"{PREFIX}fails"
-"""Annotation of a node that is to fail: why it says that it is not ready, or UNREACHABLE."""
+"""Annotation that makes a node fail: the NotReady message, or UNREACHABLE."""
 UNREACHABLE: Final = "Unreachable"
-"""Nobody hears of such a node, nor of its pods."""
+"""Such a node sends no heartbeats and no pod status."""
 ZONE: Final = "topology.kubernetes.io/zone"
 PORT: Final = 10250
-"""Where a node says that it listens, as kubelets do; whoever calls our API server is led to us."""
+"""The advertised kubelet port; the API server connects to the agent's address instead."""
 VOLUMES: Final = "/simulated/local-volumes"
-"""Where the directories of claims would be."""
+"""The nominal root directory of local volumes."""
 _IDS: Final = UUID("f1d0c0de-0000-4000-8000-000000000000")
-"""From which the ids of machines are made: each name has its own, always the same."""
+"""The UUID namespace from which stable machine IDs are derived."""
 _PROVIDER: Final = "simulated://"
 _MACHINE: Final = Machine(
     cpus=0,
@@ -46,16 +46,15 @@ _MACHINE: Final = Machine(
 
 
 class Place(NamedTuple):
-    """Where a node is."""
+    """The addresses of a simulated node."""
 
     cidr: str
     ip: str
     agent: str
-    """Where we listen, for all nodes."""
+    """The listen address of this process, shared by all its nodes."""
 
 
 def is_unreachable(node: Node) -> bool:
-    """Whether nobody is to hear of a node."""
     return node.metadata.annotations.get(FAILS) == UNREACHABLE
 
 
@@ -65,7 +64,7 @@ def name_of(group: Group, index: int) -> str:
 
 
 def new(group: Group, index: int, place: Place, now: datetime) -> Json:
-    """Return the Node to create: with its status, so that nothing needs to be written after it."""
+    """Return the Node to create, including its status, so that one write suffices."""
     name = name_of(group, index)
     zone = {ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
     registration = Registration(
@@ -82,7 +81,7 @@ def new(group: Group, index: int, place: Place, now: datetime) -> Json:
 
 
 def is_surplus(node: Node, settings: Settings) -> bool:
-    """Whether we made a node that is wanted no more."""
+    """Return whether this process created the node and the settings no longer include it."""
     name = node.metadata.name
     prefix, _, index = name.rpartition("-")
     if node.spec.provider_id != f"{_PROVIDER}{name}" or not index.isdecimal():
@@ -94,7 +93,7 @@ def is_surplus(node: Node, settings: Settings) -> bool:
 def corrections(
     node: Node, settings: Settings, place: Place, now: datetime
 ) -> Iterator[tuple[str, Json]]:
-    """Yield what makes a Node right, as patches of its subresources."""
+    """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     wanted = _annotations(place)
     if not wanted.items() <= node.metadata.annotations.items():
         yield "", {"metadata": {"annotations": wanted}}

@@ -11,7 +11,7 @@ from ..volumes.ephemeral import every
 
 
 def observed_of(pod: Pod) -> Observed:
-    """Return what a pod's status says that there is."""
+    """Reconstruct the runtime state from a pod's status."""
     said = pod.status
     limits = {
         each.name: limits_of(pod, each) for each in containers_of(with_allocated_resources(pod))
@@ -28,9 +28,9 @@ def observed_of(pod: Pod) -> Observed:
 
 
 def _runs(said: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
-    """Return the last two runs of a container, as far as its status tells."""
+    """Return the last two runs that a container's status shows."""
     newest, before = said.state, said.last_state
-    if newest.waiting is not None:  # to be started again: its last run is the newest
+    if newest.waiting is not None:  # waiting to restart, so lastState is the newest run
         newest, before = before, ContainerState()
     found = [_run(said, newest, said.restart_count, limits)]
     found.insert(0, _run(said, before, said.restart_count - 1, limits))
@@ -58,7 +58,7 @@ def _run(
 
 
 def begun(name: str, image: str, id: str, attempt: int, at: datetime) -> ContainerRun:
-    """Return a run that has just begun."""
+    """Return a run that has just started."""
     return ContainerRun(
         name=name,
         attempt=attempt,
@@ -72,5 +72,4 @@ def begun(name: str, image: str, id: str, attempt: int, at: datetime) -> Contain
 
 
 def containers_of(pod: Pod) -> tuple[Container, ...]:
-    """Return all containers of a pod."""
     return tuple(every(pod))

@@ -16,18 +16,18 @@ LEASE_MIN_S: Final = 10
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Nodes that are alike."""
+    """A group of identical nodes."""
 
     name: str = "simulated"
-    """What their names begin with."""
+    """The prefix of the node names."""
     count: int | None = None
-    """None: as many as the command line says."""
+    """None takes the count from the command line."""
     capacity: Mapping[str, str | int | float] = {}
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
-    """Over which they spread."""
+    """The zones to spread the nodes over."""
     labels: Mapping[str, str] = {}
     taints: tuple[str, ...] = ()
-    """As `key=value:effect`."""
+    """In the form `key=value:effect`."""
 
     def __post_init__(self) -> None:
         if faults := names.dns1123_subdomain(self.name):
@@ -48,30 +48,28 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     @property
     def room(self) -> dict[str, str]:
-        """Return what each node has."""
+        """The capacity of each node, including defaults."""
         return {**USUAL, **{name: str(amount) for name, amount in self.capacity.items()}}
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """All that the file says."""
+    """The contents of the configuration file."""
 
     nodes: tuple[Group, ...] = ()
     pods: tuple[Rule, ...] = ()
     silence: Seconds = Seconds((3600, 3600))
-    """How long nodes may be silent before they are not ready; they are heard thrice in it."""
+    """Time without a heartbeat until a node is NotReady; nodes send three in that time."""
 
     @property
     def silence_s(self) -> int:
-        """Return that in seconds."""
         return int(self.silence[0])
 
     def group(self, name: str) -> Group | None:
-        """Return a group by its name."""
         return next((group for group in self.nodes if group.name == name), None)
 
 
 def settings_of(tree: Any, count: int | None) -> Settings:
-    """Read the file, with the number of nodes from the command line. Raises ValueError."""
+    """Parse the file; `count` is the command line's number of nodes. Raises ValueError."""
     try:
         said = msgspec.convert(tree or {}, Settings, dec_hook=convert)
     except msgspec.ValidationError as error:
@@ -87,7 +85,7 @@ def settings_of(tree: Any, count: int | None) -> Settings:
 
 
 def _counted(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:
-    """Give the nodes of the command line to the group without a count, or to one of their own."""
+    """Assign `count` to the group that has no count, or else to a new group."""
     open_ones = [index for index, group in enumerate(groups) if group.count is None]
     if len(open_ones) > 1:
         raise ValueError(f"nodes[{open_ones[1]}].count: Required value: only one group may omit it")

@@ -9,22 +9,22 @@ from pybernetes.api.core_v1 import PodStatus
 from .behaviour import Behaviour, Rule
 
 _KEPT_MAX: Final = 4_096
-"""Most pods take the same as others, and need not remember it twice."""
+"""Most pods have identical usage, so the values are interned."""
 
 
 class PodUsage(NamedTuple):
-    """What a pod takes while it runs."""
+    """The usage of a running pod."""
 
     containers: tuple[str, ...] = ()
-    """Those that run; each takes an equal part."""
+    """The running containers, which share the usage equally."""
     cpu: float = 0.0
     memory_bytes: int = 0
     load: int | None = None
-    """Which rule's load it shares in place of `cpu`."""
+    """Index of the rule whose load replaces `cpu`."""
 
 
 def taken(status: PodStatus, behaviour: Behaviour) -> PodUsage:
-    """Return what a pod takes now."""
+    """Return a pod's current usage."""
     every = (*status.init_container_statuses, *status.container_statuses)
     running = tuple(each.name for each in every if each.state.running is not None)
     if not running:
@@ -33,10 +33,10 @@ def taken(status: PodStatus, behaviour: Behaviour) -> PodUsage:
 
 
 class Loads:
-    """What each pod has to do of the load that pods of a rule share."""
+    """Divides each rule's load among its running pods."""
 
     def __init__(self, rules: Sequence[Rule], sharers: Mapping[int | None, int]) -> None:
-        """`sharers` is how many pods run of each rule, by its index."""
+        """`pod_counts` is the number of running pods by rule index."""
         self._parts = {
             index: load[0] / sharers[index]
             for index, rule in enumerate(rules)
@@ -44,7 +44,7 @@ class Loads:
         }
 
     def cpu(self, pod: PodUsage) -> float:
-        """Return how many processors a pod takes."""
+        """Return a pod's CPU usage in cores."""
         return pod.cpu if pod.load is None else self._parts.get(pod.load, 0.0)
 
 

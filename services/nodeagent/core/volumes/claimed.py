@@ -16,7 +16,7 @@ _PROTECTION = "kubernetes.io/pvc-protection"
 
 
 def claimed(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:
-    """Return what is behind a claim; raises NotMounted while there is none."""
+    """Resolve a PVC to its volume. Raises NotMounted while that is not possible."""
     name = volumes.claim_name(pod, volume)
     where = f"error processing PVC {pod.metadata.namespace}/{name}"
     claim = references.claims.get(name)
@@ -39,7 +39,7 @@ def claimed(pod: Pod, volume: Volume, references: References) -> Host | Local | 
 
 
 def _grown_to(claim: PersistentVolumeClaim, found: PersistentVolume) -> str:
-    """Return a volume's new size if its file system has yet to grow; else nothing."""
+    """Return the PV's new size if a file system resize is pending, otherwise ""."""
     is_pending = claim.status.allocated_resource_statuses.get("storage", "").startswith(
         "NodeResize"
     )
@@ -60,7 +60,7 @@ def _objection(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
 
 
 def _misuses(pod: Pod, volume: Volume, found: PersistentVolume) -> Iterator[str]:
-    """Yield where containers take a file system for a device, or the reverse."""
+    """Yield errors for containers that use a Block volume as a file system, or the reverse."""
     containers: tuple[Container, ...] = (*pod.spec.init_containers, *pod.spec.containers)
     mode = found.spec.volume_mode or "Filesystem"
     for container in containers:
@@ -127,7 +127,7 @@ def failed(volume: str, why: object) -> NotMounted:
 
 
 def unmounted(volume: Volume, why: str) -> NotMounted:
-    """Return the error of a volume that the kubelet does not even try to mount."""
+    """Return the error for a volume that fails before any mount is attempted."""
     name = volume.name
     return NotMounted(
         f"Unable to attach or mount volumes: unmounted volumes=[{name}], unattached volumes=[],"

@@ -25,9 +25,9 @@ _MIGRATED = {
     "portworx_volume": "pxd.portworx.com",
     "vsphere_volume": "csi.vsphere.vmware.com",
 }
-"""Kinds that Kubernetes has given over to CSI drivers."""
+"""In-tree volume types that Kubernetes has migrated to CSI drivers."""
 _NOT_HERE = ("iscsi", "fc", "flex_volume")
-"""Differs: kinds of volumes that a kubelet can mount, and this node cannot."""
+"""Differs: volume types that the kubelet supports and this agent does not."""
 
 
 def used_volumes(pod: Pod) -> list[Volume]:
@@ -38,9 +38,9 @@ def used_volumes(pod: Pod) -> list[Volume]:
 
 
 def contents(pod: Pod, references: References, host_ip: str, pod_ip: str) -> Iterator[Content]:
-    """Yield what each of a pod's `used_volumes` is.
+    """Yield the resolved content of each of a pod's `used_volumes`.
 
-    Raises NotMounted for what cannot be made yet.
+    Raises NotMounted for a volume that is not available yet.
     """
     for volume in used_volumes(pod):
         try:
@@ -72,7 +72,7 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
 
 
 def remote(name: str, nfs: NFSVolumeSource, options: tuple[str, ...], *, read_only: bool) -> Remote:
-    """Return the share of an NFS server."""
+    """Describe an NFS mount."""
     return Remote(name, "nfs", f"{nfs.server}:{nfs.path}", options, read_only)
 
 
@@ -104,7 +104,7 @@ def _empty(pod: Pod, name: str, source: EmptyDirVolumeSource) -> Empty:
 
 
 def _memory_limit(pod: Pod) -> int:
-    """Return how many bytes a pod may use; 0: nobody says.
+    """Return a pod's memory limit in bytes; 0 if it has none.
 
     Source: pkg/kubelet/cm/helpers_linux.go (ResourceConfigForPod).
     """
@@ -119,7 +119,7 @@ def _memory_limit(pod: Pod) -> int:
 
 
 def _page_bytes(pod: Pod, medium: str) -> int:
-    """Return the size of the huge pages that a pod asks for; ConfigError if it asks for none."""
+    """Return the huge page size that a pod requests. Raises ConfigError if there is none."""
     given = [pod.spec.resources.requests] if pod.spec.resources is not None else []
     for container in (*pod.spec.containers, *pod.spec.init_containers):
         given += [container.resources.requests, container.resources.limits]
@@ -142,7 +142,7 @@ def _page_bytes(pod: Pod, medium: str) -> int:
 
 
 def _refused(volume: Volume) -> ConfigError:
-    """Return why a volume of a kind that nobody here mounts is refused."""
+    """Return the error for an unsupported volume type."""
     if volume.git_repo is not None:
         return ConfigError("git-repo volume plugin has been disabled")
     for kind, driver in _MIGRATED.items():

@@ -16,11 +16,11 @@ _RESOURCE_EXHAUSTED = 8
 """A gRPC status code."""
 _PREFIX = "csi.storage.k8s.io/"
 TOKENS = f"{_PREFIX}serviceAccount.tokens"
-"""Under which a driver gets tokens of the pod's service account."""
+"""The key under which a driver receives the pod's service account tokens."""
 
 
 def context(pod: Pod, volume: Csi, driver: CSIDriver | None) -> dict[str, str]:
-    """Return the attributes of a volume, with what its driver wants to know of the pod."""
+    """Return the volume context, including pod information if `podInfoOnMount` is set."""
     if driver is None or not driver.spec.pod_info_on_mount:
         return dict(volume.attributes)
     meta = pod.metadata
@@ -35,7 +35,7 @@ def context(pod: Pod, volume: Csi, driver: CSIDriver | None) -> dict[str, str]:
 
 
 def objection(volume: Csi, driver: CSIDriver | None) -> str:
-    """Return why a driver does not serve such a volume; empty if it does."""
+    """Return an error if the driver does not support the volume's lifecycle mode, else ""."""
     mode = "Persistent" if volume.volume else "Ephemeral"
     what = f'volume mode "{mode}" not supported by driver {volume.driver}'
     if driver is None:
@@ -45,12 +45,12 @@ def objection(volume: Csi, driver: CSIDriver | None) -> str:
 
 
 def has_secret_tokens(driver: CSIDriver | None) -> bool:
-    """Whether a driver wants tokens among the secrets, not among the attributes."""
+    """Return whether tokens are passed in the secrets instead of the volume context."""
     return driver is not None and bool(driver.spec.service_account_token_in_secrets)
 
 
 def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
-    """Whether the node gives the files to the pod's `fsGroup`, if the driver does not itself."""
+    """Return whether the agent applies the pod's `fsGroup`, unless the driver does so itself."""
     policy = (driver.spec.fs_group_policy if driver else None) or "ReadWriteOnceWithFSType"
     if volume.read_only or volume.is_device or policy == "None":
         return False
@@ -60,12 +60,12 @@ def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
 
 
 def is_attached_first(volume: Csi, driver: CSIDriver | None) -> bool:
-    """Whether somebody attaches a volume to its node before it is mounted there."""
+    """Return whether the volume must be attached to the node before it is mounted."""
     return bool(volume.volume) and (driver is None or driver.spec.attach_required is not False)
 
 
 def update_period_s(driver: CSIDriver | None) -> int:
-    """Return how often a driver is asked how many volumes the node can take; 0: only once."""
+    """Return the interval for refreshing the node's volume limit; 0 means never."""
     return (driver.spec.node_allocatable_update_period_seconds if driver else 0) or 0
 
 
@@ -81,7 +81,7 @@ def attachment_of(volume: Csi, node: str) -> str:
 
 
 def listed(name: str, node_id: str, topology: Iterable[str], count: int) -> CSINodeDriver:
-    """Return what a CSINode says of a driver."""
+    """Return a driver's entry in the CSINode."""
     return CSINodeDriver(
         name=name,
         node_id=node_id,
@@ -91,7 +91,7 @@ def listed(name: str, node_id: str, topology: Iterable[str], count: int) -> CSIN
 
 
 def grown_status(size: str) -> Json:
-    """Return what a claim's status says once its volume can be used whole, as a strategic patch."""
+    """Return the strategic merge patch for a PVC's status after node expansion."""
     gone = [{"$patch": "delete", "type": each} for each in ("FileSystemResizePending", "Resizing")]
     status = {"capacity": {"storage": size}, "allocatedResourceStatuses": None, "conditions": gone}
     return {"status": status}

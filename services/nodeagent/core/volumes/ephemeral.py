@@ -1,4 +1,4 @@
-"""Ephemeral containers: added to a pod that runs, for debugging; never restarted. Pure.
+"""Ephemeral containers: added to a running pod for debugging, and never restarted. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime (computePodActions), and KEP-277.
 """
@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import Container, EphemeralContainer, Pod
 
 
 def as_container(each: EphemeralContainer) -> Container:
-    """Return an ephemeral container as an ordinary one; what it has beyond that is its target."""
+    """Convert an ephemeral container to a Container, dropping `targetContainerName`."""
     return msgspec.convert(msgspec.to_builtins(each), Container)
 
 
@@ -22,14 +22,14 @@ def ephemeral(pod: Pod) -> Iterator[Container]:
 
 
 def every(pod: Pod) -> Iterator[Container]:
-    """Yield every container of a pod, of whatever kind."""
+    """Yield a pod's init, regular and ephemeral containers."""
     yield from pod.spec.init_containers
     yield from pod.spec.containers
     yield from ephemeral(pod)
 
 
 def target_of(pod: Pod, name: str) -> str:
-    """Return the container whose processes this one shares; "" for none."""
+    """Return an ephemeral container's `targetContainerName`, or ""."""
     for each in pod.spec.ephemeral_containers:
         if each.name == name:
             return each.target_container_name

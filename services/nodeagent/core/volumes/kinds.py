@@ -15,7 +15,7 @@ class File:
     content: bytes
     mode: int
     user: int | None = None
-    """Whose it is, if not root's."""
+    """The owner's UID; None means root."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,45 +29,45 @@ class Written:
 
 @dataclass(frozen=True, slots=True)
 class Empty:
-    """A directory that lives and dies with the pod."""
+    """An emptyDir volume."""
 
     name: str
     in_memory: bool = False
     size_bytes: int = 0
-    """How much of the memory it may take; 0: all that the machine has."""
+    """Size limit of a memory-backed volume; 0 means unlimited."""
     page_bytes: int = 0
-    """Of which huge pages it is; 0: of ordinary memory."""
+    """The huge page size; 0 means regular memory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A path of the node."""
+    """A hostPath volume."""
 
     name: str
     path: str
     type: str
     read_only: bool = False
     volume: str = ""
-    """The PersistentVolume; empty: the pod names the path itself."""
+    """The PV's name; empty for an inline volume."""
 
 
 @dataclass(frozen=True, slots=True)
 class Local:
-    """A path of the node that is a volume: the pod's `fsGroup` gets it."""
+    """A local PV; unlike hostPath, the pod's `fsGroup` applies to it."""
 
     name: str
     path: str
     read_only: bool = False
     may_make: bool = False
-    """Whether the agent makes the directory when it is first mounted."""
+    """Whether the agent may create the directory on first mount."""
     is_device: bool = False
-    """Containers get the device itself, not a file system on it."""
+    """A raw block volume."""
     volume: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """What the machine's own mount program brings."""
+    """A network file system, mounted with the host's `mount` program."""
 
     name: str
     type: str
@@ -79,7 +79,7 @@ class Remote:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
-    """The files of an image."""
+    """An image volume."""
 
     name: str
     reference: str
@@ -88,45 +88,45 @@ class Image:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Csi:
-    """What a CSI driver of this node mounts."""
+    """A CSI volume."""
 
     name: str
     driver: str
     handle: str
-    """Which volume it is, as its driver knows it; of an inline one, made from pod and name."""
+    """The driver's volume ID; for an inline volume, derived from the pod UID and name."""
     volume: str = ""
-    """The PersistentVolume; empty: it lives and dies with the pod."""
+    """The PV's name; empty for an inline ephemeral volume."""
     attributes: Mapping[str, str] = field(default_factory=dict)
     type: str = ""
-    """Of its file system; empty: the driver's usual one."""
+    """The file system type; empty uses the driver's default."""
     access_mode: str = ""
-    """The first of the volume's, which its driver is told."""
+    """The PV's first access mode, which is passed to the driver."""
     other_access_modes: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     read_only: bool = False
     is_device: bool = False
     stage_secret: tuple[str, str] | None = None
-    """Namespace and name of the Secret with which it is staged, or published."""
+    """Namespace and name of the Secret for staging; likewise for publishing and expanding."""
     publish_secret: tuple[str, str] | None = None
     expand_secret: tuple[str, str] | None = None
     claim: str = ""
-    """The PersistentVolumeClaim; empty: there is none."""
+    """The PVC's name, if any."""
     grown_to: str = ""
-    """The size that it has by now, if this node has yet to make use of it."""
+    """The new size, while node expansion is pending."""
 
 
 Content = Written | Empty | Host | Local | Remote | Image | Csi
 
 
 def is_read_only(content: Content) -> bool:
-    """Whether no container may write to a volume, whatever its mount says."""
+    """Return whether a volume is read-only regardless of how it is mounted."""
     return isinstance(content, Written | Image) or (
         not isinstance(content, Empty) and content.read_only
     )
 
 
 def label(content: Content) -> str:
-    """Return what messages call a volume: by its PersistentVolume, or by its name in the pod."""
+    """Return a volume's name for messages: that of its PV, or else its name in the pod."""
     if isinstance(content, Host | Local | Remote | Csi) and content.volume:
         return content.volume
     return content.name

@@ -10,7 +10,7 @@ from pybernetes.machinery import quantity
 
 
 def excess(pod: Pod, used_bytes: Mapping[str, int]) -> str:
-    """Return the message with which a pod is evicted; empty if it keeps to its limits."""
+    """Return the eviction message if an emptyDir exceeds its sizeLimit, otherwise ""."""
     for volume in pod.spec.volumes:
         if volume.empty_dir is None or volume.empty_dir.size_limit is None:
             continue

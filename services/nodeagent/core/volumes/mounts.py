@@ -17,16 +17,16 @@ from .written import inside
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """Where a container sees a volume."""
+    """A volume mount of a container."""
 
     volume: str
     target: str
     sub_path: str
     read_only: bool
     recursive_read_only: bool = False
-    """What is mounted below is read-only, too."""
+    """Submounts are read-only too."""
     may_be_less: bool = False
-    """Where the kernel cannot do that, ordinary read-only will do."""
+    """`IfPossible`: fall back to a plain read-only mount if the kernel lacks support."""
     propagation: str = ""
     """HostToContainer or Bidirectional; else empty."""
 
@@ -34,9 +34,9 @@ class Mount:
 def mounts(
     container: Container, variables: Mapping[str, str], held: Iterable[Content] = ()
 ) -> list[Mount]:
-    """Return where a container sees which volume, parents before children.
+    """Return a container's mounts, parents before children.
 
-    Nobody but the agent writes to a volume whose files it keeps current.
+    Volumes whose files the agent writes are always mounted read-only.
     """
     fixed = {each.name for each in held if is_read_only(each)}
     found = [
@@ -55,7 +55,7 @@ def mounts(
 
 
 def devices(container: Container, places: Mapping[str, PurePath]) -> dict[str, str]:
-    """Return which device of the node a container finds where."""
+    """Map a container's volumeDevices paths to device paths on the host."""
     for each in container.volume_devices:
         if each.name not in places:
             text = f'cannot find volume "{each.name}" to pass into container "{container.name}"'

@@ -31,15 +31,15 @@ from .kinds import File, Written
 
 DEFAULT_MODE = 0o644
 OWN_MODE = 0o600
-"""Of what only the pod's own user is to read."""
+"""For files that only the pod's user may read."""
 TOKEN_LIFETIME_S = 3600
-"""Of a token whose lifetime the pod does not say."""
+"""The default `expirationSeconds` of a service account token."""
 
 
 def written(
     pod: Pod, volume: Volume, references: References, ips: tuple[str, str]
 ) -> Written | None:
-    """Return the files of a volume; None when it is none of those that we write."""
+    """Return the files of a volume; None if the agent does not write this volume type."""
     name = volume.name
     if (config := volume.config_map) is not None:
         mode = _or(config.default_mode, DEFAULT_MODE)
@@ -59,7 +59,7 @@ def written(
         )
     if (projected := volume.projected) is not None:
         mode = _or(projected.default_mode, DEFAULT_MODE)
-        found = {  # of two sources with the same path, the last one counts
+        found = {  # if two sources have the same path, the last one wins
             file.path: file
             for source in projected.sources
             for file in _projected(pod, source, references, mode, ips)
@@ -69,7 +69,7 @@ def written(
 
 
 def token_keys(pod: Pod) -> list[TokenKey]:
-    """Return which tokens a pod's volumes want, each once."""
+    """Return the distinct service account tokens that a pod's volumes project."""
     sources = [
         source.service_account_token
         for volume in pod.spec.volumes
@@ -79,7 +79,7 @@ def token_keys(pod: Pod) -> list[TokenKey]:
 
 
 def inside(path: str) -> str:
-    """Return a relative path; ConfigError when it leads out of its volume."""
+    """Normalize a relative path. Raises ConfigError if it escapes the volume."""
     if not path:
         return ""
     normal = posixpath.normpath(path)
@@ -119,7 +119,7 @@ def _projected(
 
 
 def _bundle(source: ClusterTrustBundleProjection) -> bytes:
-    """Return nothing, if that will do: this cluster has no trust bundles."""
+    """Return empty content for an optional ClusterTrustBundle; this cluster has none."""
     if source.optional:
         return b""
     if source.name is None:
