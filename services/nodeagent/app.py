@@ -62,7 +62,7 @@ async def start(
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
     config = overlaid(config, settings := read(config.config))
-    resources.callback((groups := open_groups(config, settings)).leave)
+    resources.callback((groups := open_groups(config, settings)).release)
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(

@@ -14,7 +14,7 @@ EVENTS_BYTES: Final = 64 << 10
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-class Folder:
+class DirectoryWatcher:
     """Reports when files in a directory are created, written, moved or deleted."""
 
     def __init__(self, path: Path) -> None:

@@ -162,7 +162,7 @@ class PodGroups:
             self._hierarchy.remove(self._root)
         self._unlock()
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Release the lock; remove the cgroups unless there are pods, which keep running."""
         if self.uids():
             self._unlock()

@@ -28,11 +28,11 @@ def read(folder: Path) -> dict[str, Prepared]:
     return {each.uid: each for each in found}
 
 
-def write(folder: Path, note: Prepared) -> None:
+def write(folder: Path, entry: Prepared) -> None:
     """Write an entry atomically, or remove it if no pod is left."""
-    path = folder / f"{note.uid}.json"
-    if not note.pods:
+    path = folder / f"{entry.uid}.json"
+    if not entry.pods:
         path.unlink(missing_ok=True)
         return
     folder.mkdir(exist_ok=True)
-    replace_file(path, msgspec.json.encode(note), 0o666)
+    replace_file(path, msgspec.json.encode(entry), 0o666)

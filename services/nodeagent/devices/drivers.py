@@ -21,7 +21,7 @@ SERVICES: Final = {"v1.DRAPlugin": "k8s.io.kubelet.pkg.apis.dra.v1", "v1beta1.DR
 """Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
 """The same as the kubelet's."""
-Answer = TypeVar("Answer", bound=Message)
+Response = TypeVar("Answer", bound=Message)
 
 
 class Driver:
@@ -39,37 +39,37 @@ class Driver:
         """Call NodePrepareResources for a claim."""
         request = pb.NodePrepareResourcesRequest(claims=[claim])
         name = "NodePrepareResources"
-        answer = await self._call(name, request, pb.NodePrepareResourcesResponse)
-        self._check(name, claim, answer.claims)
-        return answer.claims[claim.uid].devices
+        response = await self._call(name, request, pb.NodePrepareResourcesResponse)
+        self._check(name, claim, response.claims)
+        return response.claims[claim.uid].devices
 
     async def unprepare(self, claim: pb.Claim) -> None:
         """Call NodeUnprepareResources for a claim."""
         request = pb.NodeUnprepareResourcesRequest(claims=[claim])
         name = "NodeUnprepareResources"
-        answer = await self._call(name, request, pb.NodeUnprepareResourcesResponse)
-        self._check(name, claim, answer.claims)
+        response = await self._call(name, request, pb.NodeUnprepareResourcesResponse)
+        self._check(name, claim, response.claims)
 
-    async def _call(self, name: str, request: Message, kind: type[Answer]) -> Answer:
+    async def _call(self, name: str, request: Message, kind: type[Response]) -> Response:
         call: Any = self.channel.unary_unary(
             f"/{self._package}.DRAPlugin/{name}",
             request_serializer=type(request).SerializeToString,
             response_deserializer=kind.FromString,
         )
         try:
-            answer: Answer = await call(request, timeout=CALL_TIMEOUT_S)
+            response: Response = await call(request, timeout=CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             code = error.code().name.title().replace("_", "")
             text = f"{name}: rpc error: code = {code} desc = {error.details()}"
             raise ConfigError(text) from error
-        return answer
+        return response
 
     @staticmethod
-    def _check(name: str, claim: pb.Claim, answers: Any) -> None:
-        if claim.uid not in answers:
+    def _check(name: str, claim: pb.Claim, results: Any) -> None:
+        if claim.uid not in results:
             raise ConfigError(f"{name} skipped 1 ResourceClaims")
-        if why := answers[claim.uid].error:
-            raise ConfigError(f"{name} failed for ResourceClaim {claim.name}: {why}")
+        if message := results[claim.uid].error:
+            raise ConfigError(f"{name} failed for ResourceClaim {claim.name}: {message}")
 
 
 class Drivers:
@@ -92,12 +92,12 @@ class Drivers:
             raise ConfigError(f"DRA driver {name} is not registered")
         return found
 
-    async def connect(self, about: registration_pb2.PluginInfo, endpoint: str) -> Driver:
+    async def connect(self, info: registration_pb2.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver using a supported API version. Raises ConfigError."""
-        offered = list(about.supported_versions)
+        offered = list(info.supported_versions)
         for service in offered:
             if service in SERVICES:
-                return Driver(about.name, endpoint, SERVICES[service])
+                return Driver(info.name, endpoint, SERVICES[service])
         text = f"none of services supported by the plugin ({offered}) are supported by the kubelet"
         raise ConfigError(f"{text} ({[*SERVICES]})")
 

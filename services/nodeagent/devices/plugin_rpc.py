@@ -23,7 +23,7 @@ CALL_TIMEOUT_S: Final = 30.0
 """Source: kubelet, for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
 CHUNK_BYTES: Final = 16 << 10
-Answer = TypeVar("Answer")
+Response = TypeVar("Answer")
 
 log = get_logger("device-plugins")
 
@@ -48,9 +48,7 @@ class Plugin:
     async def connect(self) -> None:
         """Wait until the plugin responds, and read its options."""
         get = self._stub.GetDevicePluginOptions
-        self.options = await _answer(
-            get(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
-        )
+        self.options = await _call(get(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True))
 
     async def close(self) -> None:
         await self._channel.close()
@@ -58,8 +56,8 @@ class Plugin:
     async def watch(self) -> AsyncIterator[dict[str, bool]]:
         """Yield the health of each device, by ID, until the plugin disconnects."""
         try:
-            async for listed in self._stub.ListAndWatch(pb.Empty()):
-                yield {each.ID: each.health == HEALTHY for each in listed.devices}
+            async for response in self._stub.ListAndWatch(pb.Empty()):
+                yield {each.ID: each.health == HEALTHY for each in response.devices}
         except grpc.aio.AioRpcError as error:
             log.info("device plugin disconnected", resource=self.resource, why=error.details())
 
@@ -75,14 +73,14 @@ class Plugin:
             must_include_deviceIDs=sorted(included),
             allocation_size=count,
         )
-        found = await _answer(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
+        found = await _call(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
         return found.container_responses[0].deviceIDs if found.container_responses else ()
 
     async def allocate(self, ids: Sequence[str]) -> bytes:
         """Allocate devices; return the serialized ContainerAllocateResponse."""
         request = pb.AllocateRequest()
         request.container_requests.add(devices_ids=ids)
-        found = await _answer(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
+        found = await _call(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
         if not found.container_responses:
             raise PluginError("no containers return in allocation response")
         return found.container_responses[0].SerializeToString()
@@ -90,10 +88,10 @@ class Plugin:
     async def pre_start(self, ids: Sequence[str]) -> None:
         """Call PreStartContainer for these devices."""
         request = pb.PreStartContainerRequest(devices_ids=ids)
-        await _answer(self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S))
 
 
-async def _answer(call: Awaitable[Answer]) -> Answer:
+async def _call(call: Awaitable[Response]) -> Response:
     try:
         return await call
     except grpc.aio.AioRpcError as error:
@@ -111,18 +109,18 @@ class Registration(pb_grpc.RegistrationServicer):
 
     async def Register(self, request: pb.RegisterRequest, context: Context) -> pb.Empty:
         """Accept a plugin whose socket responds."""
-        if why := objection(request.version, request.resource_name, request.endpoint):
-            raise BadRequest(why)
+        if message := objection(request.version, request.resource_name, request.endpoint):
+            raise BadRequest(message)
         plugin = Plugin(request.resource_name, f"{self._folder}/{request.endpoint}")
-        is_taken = False
+        is_registered = False
         try:
             await plugin.connect()
             await self._on_plugin(plugin)
-            is_taken = True
+            is_registered = True
         except PluginError as error:
             raise BadRequest(f"failed to get device plugin options: {error}") from error
         finally:
-            if not is_taken:
+            if not is_registered:
                 await plugin.close()
         log.info("device plugin registered", resource=plugin.resource)
         return pb.Empty()

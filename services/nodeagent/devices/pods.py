@@ -55,10 +55,10 @@ class PodDevices:
         self._watches: dict[str, asyncio.Task[None]] = {}
         """The device health watch of each driver."""
         self._tasks: asyncio.TaskGroup | None = None
-        self._notes = checkpoint.read(self._folder)
+        self._checkpoint = checkpoint.read(self._folder)
         self._devices: dict[str, Sequence[pb.Device]] = {}
         """By claim UID, the devices that drivers have returned since the agent started."""
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
         """Follow device plugins and device health, and delete the slices of departed drivers."""
@@ -70,14 +70,16 @@ class PodDevices:
     def pods(self) -> set[str]:
         """Return the UIDs of all pods that have devices on this node."""
         allocated = self.plugins.devices.pods() if self.plugins.devices else set()
-        return allocated | {uid for note in self._notes.values() for uid in note.pods}
+        return allocated | {uid for entry in self._checkpoint.values() for uid in entry.pods}
 
     def health(self, pod: Pod) -> list[tuple[str, ResourceStatus]]:
         """Return the health of a pod's devices, with the names of their containers."""
         uid = pod.metadata.uid
         found = [*self.plugins.devices.health(uid)] if self.plugins.devices else []
         if pod.spec.resource_claims:
-            claims = {each.name: each.devices for each in self._notes.values() if uid in each.pods}
+            claims = {
+                each.name: each.devices for each in self._checkpoint.values() if uid in each.pods
+            }
             found += statuses(pod, claims, self._health)
         return found
 
@@ -97,11 +99,11 @@ class PodDevices:
         claims = [await self._claim(pod, name) for name in names]
         for claim in claims:
             for driver in _drivers_of(claim):
-                self._expect(driver, pod)
-            self._refuse_successor(claim, pod)
+                self._require_driver(driver, pod)
+            self._check_no_old_claim(claim, pod)
         found = {}
         for claim in claims:
-            async with self._turn(claim.metadata.uid):
+            async with self._lock_for(claim.metadata.uid):
                 found[claim.metadata.name] = await self._prepared(claim, pod)
         return found
 
@@ -124,7 +126,7 @@ class PodDevices:
             await self.plugins.devices.edits(pod.metadata.uid, container.name, edits)
         if not edits.names or self._reads_cdi:
             return [*dict.fromkeys(edits.names)], edits
-        return [], cdi.edits(edits.names, await in_thread(lambda: [*_files()]), edits)
+        return [], cdi.edits(edits.names, await in_thread(lambda: [*_cdi_specs()]), edits)
 
     async def release(self, uid: str) -> None:
         """Release the devices of a terminated pod.
@@ -133,23 +135,23 @@ class PodDevices:
         """
         if self.plugins.devices:
             await self.plugins.devices.release(uid)
-        for claim_uid in [each.uid for each in self._notes.values() if uid in each.pods]:
-            async with self._turn(claim_uid):
-                note = self._notes[claim_uid]
-                left = tuple(each for each in note.pods if each != uid)
-                if not left:
-                    claim = pb.Claim(namespace=note.namespace, uid=note.uid, name=note.name)
-                    for driver in note.drivers:
+        for claim_uid in [each.uid for each in self._checkpoint.values() if uid in each.pods]:
+            async with self._lock_for(claim_uid):
+                entry = self._checkpoint[claim_uid]
+                remaining = tuple(each for each in entry.pods if each != uid)
+                if not remaining:
+                    claim = pb.Claim(namespace=entry.namespace, uid=entry.uid, name=entry.name)
+                    for driver in entry.drivers:
                         await self.drivers.get(driver).unprepare(claim)
-                    self._devices.pop(note.uid, None)
-                await self._note(msgspec.structs.replace(note, pods=left))
+                    self._devices.pop(entry.uid, None)
+                await self._save(msgspec.structs.replace(entry, pods=remaining))
 
-    def _turn(self, claim_uid: str) -> asyncio.Lock:
+    def _lock_for(self, claim_uid: str) -> asyncio.Lock:
         """Return the lock that serializes preparing and unpreparing a claim."""
-        turn = self._turns.get(claim_uid)
-        if turn is None:
-            turn = self._turns[claim_uid] = asyncio.Lock()
-        return turn
+        lock = self._locks.get(claim_uid)
+        if lock is None:
+            lock = self._locks[claim_uid] = asyncio.Lock()
+        return lock
 
     async def _claim(self, pod: Pod, name: str) -> ResourceClaim:
         """Fetch a ResourceClaim and check that it is allocated and reserved for the pod."""
@@ -157,55 +159,55 @@ class PodDevices:
         if claim.status.allocation is None:
             raise ConfigError(f"ResourceClaim {name}: not allocated")
         if not device_claims.is_reserved(claim, pod):
-            whom = f"pod {pod.metadata.name} ({pod.metadata.uid})"
-            text = f"{whom} is not allowed to use ResourceClaim {name} ({claim.metadata.uid})"
+            subject = f"pod {pod.metadata.name} ({pod.metadata.uid})"
+            text = f"{subject} is not allowed to use ResourceClaim {name} ({claim.metadata.uid})"
             raise ConfigError(text)
         return claim
 
     async def _prepared(self, claim: ResourceClaim, pod: Pod) -> Sequence[pb.Device]:
         meta, uid = claim.metadata, pod.metadata.uid
-        note = self._notes.get(meta.uid) or Prepared(
+        entry = self._checkpoint.get(meta.uid) or Prepared(
             namespace=meta.namespace,
             name=meta.name,
             uid=meta.uid,
             drivers=(*_drivers_of(claim),),
             pods=(),
         )
-        if uid not in note.pods:  # checkpoint first, so that a partial prepare is undone
-            await self._note(msgspec.structs.replace(note, pods=(*note.pods, uid)))
+        if uid not in entry.pods:  # checkpoint first, so that a partial prepare is undone
+            await self._save(msgspec.structs.replace(entry, pods=(*entry.pods, uid)))
         if meta.uid not in self._devices:
-            asked = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
+            request = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
             found = [
                 (driver, device)
-                for driver in note.drivers
-                for device in await self.drivers.get(driver).prepare(asked)
+                for driver in entry.drivers
+                for device in await self.drivers.get(driver).prepare(request)
             ]
-            devices = tuple(_noted(driver, device) for driver, device in found)
-            await self._note(msgspec.structs.replace(self._notes[meta.uid], devices=devices))
+            devices = tuple(_to_prepared_device(driver, device) for driver, device in found)
+            await self._save(msgspec.structs.replace(self._checkpoint[meta.uid], devices=devices))
             self._devices[meta.uid] = [device for _, device in found]
         return self._devices[meta.uid]
 
-    async def _note(self, note: Prepared) -> None:
-        await in_thread(checkpoint.write, self._folder, note)
-        self._notes[note.uid] = note
-        if not note.pods:
-            del self._notes[note.uid]
-            self._wake(note.uid)
+    async def _save(self, entry: Prepared) -> None:
+        await in_thread(checkpoint.write, self._folder, entry)
+        self._checkpoint[entry.uid] = entry
+        if not entry.pods:
+            del self._checkpoint[entry.uid]
+            self._wake(entry.uid)
 
-    def _refuse_successor(self, claim: ResourceClaim, pod: Pod) -> None:
+    def _check_no_old_claim(self, claim: ResourceClaim, pod: Pod) -> None:
         """Reject a claim while a force-deleted one of the same name is still prepared.
 
         The old claim may hold the same devices.
         """
         meta = claim.metadata
-        for old in self._notes.values():
+        for old in self._checkpoint.values():
             if (old.namespace, old.name) == (meta.namespace, meta.name) and old.uid != meta.uid:
                 self._waiting.setdefault(old.uid, set()).add(pod.metadata.uid)
-                which = f"same name {old.name} and different UID {old.uid}"
-                why = "previous pod force-deleted?"
-                raise ConfigError(f"old ResourceClaim with {which} still exists ({why})")
+                detail = f"same name {old.name} and different UID {old.uid}"
+                hint = "previous pod force-deleted?"
+                raise ConfigError(f"old ResourceClaim with {detail} still exists ({hint})")
 
-    def _expect(self, driver: str, pod: Pod) -> None:
+    def _require_driver(self, driver: str, pod: Pod) -> None:
         try:
             self.drivers.get(driver)
         except ConfigError:
@@ -221,16 +223,16 @@ class PodDevices:
         if self._tasks is not None:
             from .health import follow
 
-            following = follow(self.drivers.get(name), self._health_changed)
-            self._watches[name] = self._tasks.create_task(following, name=f"health-{name}")
+            watch = follow(self.drivers.get(name), self._health_changed)
+            self._watches[name] = self._tasks.create_task(watch, name=f"health-{name}")
 
-    def _health_changed(self, key: DeviceKey, now: Health) -> None:
-        if self._health.get(key, UNKNOWN) == now:
+    def _health_changed(self, key: DeviceKey, health: Health) -> None:
+        if self._health.get(key, UNKNOWN) == health:
             return
-        self._health[key] = now
-        for note in self._notes.values():
-            if any(each.key == key for each in note.devices):
-                for uid in note.pods:
+        self._health[key] = health
+        for entry in self._checkpoint.values():
+            if any(each.key == key for each in entry.devices):
+                for uid in entry.pods:
                     self.on_change(uid)
 
     def _wake(self, awaited: str) -> None:
@@ -241,18 +243,18 @@ class PodDevices:
         self.on_change(uid)
 
 
-def _noted(driver: str, device: pb.Device) -> PreparedDevice:
+def _to_prepared_device(driver: str, device: pb.Device) -> PreparedDevice:
     key = (driver, device.pool_name, device.device_name)
     return PreparedDevice(key, (*device.request_names,), "".join(device.cdi_device_ids[:1]))
 
 
 def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
-    given = claim.status.allocation
-    results = given.devices.results if given is not None else ()
+    allocation = claim.status.allocation
+    results = allocation.devices.results if allocation is not None else ()
     yield from dict.fromkeys(each.driver for each in results)
 
 
-def _files() -> Iterator[Json]:
+def _cdi_specs() -> Iterator[Json]:
     """Yield the parsed CDI spec files. Raises ConfigError for an unreadable one."""
     for folder in CDI:
         for path in sorted(folder.iterdir()) if folder.is_dir() else ():

@@ -14,7 +14,7 @@ from pybernetes.machinery.errors import ApiError
 from ..config import Config
 from .drivers import Drivers
 
-GONE_S: Final = 30.0
+WIPE_DELAY_S: Final = 30.0
 """A restarting driver re-registers within this time."""
 
 log = get_logger("devices")
@@ -24,30 +24,35 @@ class PublishedSlices:
     """Removes stale ResourceSlices after a driver deregisters, and after the agent starts."""
 
     def __init__(
-        self, client: ObjectsClient, config: Config, drivers: Drivers, *, gone_s: float = GONE_S
+        self,
+        client: ObjectsClient,
+        config: Config,
+        drivers: Drivers,
+        *,
+        gone_s: float = WIPE_DELAY_S,
     ) -> None:
         self._client = client
         self._node = config.node_name
         self._drivers = drivers
-        self._gone_s = gone_s
+        self._delay_s = gone_s
 
     async def run(self) -> None:
         """Delete the slices of unregistered drivers until cancelled."""
         while True:
             self._drivers.left.clear()
-            await asyncio.sleep(self._gone_s)
+            await asyncio.sleep(self._delay_s)
             try:
-                await self._tidy()
+                await self._delete_stale()
             except ApiError as error:
                 log.info("cannot clean up ResourceSlices, will retry", why=error.message)
                 continue
             await self._drivers.left.wait()
 
-    async def _tidy(self) -> None:
-        here = f"spec.nodeName={self._node}"
-        found = await self._client.list(ResourceSlice, field_selector=here)
+    async def _delete_stale(self) -> None:
+        selector = f"spec.nodeName={self._node}"
+        found = await self._client.list(ResourceSlice, field_selector=selector)
         for name in sorted({each.spec.driver for each in found.items} - self._drivers.names()):
             log.info("DRA driver did not re-register", driver=name)
             await self._client.delete_collection(
-                ResourceSlice, field_selector=f"{here},spec.driver={name}"
+                ResourceSlice, field_selector=f"{selector},spec.driver={name}"
             )

@@ -23,22 +23,22 @@ from ..core.http.summary import cpu_and_memory
 from ..runtime.protocol import ContainerRuntime
 from ..servicers.node import PodLookup, container_names
 from . import files
-from .claims import Claims
+from .claims import PvcMetrics
 from .relay import Relay
-from .responses import JSON_TYPE, Refused, Response, json_answer, text_answer
+from .responses import JSON_TYPE, Refused, Response, json_response, text_response
 from .server import NOT_FOUND, Route
-from .stats import Measuring
+from .stats import StatsProvider
 from .streams import Streams
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-READ: Final = ("GET", "HEAD")
-CONVERSE: Final = ("GET", "POST")
+READ_METHODS: Final = ("GET", "HEAD")
+STREAM_METHODS: Final = ("GET", "POST")
 POD_DEPTHS: Final = (3, 4)
 """Path segments that identify a container: namespace, pod, optional UID, container."""
 
-NOT_ALLOWED: Final = text_answer("405: Method Not Allowed", 405)
+NOT_ALLOWED: Final = text_response("405: Method Not Allowed", 405)
 PROFILING: Final = "profiling endpoint is disabled.\n"
 FLAGS: Final = "flags endpoint is disabled.\n"
 NO_CHECKPOINTS: Final = "the container runtime of this node does not support checkpoints"
@@ -60,8 +60,8 @@ class KubeletApi:
         pods: Pods,
         runtime: ContainerRuntime,
         streams: Streams,
-        measuring: Measuring,
-        claims: Claims,
+        stats: StatsProvider,
+        claims: PvcMetrics,
         health: HealthChecks,
         configuration: Json,
         own: Callable[[], Iterable["Metric"]],
@@ -72,7 +72,7 @@ class KubeletApi:
         self._pods = pods
         self._runtime = runtime
         self._streams = streams
-        self._measuring = measuring
+        self._stats_provider = stats
         self._claims = claims
         self._health = health
         self._configuration = configuration
@@ -85,59 +85,63 @@ class KubeletApi:
         """The handlers, by first path segment."""
         return {
             "healthz": self._healthz,
-            "pods": self._listed(self._all_pods),
-            "runningpods": self._listed(self._running_pods),
+            "pods": self._list_route(self._all_pods),
+            "runningpods": self._list_route(self._running_pods),
             "stats": self._stats,
-            "metrics": self._measured,
+            "metrics": self._metrics,
             "configz": self._configz,
             "logs": self._logs,
             "containerLogs": _only(self._streams.logs, ("GET",), (3,)),
-            "exec": _only(self._streams.execute, CONVERSE, POD_DEPTHS),
-            "attach": _only(self._streams.attach, CONVERSE, POD_DEPTHS),
-            "portForward": _only(self._streams.forward, CONVERSE, (2, 3)),
+            "exec": _only(self._streams.execute, STREAM_METHODS, POD_DEPTHS),
+            "attach": _only(self._streams.attach, STREAM_METHODS, POD_DEPTHS),
+            "portForward": _only(self._streams.forward, STREAM_METHODS, (2, 3)),
             "run": _only(self._streams.run, ("POST",), POD_DEPTHS),
             "checkpoint": _only(self._checkpoint, ("POST",), (3,)),
             "debug": self._debug,
         }
 
-    async def _healthz(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        found = self._health.answer("healthz", words, Query(request.query))
-        return NOT_FOUND if found is None else text_answer(found[1], found[0])
+    async def _healthz(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
+        found = self._health.answer("healthz", segments, Query(request.query))
+        return NOT_FOUND if found is None else text_response(found[1], found[0])
 
-    def _listed(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:
-        async def answer(request: Request, reply: Reply, words: list[str]) -> Response | None:
-            return json_answer(pod_list(await read()))
+    def _list_route(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:
+        async def handle(request: Request, reply: Reply, segments: list[str]) -> Response | None:
+            return json_response(pod_list(await read()))
 
-        return _only(answer, READ, (0,))
+        return _only(handle, READ_METHODS, (0,))
 
     async def _all_pods(self) -> list[Json]:
         return [as_list_item(each) for each in self._pods.pods()]
 
     async def _running_pods(self) -> list[Json]:
         pods = list(self._pods.pods())
-        seen = [as_running(pod, await self._runtime.inspect(pod.metadata.uid)) for pod in pods]
-        return [each for each in seen if each is not None]
+        items = [as_running(pod, await self._runtime.inspect(pod.metadata.uid)) for pod in pods]
+        return [each for each in items if each is not None]
 
-    async def _stats(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        if words != ["summary"]:
+    async def _stats(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+        if segments != ["summary"]:
             return NOT_FOUND
-        is_short = Query(request.query).flag("only_cpu_and_memory")
-        found = await self._measuring.summary(with_storage=not is_short)
-        if is_short:
+        only_cpu_and_memory = Query(request.query).flag("only_cpu_and_memory")
+        found = await self._stats_provider.summary(with_storage=not only_cpu_and_memory)
+        if only_cpu_and_memory:
             found = cpu_and_memory(found)
         return Response(msgspec.json.encode(found), JSON_TYPE)
 
-    async def _measured(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        match words:
+    async def _metrics(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
+        match segments:
             case []:
                 found = self._own.text() + await self._claims.metrics()
             case ["cadvisor"]:
-                found = await self._measuring.cadvisor()
+                found = await self._stats_provider.cadvisor()
             case ["probes"]:
                 found = exposition(self._probes())
             case ["resource"]:
-                seen = await self._measuring.summary(with_storage=False)
-                found = text_of(resource_metrics(seen))
+                summary = await self._stats_provider.summary(with_storage=False)
+                found = text_of(resource_metrics(summary))
             case ["relay", job]:
                 await self._relay.serve(job, request, reply)
                 return None
@@ -147,27 +151,29 @@ class KubeletApi:
                 return NOT_FOUND
         return Response(found, CONTENT_TYPE)
 
-    async def _configz(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        return json_answer({"kubeletconfig": self._configuration})
+    async def _configz(
+        self, request: Request, reply: Reply, segments: list[str]
+    ) -> Response | None:
+        return json_response({"kubeletconfig": self._configuration})
 
-    async def _logs(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        if request.method not in READ:
+    async def _logs(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+        if request.method not in READ_METHODS:
             return NOT_ALLOWED
         return await files.serve(reply, request.path.removeprefix("/logs").removeprefix("/"))
 
     async def _checkpoint(
-        self, request: Request, reply: Reply, words: list[str]
+        self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
-        namespace, name, container = words
+        namespace, name, container = segments
         pod = self._pods.find(namespace, name, "")
         if pod is None:
             raise Refused(404, "pod does not exist")
         if container not in container_names(pod):
             raise Refused(404, f"container {container} does not exist")
-        raise Refused(500, f"checkpointing of {'/'.join(words)} failed ({NO_CHECKPOINTS})")
+        raise Refused(500, f"checkpointing of {'/'.join(segments)} failed ({NO_CHECKPOINTS})")
 
-    async def _debug(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
-        match words:
+    async def _debug(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
+        match segments:
             case ["pprof", *_]:
                 raise Refused(405, PROFILING)
             case ["flags", "v"]:
@@ -178,11 +184,11 @@ class KubeletApi:
 def _only(route: Route, methods: Sequence[str], depths: Sequence[int]) -> Route:
     """Restrict a route to these methods and these numbers of further path segments."""
 
-    async def answer(request: Request, reply: Reply, words: list[str]) -> Response | None:
-        if len(words) not in depths or not all(words):
+    async def handle(request: Request, reply: Reply, segments: list[str]) -> Response | None:
+        if len(segments) not in depths or not all(segments):
             return NOT_FOUND
         if request.method not in methods:
             return NOT_ALLOWED
-        return await route(request, reply, words)
+        return await route(request, reply, segments)
 
-    return answer
+    return handle

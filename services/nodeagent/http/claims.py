@@ -13,11 +13,11 @@ from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
 
-Claim = tuple[str, str]
+PvcKey = tuple[str, str]
 """Namespace and name."""
 
 
-class Claims:
+class PvcMetrics:
     """Collects the volume metrics of PVCs that running pods mount."""
 
     def __init__(self, runtime: ContainerRuntime, pods: Callable[[], Iterable[Pod]]) -> None:
@@ -26,7 +26,7 @@ class Claims:
 
     async def metrics(self) -> bytes:
         """Return the metrics in Prometheus text format."""
-        places: dict[Claim, str] = {}
+        paths: dict[PvcKey, str] = {}
         for pod in list(self._pods()):
             claims = {
                 each.name: volumes.claim_name(pod, each)
@@ -37,8 +37,8 @@ class Claims:
                 observed = await self._runtime.inspect(pod.metadata.uid)
                 for volume, path in _mounted(pod, observed):
                     if volume in claims:
-                        places[pod.metadata.namespace, claims[volume]] = path
-        return text_of(volume_metrics(await in_thread(_rooms, places)))
+                        paths[pod.metadata.namespace, claims[volume]] = path
+        return text_of(volume_metrics(await in_thread(_capacities, paths)))
 
 
 def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
@@ -49,16 +49,16 @@ def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
             yield mount.name, f"/proc/{run.pid}/root{mount.mount_path}"
 
 
-def _rooms(places: dict[Claim, str]) -> dict[Claim, VolumeCapacity]:
+def _capacities(paths: dict[PvcKey, str]) -> dict[PvcKey, VolumeCapacity]:
     found = {}
-    for claim, path in places.items():
+    for claim, path in paths.items():
         with suppress(OSError):  # the container has just exited
-            seen = os.statvfs(path)
+            stat = os.statvfs(path)
             found[claim] = VolumeCapacity(
-                capacity_bytes=seen.f_blocks * seen.f_frsize,
-                available_bytes=seen.f_bavail * seen.f_frsize,
-                used_bytes=(seen.f_blocks - seen.f_bfree) * seen.f_frsize,
-                inodes=seen.f_files,
-                inodes_free=seen.f_ffree,
+                capacity_bytes=stat.f_blocks * stat.f_frsize,
+                available_bytes=stat.f_bavail * stat.f_frsize,
+                used_bytes=(stat.f_blocks - stat.f_bfree) * stat.f_frsize,
+                inodes=stat.f_files,
+                inodes_free=stat.f_ffree,
             )
     return found

@@ -16,12 +16,12 @@ from urllib.parse import quote
 from pybernetes.machinery import timestamps
 from pybernetes.transport.http.reply import Reply
 
-from .responses import TEXT_TYPE, Response, text_answer
+from .responses import TEXT_TYPE, Response, text_response
 
 LOGS: Final = Path("/var/log")
-PIECE_BYTES: Final = 256 << 10
+CHUNK_BYTES: Final = 256 << 10
 HTML_TYPE: Final = "text/html; charset=utf-8"
-NOT_FOUND: Final = text_answer("404 page not found\n", 404)
+NOT_FOUND: Final = text_response("404 page not found\n", 404)
 
 
 async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
@@ -38,13 +38,15 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
             return Response(await asyncio.to_thread(_listing, file), HTML_TYPE)
         if not S_ISREG(stat.st_mode):
             return NOT_FOUND
-        changed = timestamps.format_http(datetime.fromtimestamp(stat.st_mtime, UTC))
+        modified = timestamps.format_http(datetime.fromtimestamp(stat.st_mtime, UTC))
         kind = mimetypes.guess_type(path)[0] or TEXT_TYPE
-        reply.start(200, [("Content-Type", kind), ("Last-Modified", changed)], stat.st_size)
-        left = stat.st_size  # the file may grow meanwhile
-        while left and (piece := await asyncio.to_thread(os.read, file, min(left, PIECE_BYTES))):
-            left -= len(piece)
-            await reply.write(piece)
+        reply.start(200, [("Content-Type", kind), ("Last-Modified", modified)], stat.st_size)
+        remaining = stat.st_size  # the file may grow meanwhile
+        while remaining and (
+            chunk := await asyncio.to_thread(os.read, file, min(remaining, CHUNK_BYTES))
+        ):
+            remaining -= len(chunk)
+            await reply.write(chunk)
         reply.end()
         return None
     finally:

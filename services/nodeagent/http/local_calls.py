@@ -75,15 +75,17 @@ class LocalCall:
         return "" if self._error is None else self._error.details() or ""
 
     async def _run(self, method: Method, timeout_s: float) -> None:
-        answers = cast("AsyncGenerator[Any, None]", method(self._received(), None))
+        responses = cast("AsyncGenerator[Any, None]", method(self._received(), None))
         try:
-            async with asyncio.timeout(timeout_s), aclosing(answers):
-                async for answer in answers:
-                    await self._outputs.put(answer)
+            async with asyncio.timeout(timeout_s), aclosing(responses):
+                async for response in responses:
+                    await self._outputs.put(response)
         except Exception as error:
             code, text, trailer = failure(error, "local call")
-            nothing = grpc.aio.Metadata()
-            self._error = grpc.aio.AioRpcError(code, nothing, grpc.aio.Metadata(*trailer), text)
+            initial_metadata = grpc.aio.Metadata()
+            self._error = grpc.aio.AioRpcError(
+                code, initial_metadata, grpc.aio.Metadata(*trailer), text
+            )
         finally:
             while not self._inputs.empty():  # unblock waiting writers
                 self._inputs.get_nowait()

@@ -33,7 +33,7 @@ class OwnMetrics:
         pods: Callable[[], Iterable[Pod]],
         evictions: Mapping[str, int],
         requests: Requests,
-        asked: "Callable[[], Iterable[Metric]]",
+        client_metrics: "Callable[[], Iterable[Metric]]",
         credentials: Credentials,
         clock: Clock,
     ) -> None:
@@ -42,7 +42,7 @@ class OwnMetrics:
         self._pods = pods
         self._evictions = evictions
         self._requests = requests
-        self._asked = asked
+        self._client_metrics = client_metrics
         self._credentials = credentials
         self._clock = clock
 
@@ -81,15 +81,15 @@ class OwnMetrics:
         yield from actions.volumes.metrics.collect(pods)
         yield from actions.prober.counts.metrics()
         yield from self._requests.collect()
-        yield from self._asked()
+        yield from self._client_metrics()
 
     def _certificates(self) -> "Iterator[Metric]":
         credentials = self._credentials
         for side, files in (("client", credentials.client), ("server", credentials.serving)):
             if files is not None:
-                left = end_of(_certificate(files.cert)) - self._clock.now()
+                ttl = end_of(_certificate(files.cert)) - self._clock.now()
                 name = f"kubelet_certificate_manager_{side}_ttl_seconds"
-                yield gauge(name, "Seconds until the certificate expires.", left.total_seconds())
+                yield gauge(name, "Seconds until the certificate expires.", ttl.total_seconds())
         # the agent does not rotate externally provided certificates
         if credentials.directory is None:
             return

@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 LABELS: Final = ("method", "path", "server_type", "long_running")
 SERVER: Final = "readwrite"
-LIMITS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+BUCKETS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "POST", "PUT", "TRACE"})
-LASTING: Final = frozenset({"attach", "debug", "exec", "portforward"})
+LONG_RUNNING: Final = frozenset({"attach", "debug", "exec", "portforward"})
 PATHS: Final = frozenset(
     (
         *("attach", "checkpoint", "configz", "containerLogs", "debug", "exec", "healthz", "logs"),
@@ -35,21 +35,21 @@ class Requests:
     """Request counts and latencies."""
 
     def __init__(self) -> None:
-        self._begun: Counter[Kind] = Counter()
-        self._open: Counter[Kind] = Counter()
-        self._took: dict[Kind, Histogram] = {}
+        self._total: Counter[Kind] = Counter()
+        self._in_flight: Counter[Kind] = Counter()
+        self._durations: dict[Kind, Histogram] = {}
 
     def begin(self, request: Request) -> None:
         """Record the start of a request."""
         kind = self._kind(request)
-        self._begun[kind] += 1
-        self._open[kind] += 1
+        self._total[kind] += 1
+        self._in_flight[kind] += 1
 
-    def end(self, request: Request, took_s: float) -> None:
+    def end(self, request: Request, duration_s: float) -> None:
         """Record the end of a request."""
         kind = self._kind(request)
-        self._open[kind] -= 1
-        self._took.setdefault(kind, Histogram(LIMITS_S)).observe(took_s)
+        self._in_flight[kind] -= 1
+        self._durations.setdefault(kind, Histogram(BUCKETS_S)).observe(duration_s)
 
     def collect(self) -> "Iterable[Metric]":
         prefix = "kubelet_http"
@@ -57,24 +57,24 @@ class Requests:
             f"{prefix}_requests_total",
             "Requests to this API.",
             LABELS,
-            self._begun.items(),
+            self._total.items(),
         )
         yield labelled(
             f"{prefix}_inflight_requests",
             "Requests in flight.",
             LABELS,
-            self._open.items(),
+            self._in_flight.items(),
         )
         yield labelled_histogram(
             f"{prefix}_requests_duration_seconds",
             "Request latency.",
             LABELS,
-            self._took.items(),
+            self._durations.items(),
         )
 
     def _kind(self, request: Request) -> Kind:
         method = request.method if request.method in METHODS else OTHER
-        words = request.path.strip("/").split("/")
-        path = "/".join(words[:2]) if words[0] == "metrics" else words[0]
+        segments = request.path.strip("/").split("/")
+        path = "/".join(segments[:2]) if segments[0] == "metrics" else segments[0]
         path = path if path in PATHS else OTHER
-        return (method, path, SERVER, "true" if path in LASTING else "false")
+        return (method, path, SERVER, "true" if path in LONG_RUNNING else "false")

@@ -30,9 +30,9 @@ class Response:
     headers: Sequence[tuple[str, str]] = ()
 
 
-def json_answer(tree: Json) -> Response:
+def json_response(tree: Json) -> Response:
     return Response(orjson.dumps(tree), JSON_TYPE)
 
 
-def text_answer(text: str, status: int = 200) -> Response:
+def text_response(text: str, status: int = 200) -> Response:
     return Response(text.encode(), TEXT_TYPE, status)

@@ -24,12 +24,12 @@ from ..pods.actions import PodActions
 from ..pods.manager import PodManager
 from ..servicers.node import NodeAgent
 from .api import KubeletApi
-from .claims import Claims
+from .claims import PvcMetrics
 from .own_metrics import OwnMetrics
 from .relay import Relay
 from .requests import Requests
 from .server import KubeletServer
-from .stats import Measuring
+from .stats import StatsProvider
 from .streams import Streams
 
 Drain = Callable[[float], Awaitable[None]]
@@ -67,23 +67,25 @@ async def serve(
         await rpc.start()
         return rpc.drain
     requests = Requests()
-    asked = partial(client.requests.metrics, config.apiserver)
-    own = OwnMetrics(actions, pods.pods, evictions.counts, requests, asked, credentials, clock)
+    client_metrics = partial(client.requests.metrics, config.apiserver)
+    own_metrics = OwnMetrics(
+        actions, pods.pods, evictions.counts, requests, client_metrics, credentials, clock
+    )
     api = KubeletApi(
         pods,
         runtime,
         Streams(agent, pods, tasks),
-        Measuring(
+        StatsProvider(
             config,
             statistics,
             pods.pods,
             clock,
             shares_network=runtime.shares_network,
         ),
-        Claims(runtime, pods.pods),
+        PvcMetrics(runtime, pods.pods),
         HealthChecks({"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault}),
         configuration(config, settings),
-        own.collect,
+        own_metrics.collect,
         counts.probes,
         Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )

@@ -21,12 +21,12 @@ from pybernetes.transport.http.request import Request
 
 from ..core.http.authorization import VERBS, subresources
 from .requests import Requests
-from .responses import Refused, Response, text_answer
+from .responses import Refused, Response, text_response
 
 Route = Callable[[Request, Reply, list[str]], Awaitable[Response | None]]
 """Handles a request, given the path segments after the first. None if already sent."""
 
-NOT_FOUND: Final = text_answer("404: Page Not Found", 404)
+NOT_FOUND: Final = text_response("404: Page Not Found", 404)
 
 log = get_logger("http")
 
@@ -71,31 +71,31 @@ class KubeletServer:
         await self._rpc.drain(grace_s)
 
     async def _serve(self, request: Request, reply: Reply) -> None:
-        began_s = perf_counter()
+        started_s = perf_counter()
         self._requests.begin(request)
         try:
-            answer = await self._answer(request, reply)
-            if answer is not None:
-                headers = [("Content-Type", answer.content_type), *answer.headers]
-                await reply.respond(answer.status, headers, answer.body)
+            response = await self._dispatch(request, reply)
+            if response is not None:
+                headers = [("Content-Type", response.content_type), *response.headers]
+                await reply.respond(response.status, headers, response.body)
         finally:
-            self._requests.end(request, perf_counter() - began_s)
+            self._requests.end(request, perf_counter() - started_s)
 
-    async def _answer(self, request: Request, reply: Reply) -> Response | None:
+    async def _dispatch(self, request: Request, reply: Reply) -> Response | None:
         """Return the response, or None if the handler has already sent it."""
         try:
-            await self._admit(request)
-            first, *words = request.path.strip("/").split("/")
+            await self._authorize(request)
+            first, *segments = request.path.strip("/").split("/")
             route = self._routes.get(first)
-            return NOT_FOUND if route is None else await route(request, reply, words)
+            return NOT_FOUND if route is None else await route(request, reply, segments)
         except Refused as error:
-            return text_answer(error.text, error.status)
+            return text_response(error.text, error.status)
         except ApiError as error:
             if reply.is_started:
                 raise
-            return text_answer(error.message, error.http_code)
+            return text_response(error.message, error.http_code)
 
-    async def _admit(self, request: Request) -> None:
+    async def _authorize(self, request: Request) -> None:
         """Authenticate and authorize a request. Raises HttpError."""
         try:
             user = await self._callers.identify(request)
@@ -110,7 +110,11 @@ class KubeletServer:
                     return
             except ApiError as error:
                 log.warning("authorization check failed", why=error.message)
-                said = f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
-                raise Refused(500, f"Authorization error ({said})") from None
-        said = f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
-        raise Refused(403, f"Forbidden ({said})\n")
+                attributes = (
+                    f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
+                )
+                raise Refused(500, f"Authorization error ({attributes})") from None
+        attributes = (
+            f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
+        )
+        raise Refused(403, f"Forbidden ({attributes})\n")

@@ -33,7 +33,7 @@ PROC: Final = Path("/proc")
 BLOCK_DEVICES: Final = Path("/sys/dev/block")
 
 
-class Measuring:
+class StatsProvider:
     """Collects statistics on demand."""
 
     def __init__(
@@ -60,14 +60,14 @@ class Measuring:
         """Return the cAdvisor metrics in Prometheus text format."""
         pods = list(self._pods())
         measured = await self._statistics.meter.measure({each.metadata.uid for each in pods})
-        return await asyncio.to_thread(self._counted, pods, measured)
+        return await asyncio.to_thread(self._format_cadvisor, pods, measured)
 
-    def _counted(self, pods: Sequence[Pod], measured: Measured) -> bytes:
+    def _format_cadvisor(self, pods: Sequence[Pod], measured: Measured) -> bytes:
         now, machine = self._clock.now(), measure(self._config.data_dir)
         traffic = self._traffic(pods, measured)
         usage: dict[str, dict[str, Usage]] = {}
-        for run, counted in measured.usage.items():
-            usage.setdefault(run.uid, {})[run.container] = counted
+        for run, run_usage in measured.usage.items():
+            usage.setdefault(run.uid, {})[run.container] = run_usage
         node = Usage(
             cpu_ns=round(measured.node.cpu_s * NANOS),
             memory_bytes=measured.node.memory_bytes,
@@ -76,9 +76,9 @@ class Measuring:
         groups = [Group(labels=NODE, usage=node, started_at=_booted_at(), traffic=traffic[""])]
         for pod in pods:
             if found := usage.get(pod.metadata.uid):
-                whole = self._statistics.usage_of_pod(pod) or total(found.values())
-                lines = traffic.get(pod.metadata.uid, ())
-                groups += groups_of(pod, found, whole, lines, now)
+                pod_usage = self._statistics.usage_of_pod(pod) or total(found.values())
+                pod_traffic = traffic.get(pod.metadata.uid, ())
+                groups += groups_of(pod, found, pod_usage, pod_traffic, now)
         return text_of(
             (
                 *cadvisor_metrics(groups, now.timestamp()),
@@ -95,11 +95,11 @@ class Measuring:
 
     def _traffic(self, pods: Iterable[Pod], measured: Measured) -> dict[str, Sequence[Traffic]]:
         """Return interface counters by UID for pods with their own network; "" is the node."""
-        own = {each.metadata.uid for each in pods if not each.spec.host_network}
-        pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in own}
+        uids = {each.metadata.uid for each in pods if not each.spec.host_network}
+        pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in uids}
         pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}
-        read = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
-        return {uid: traffic_of(each) for uid, each in read.items() if each is not None}
+        contents = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
+        return {uid: traffic_of(each) for uid, each in contents.items() if each is not None}
 
 
 def _block_devices() -> dict[str, str]:
@@ -108,6 +108,6 @@ def _block_devices() -> dict[str, str]:
 
 
 def _booted_at() -> datetime:
-    lines = (PROC / "stat").read_text().splitlines()
-    btime = next(line for line in lines if line.startswith("btime "))
+    pod_traffic = (PROC / "stat").read_text().splitlines()
+    btime = next(line for line in pod_traffic if line.startswith("btime "))
     return datetime.fromtimestamp(int(btime.split()[1]), UTC)

@@ -79,15 +79,15 @@ class Evictions:
         """Return how the node is, for pods that want to get in."""
         return Host(
             allocatable=self._allocatable,
-            under=self.under,
+            pressures=self.pressures,
             sysctls=self._settings.allowed_unsafe_sysctls,
             keeps_strict_groups=keeps_strict_groups,
         )
 
     @property
-    def under(self) -> frozenset[str]:
+    def pressures(self) -> frozenset[str]:
         """The conditions of the node that are true, as `MemoryPressure`."""
-        return self._pressure.under
+        return self._pressure.conditions
 
     async def run(self) -> None:
         """Look for ever; at once again after a pod has gone. What only pretends takes nothing."""
@@ -125,8 +125,8 @@ class Evictions:
         before, now_s = self._pressure, self._clock.monotonic_s()
         transition_s = self._settings.eviction_pressure_transition_period
         self._pressure = pressure.evaluate(before, self._thresholds, left, now_s, transition_s)
-        if self._pressure.under != before.under:
-            log.warning("node pressure changed", under=" ".join(sorted(self._pressure.under)))
+        if self._pressure.conditions != before.conditions:
+            log.warning("node pressure changed", under=" ".join(sorted(self._pressure.conditions)))
             self.on_change()
         return left
 

@@ -179,7 +179,7 @@ class Heartbeat:
         now = self._clock.now()
         wanted = await self._status(machine, node)
         faults = [each for each in (self._runtime.fault, self._fault) if each]
-        judged = conditions(report.health_of(self._evictions.under, faults), node, now)
+        judged = conditions(report.health_of(self._evictions.pressures, faults), node, now)
         if report.needs_report(node, wanted, judged, self._said.reported_at, now):
             await self._client.patch(
                 Node,

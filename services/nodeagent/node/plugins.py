@@ -21,7 +21,7 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 
 from ..config import Config
 from ..core.pods.environment import ConfigError
-from ..folder import Folder, short_path
+from ..folder import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
@@ -76,7 +76,7 @@ class Plugins:
             await self._follow()
 
     async def _follow(self) -> None:
-        folder = Folder(folder_of(self._config))
+        folder = DirectoryWatcher(folder_of(self._config))
         here: set[Path] = set()
         failures = 0
         try:

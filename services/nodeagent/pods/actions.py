@@ -25,7 +25,7 @@ from ..core.pods.restarts import Backoff
 from ..core.pods.security import security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
-from ..core.volumes.ephemeral import every, target_of
+from ..core.volumes.ephemeral import all_containers, target_of
 from ..devices.pods import PodDevices
 from ..node import resolv_conf
 from ..node.addresses import AddressPool
@@ -109,7 +109,7 @@ class PodActions:
                 hosts=_hosts(pod, name, ip),
                 host_pid=spec.host_pid,
                 host_ipc=spec.host_ipc,
-                privileged=any(security_of(pod, each).privileged for each in every(pod)),
+                privileged=any(security_of(pod, each).privileged for each in all_containers(pod)),
                 share_processes=bool(spec.share_process_namespace),
                 sysctls=_sysctls(spec),
                 host_users=spec.host_users is not False,
@@ -344,4 +344,4 @@ def _sysctls(spec: PodSpec) -> dict[str, str]:
 
 
 def _container(pod: Pod, name: str) -> Container:
-    return next(each for each in every(pod) if each.name == name)
+    return next(each for each in all_containers(pod) if each.name == name)

@@ -222,7 +222,7 @@ class PodManager:
         if not admission.is_admitted(pod):
             why = self.refusal or admission.refusal(pod, self._admitted(), self.host())
         worker = self._workers[uid] = PodWorker(pod, self._actions, self._client, self._clock, why)
-        worker.lack = self._lack
+        worker.shortage = self._lack
         work = self._work(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")

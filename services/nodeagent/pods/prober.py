@@ -127,7 +127,7 @@ async def probe_for_ever(
             timeout_s, began_s = float(probe.timeout_seconds or 1), perf_counter()
             good, said = await prober.perform(uid, container, probe, ip, timeout_s)
             counts.probed(which, uid, perf_counter() - began_s, good=good)
-            verdict = verdict.seen(probe, success=good)
+            verdict = verdict.with_result(probe, success=good)
             tell(kind, verdict, None if good else said)
             if good and said and probe.http_get is not None:
                 warn(kind, said)

@@ -43,7 +43,7 @@ class Reporter:
                 seen,
                 plan,
                 self._actions.config.node_ip,
-                resize(pod, seen.observed, seen.lack),
+                resize(pod, seen.observed, seen.shortage),
                 self._messages,
                 self._users,
                 self._actions.devices.health(pod),

@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json
 
 from ..config import Config
 from ..core.node.settings import Settings
-from ..folder import Folder
+from ..folder import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20
@@ -26,7 +26,7 @@ async def follow_static(
     path = settings.static_pod_path or config.pod_manifest_path
     if not path:
         return
-    folder = Folder(Path(path))
+    folder = DirectoryWatcher(Path(path))
     try:
         while True:
             files = await folder.changed()

@@ -15,7 +15,7 @@ from ..core.pods.termination import (
     from_file,
     from_log,
 )
-from ..core.volumes.ephemeral import every
+from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import BoundMount, ContainerRuntime
 from ..volumes.files import MESSAGES
 
@@ -44,7 +44,7 @@ async def messages(
 ) -> dict[str, str]:
     """Return what each run that ended said last; `known` is what was found before."""
     found: dict[str, str] = {}
-    for container in every(pod):
+    for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
             if run.phase is not Phase.EXITED:
                 continue

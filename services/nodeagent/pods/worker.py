@@ -38,7 +38,7 @@ from ..core.pods.plan import (
 )
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
 from ..core.pods.stop_order import spec_grace_s
-from ..core.volumes.ephemeral import every
+from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
 from .probes import PodProbes
@@ -80,7 +80,7 @@ class PodWorker:
     ) -> None:
         self.refusal = refusal
         """Why the pod may not run here."""
-        self.lack: Callable[[Pod], str] = lambda _pod: ""
+        self.shortage: Callable[[Pod], str] = lambda _pod: ""
         """Says what the node has too little of for the resources that a pod wants now."""
         self.over = asyncio.Event()
         """Set once nothing of the pod runs any more."""
@@ -290,7 +290,7 @@ class PodWorker:
             now=self._clock.now(),
             failures=dict(self._failures),
             ending=self._ending,
-            lack=self.lack(self._pod),
+            shortage=self.shortage(self._pod),
         )
 
     async def _perform_and_tell(self, plan: Plan, observed: Observed) -> None:
@@ -380,14 +380,14 @@ class PodWorker:
         self._failures.pop(step.name, None)
         if run is not None:
             backoff = self._backoffs.get(step.name, self._actions.backoff)
-            image = next(each.image for each in every(self._pod) if each.name == step.name)
+            image = next(each.image for each in all_containers(self._pod) if each.name == step.name)
             self._backoffs[step.name] = backoff.after(run, image)
 
     def _note(self, step: Step, name: str, error: StartError) -> None:
         """Keep why a container, or the sandbox, could not be had, and tell of it."""
         self._counts.failed(OPERATIONS[type(step)])
         before, now = self._failures.get(name), self._clock.now()
-        image = next((each.image for each in every(self._pod) if each.name == name), "")
+        image = next((each.image for each in all_containers(self._pod) if each.name == name), "")
         self._failures[name] = next_failure(before, error.reason, str(error), now, image)
         said = error.reason if error.reason == PULL_FAILED else str(error)
         text = f"Error: {said}" if error.event == "Failed" else said

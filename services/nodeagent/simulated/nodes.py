@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
-from ..core.simulated.nodes import Place
+from ..core.simulated.nodes import NodeAddresses
 from ..core.simulated.settings import Group, Settings
 from .workers import work
 
@@ -111,8 +111,8 @@ class Nodes:
             self._due_s[node.metadata.name] = self._first_beat_s()
             await self._renew(node, self._settings.silence_s, is_new=True)
 
-    def _place(self, block: Block) -> Place:
-        return Place(block.cidr, block.node_ip, self._agent)
+    def _place(self, block: Block) -> NodeAddresses:
+        return NodeAddresses(block.cidr, block.node_ip, self._agent)
 
     def _changed(self, old: Node | None, new: Node | None) -> None:
         name = (new or old or Node()).metadata.name
@@ -151,7 +151,9 @@ class Nodes:
             self.on_reached(name)
         await self._beat(node)
         place = self._place(block)
-        for subresource, patch in nodes.corrections(node, self._settings, place, self._clock.now()):
+        for subresource, patch in nodes.repair_patches(
+            node, self._settings, place, self._clock.now()
+        ):
             await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )

@@ -26,7 +26,7 @@ from pybernetes.machinery.resource import Resource
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
 from ..core.simulated.lifecycle import PodIps, PodState, advance, is_steady, is_terminal
-from ..core.simulated.usage import NOTHING, PodUsage, taken
+from ..core.simulated.usage import NO_USAGE, PodUsage, usage_of
 from .delaying_queue import DelayingQueue
 from .feed import Feed
 from .nodes import Nodes
@@ -68,7 +68,7 @@ class TrackedPod:
         """Of its address among those of the node; None: it has none of them."""
         self.revision = 0
         """Of our last write; what is older is no news."""
-        self.taken = NOTHING
+        self.taken = NO_USAGE
         self.changes_at: datetime | None = None
         """When it is to be looked at again."""
 
@@ -151,7 +151,7 @@ class Pods:
         behaviour = behaviour_of(pod, self.rules)
         if uid not in self._news and is_steady(pod, behaviour):
             held.revision = revision
-            self._take(held, taken(pod.status, behaviour))
+            self._take(held, usage_of(pod.status, behaviour))
         else:
             self._news[uid] = pod
             self._queue.add(uid)
@@ -160,7 +160,7 @@ class Pods:
         """Take note that a pod is no more."""
         self._news.pop(uid, None)
         if held := self._held.pop(uid, None):
-            self._take(held, NOTHING)
+            self._take(held, NO_USAGE)
             self._free_address(held)
 
     def uids(self) -> Collection[str]:
@@ -201,7 +201,7 @@ class Pods:
             return
         now, behaviour = self._clock.now(), behaviour_of(pod, self.rules)
         life = advance(pod, behaviour, self._place(pod, held), now)
-        self._take(held, taken(life.status, behaviour))
+        self._take(held, usage_of(life.status, behaviour))
         if not life.is_removed or pod.metadata.finalizers:  # else nobody would see it
             await self._tell(pod, held, life)
         if is_terminal(life.status):

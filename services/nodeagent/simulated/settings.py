@@ -8,7 +8,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 
 from ..core.simulated.settings import Settings, settings_of
-from ..folder import Folder
+from ..folder import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 log = get_logger("settings")
@@ -29,7 +29,7 @@ def read(file: Path | None, count: int | None) -> Settings:
 
 async def changes(file: Path, count: int | None, known: Settings) -> AsyncGenerator[Settings, None]:
     """Yield what the file says whenever that is something else; what is wrong is only told of."""
-    folder = Folder(file.parent)
+    folder = DirectoryWatcher(file.parent)
     try:
         while True:
             await folder.changed()

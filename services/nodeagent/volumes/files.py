@@ -220,7 +220,7 @@ def _all_read_only(source: Path, mount: Mount, place: Path) -> Path:
     except OSError as error:
         if error.errno not in NOT_SUPPORTED:
             raise
-        if not mount.may_be_less:
+        if not mount.if_possible:
             text = "requested recursive read-only mode, but it is not supported by the runtime"
             raise ConfigError(f'volume "{mount.volume}" {text}') from error
     return place

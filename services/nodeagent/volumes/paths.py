@@ -75,7 +75,7 @@ def host_logs(own: Path) -> Iterator[Path]:
 def local(content: Local) -> Path:
     """Return where a volume of this node is. Raises OSError, or ConfigError."""
     path = Path(content.path)
-    if content.may_make and not path.exists():
+    if content.may_create and not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)  # closed to the host's users
         path.mkdir(exist_ok=True)
         path.chmod(0o777)  # for any user of a container

@@ -39,7 +39,7 @@ class Host:
 
     allocatable: Mapping[str, int] | None = None
     """None skips the resource check."""
-    under: frozenset[str] = frozenset()
+    pressures: frozenset[str] = frozenset()
     """The pressure conditions that are true, such as `MemoryPressure`."""
     sysctls: Sequence[str] = ()
     """Sysctls allowed in addition to the safe ones."""
@@ -97,13 +97,13 @@ def _check_pressure(pod: Pod, host: Host) -> Refusal | None:
 
     Critical pods are exempt.
     """
-    if not host.under or is_critical(pod):
+    if not host.pressures or is_critical(pod):
         return None
-    if host.under == {MEMORY} and (
+    if host.pressures == {MEMORY} and (
         qos_class(pod) != "BestEffort" or tolerates(pod.spec.tolerations, MEMORY_TAINT)
     ):
         return None
-    names = " ".join(sorted(host.under))
+    names = " ".join(sorted(host.pressures))
     return Refusal("Evicted", f"The node had condition: [{names}]. ")
 
 

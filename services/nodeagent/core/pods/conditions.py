@@ -33,8 +33,11 @@ def conditions(
     mains: Sequence[ContainerStatus],
 ) -> tuple[PodCondition, ...]:
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
-    pod, now = report.seen.pod, report.seen.now
-    has_network = report.seen.observed.sandbox is not None and phase not in ("Succeeded", "Failed")
+    pod, now = report.inputs.pod, report.inputs.now
+    has_network = report.inputs.observed.sandbox is not None and phase not in (
+        "Succeeded",
+        "Failed",
+    )
     unready = _unready(pod, phase, inits, mains)
     computed = [
         ("PodReadyToStartContainers", has_network, "", ""),
@@ -104,7 +107,7 @@ def _initialised(
 
 def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, str]]:
     """Yield the AllContainersRestarting condition if the pod has a RestartAllContainers rule."""
-    pod = report.seen.pod
+    pod = report.inputs.pod
     rules = [
         rule.action
         for each in (*pod.spec.init_containers, *pod.spec.containers)
@@ -116,8 +119,8 @@ def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, st
     if phase in ("Succeeded", "Failed"):
         yield name, False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
         return
-    reset = reset_of(pod, report.seen.observed)
-    newest = [report.seen.observed.newest(each.name) for each in pod.spec.containers]
+    reset = reset_of(pod, report.inputs.observed)
+    newest = [report.inputs.observed.newest(each.name) for each in pod.spec.containers]
     is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)
     cause = ("RestartAllContainersStarted", "container exited with restart policy rule")
     yield (name, is_restarting, *(cause if is_restarting else ("", "")))
@@ -133,11 +136,11 @@ def _disruption(report: Report) -> Iterator[tuple[str, bool, str, str]]:
 def _resizes(report: Report) -> Iterator[PodCondition]:
     """Yield the conditions of a pending or in-progress resize; they are true or absent."""
     resize = report.resize
-    pod, now = report.seen.pod, report.seen.now
+    pod, now = report.inputs.pod, report.inputs.now
     if resize.pending:
         yield _condition(pod, now, resizing.PENDING, True, *resize.pending)
     elif resize.changes:
-        failures = (report.seen.failures.get(each.name) for each in resize.changes)
+        failures = (report.inputs.failures.get(each.name) for each in resize.changes)
         cause = next((("Error", each.message) for each in failures if each), ("", ""))
         yield _condition(pod, now, resizing.IN_PROGRESS, True, *cause)
 

@@ -36,7 +36,7 @@ MESSAGES_BYTES_MAX = 12 << 10
 class Report:
     """The inputs for computing a pod's status."""
 
-    seen: Inputs
+    inputs: Inputs
     plan: Plan
     node_ip: str
     resize: Resize = Resize()
@@ -50,7 +50,7 @@ class Report:
 
 def container_status(report: Report, container: Container, *, init: bool) -> ContainerStatus:
     """Return the status of a container of any kind."""
-    runs = report.seen.observed.runs.get(container.name, ())
+    runs = report.inputs.observed.runs.get(container.name, ())
     newest = runs[-1] if runs else None
     waiting = report.plan.waiting.get(container.name)
     common = ContainerStatus(
@@ -62,7 +62,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
             each for name, each in report.devices if name == container.name
         ),
     )
-    if newest is None and (last_reported := _final_status(report.seen.pod, container.name)):
+    if newest is None and (last_reported := _final_status(report.inputs.pod, container.name)):
         return last_reported
     if newest is None:
         return msgspec.structs.replace(
@@ -73,7 +73,7 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     if newest.phase is Phase.EXITED and waiting is not None:
         state, last = ContainerState(waiting=_waiting_state(report, waiting)), state
     running = newest.phase is Phase.RUNNING
-    health = report.seen.health.get(container.name)
+    health = report.inputs.health.get(container.name)
     started = running and (health is None or health.started)
     ready = started and (health is None or health.ready)
     if init and not is_sidecar(container):
@@ -112,14 +112,14 @@ def _final_status(pod: Pod, name: str) -> ContainerStatus | None:
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:
     if waiting is not None:
         return ContainerStateWaiting(reason=waiting[0], message=waiting[1])
-    has_inits = bool(report.seen.pod.spec.init_containers)
+    has_inits = bool(report.inputs.pod.spec.init_containers)
     return ContainerStateWaiting(reason="PodInitializing" if has_inits else "ContainerCreating")
 
 
 def _state(report: Report, run: ContainerRun) -> ContainerState:
     if run.phase is Phase.RUNNING:
         return ContainerState(running=ContainerStateRunning(started_at=run.started_at))
-    spec = report.seen.pod.spec
+    spec = report.inputs.pod.spec
     count = len(spec.containers) + len(spec.init_containers) + len(spec.ephemeral_containers)
     message = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
     return ContainerState(

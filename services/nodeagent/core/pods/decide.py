@@ -213,7 +213,7 @@ def _start_ephemeral(inputs: Inputs) -> Iterator[Plan]:
 def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
     """Resize the running containers that the plan does not stop."""
     stopped = {step.name for step in plan.steps if isinstance(step, StopContainer)}
-    resize_plan = resize(inputs.pod, inputs.observed, inputs.lack)
+    resize_plan = resize(inputs.pod, inputs.observed, inputs.shortage)
     if resize_plan.pending:
         yield Plan(recheck_at=inputs.now + RESIZE_RETRY)
     for change in resize_plan.changes:

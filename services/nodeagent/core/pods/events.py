@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
-from ..volumes.ephemeral import every
+from ..volumes.ephemeral import all_containers
 from .admission import is_terminal
 from .plan import Plan
 from .restarts import PULL_BACKOFF
@@ -30,7 +30,7 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
     meta, status = pod.metadata, pod.status
     statuses = (*status.init_container_statuses, *status.container_statuses)
     reported = {each.name: each.state.waiting.reason for each in statuses if each.state.waiting}
-    images = {each.name: each.image for each in every(pod)}
+    images = {each.name: each.image for each in all_containers(pod)}
     for name, (reason, _) in plan.waiting.items():
         if reported.get(name) == reason:
             continue

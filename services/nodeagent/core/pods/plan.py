@@ -104,5 +104,5 @@ class Inputs:
     """Start failures by container name; the key "" is the sandbox."""
     ending: PodFailure | None = None
     """Set if the node terminates the pod, for example by eviction."""
-    lack: str = ""
+    shortage: str = ""
     """Describes the resource that the node lacks for the pod's resize; empty if it fits."""

@@ -2,14 +2,14 @@
 
 from pybernetes.api.core_v1 import DownwardAPIVolumeFile, Pod
 
-from ..volumes.ephemeral import every
+from ..volumes.ephemeral import all_containers
 
 
 def has_resource_field_ref(pod: Pod) -> bool:
     """Return whether a pod has a resourceFieldRef in its environment or volumes."""
     sources = [
         each.value_from
-        for container in every(pod)
+        for container in all_containers(pod)
         for each in container.env
         if each.value_from is not None
     ]
@@ -26,7 +26,7 @@ def referenced_names(pod: Pod) -> tuple[set[str], set[str]]:
     """Return the names of the ConfigMaps and of the Secrets that a pod refers to."""
     maps: set[str] = set()
     secrets: set[str] = set()
-    for container in every(pod):
+    for container in all_containers(pod):
         for source in container.env_from:
             maps |= {source.config_map_ref.name} if source.config_map_ref else set()
             secrets |= {source.secret_ref.name} if source.secret_ref else set()

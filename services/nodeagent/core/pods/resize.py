@@ -119,16 +119,16 @@ def requests_increase(pod: Pod) -> bool:
     return any(current.get(name, 0) > previous.get(name, 0) for name in (CPU, MEMORY))
 
 
-def resize(pod: Pod, observed: Observed, lack: str = "") -> Resize:
+def resize(pod: Pod, observed: Observed, shortage: str = "") -> Resize:
     """Compare desired and actual resources; `shortage` describes any lack of capacity."""
     reported = _statuses(pod)
     running = _running(pod, observed)
     before = {
         each.name: _reported_resources(each, run, reported.get(each.name)) for each, run in running
     }
-    if lack:
+    if shortage:
         return Resize(
-            pending=(DEFERRED, lack),
+            pending=(DEFERRED, shortage),
             resources=before,
             allocated={
                 name: reported[name].allocated_resources for name in before if name in reported

@@ -33,7 +33,7 @@ _EMPTY: Json = {"reason": None, "message": None}
 
 def status(report: Report) -> PodStatus:
     """Compute the pod's complete status."""
-    inputs, plan = report.seen, report.plan
+    inputs, plan = report.inputs, report.plan
     pod = inputs.pod
     inits = tuple(container_status(report, each, init=True) for each in pod.spec.init_containers)
     mains = tuple(

@@ -37,7 +37,7 @@ class Availability(NamedTuple):
 class Pressure:
     """The pressure state that carries over between evaluations."""
 
-    under: frozenset[str] = frozenset()
+    conditions: frozenset[str] = frozenset()
     """The node conditions to report."""
     due: tuple[Threshold, ...] = ()
     """The thresholds that require eviction, most urgent first."""
@@ -84,7 +84,7 @@ def evaluate(
     last_true_s = {**before.last_true_s, **dict.fromkeys(map(condition_of, met), now_s)}
     due = [each for each in met if now_s - since[each] >= each.grace_s]
     return Pressure(
-        under=frozenset(
+        conditions=frozenset(
             name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
         )
         | frozenset(map(condition_of, met)),

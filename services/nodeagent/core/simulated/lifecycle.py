@@ -32,7 +32,7 @@ from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, Backoff, Failure
 from ..pods.status import status
 from ..pods.stop_order import is_sidecar
 from .behaviour import Behaviour
-from .observed import begun, containers_of, observed_of
+from .observed import containers_of, observed_of, started_run
 
 TERMINATED: Final = 143
 """The exit code after SIGTERM."""
@@ -140,7 +140,7 @@ def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: date
         case StartContainer(name, attempt):
             container = next(each for each in containers_of(pod) if each.name == name)
             id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
-            run = begun(name, container.image, id, attempt, now)
+            run = started_run(name, container.image, id, attempt, now)
             return _with_run(observed, replace(run, limits=limits_of(pod, container)))
         case StopContainer(name):
             run = observed.runs[name][-1]

@@ -16,7 +16,7 @@ from ..node.conditions import Health, conditions
 from ..node.registration import Registration, taints
 from ..node.report import Machine, NodeCapacity
 from .behaviour import PREFIX
-from .settings import USUAL, Group, Settings
+from .settings import DEFAULT_CAPACITY, Group, Settings
 
 LABEL: Final = SIMULATED
 """Marks a Node as simulated, regardless of its creator; the value is its group's name."""
@@ -29,7 +29,7 @@ PORT: Final = 10250
 """The advertised kubelet port; the API server connects to the agent's address instead."""
 VOLUMES: Final = "/simulated/local-volumes"
 """The nominal root directory of local volumes."""
-_IDS: Final = UUID("f1d0c0de-0000-4000-8000-000000000000")
+_UUID_NAMESPACE: Final = UUID("f1d0c0de-0000-4000-8000-000000000000")
 """The UUID namespace from which stable machine IDs are derived."""
 _PROVIDER: Final = "simulated://"
 _MACHINE: Final = Machine(
@@ -45,7 +45,7 @@ _MACHINE: Final = Machine(
 )
 
 
-class Place(NamedTuple):
+class NodeAddresses(NamedTuple):
     """The addresses of a simulated node."""
 
     cidr: str
@@ -63,21 +63,21 @@ def name_of(group: Group, index: int) -> str:
     return f"{group.name}-{index}"
 
 
-def new(group: Group, index: int, place: Place, now: datetime) -> Json:
+def new(group: Group, index: int, addresses: NodeAddresses, now: datetime) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
     name = name_of(group, index)
     zone = {ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
     registration = Registration(
         name=name,
         architecture=_MACHINE.architecture,
-        pod_cidr=place.cidr,
+        pod_cidr=addresses.cidr,
         provider_id=f"{_PROVIDER}{name}",
         labels={LABEL: group.name, **zone, **group.labels},
         taints=taints(group.taints),
-        annotations=_annotations(place),
+        annotations=_annotations(addresses),
     )
-    said, judged = _status(Node(), name, group.room, place, now)
-    return {**registration.tree(), "status": {**said, "conditions": judged}}
+    node_status, node_conditions = _status(Node(), name, group.room, addresses, now)
+    return {**registration.tree(), "status": {**node_status, "conditions": node_conditions}}
 
 
 def is_surplus(node: Node, settings: Settings) -> bool:
@@ -90,37 +90,37 @@ def is_surplus(node: Node, settings: Settings) -> bool:
     return group is None or int(index) > (group.count or 0)
 
 
-def corrections(
-    node: Node, settings: Settings, place: Place, now: datetime
+def repair_patches(
+    node: Node, settings: Settings, addresses: NodeAddresses, now: datetime
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
-    wanted = _annotations(place)
-    if not wanted.items() <= node.metadata.annotations.items():
-        yield "", {"metadata": {"annotations": wanted}}
+    annotations = _annotations(addresses)
+    if not annotations.items() <= node.metadata.annotations.items():
+        yield "", {"metadata": {"annotations": annotations}}
     if not node.spec.pod_cidr:
-        yield "", {"spec": {"podCIDR": place.cidr, "podCIDRs": [place.cidr]}}
+        yield "", {"spec": {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
-    room = group.room if group else node.status.capacity or USUAL
-    said, judged = _status(node, node.metadata.name, room, place, now)
-    if report.needs_report(node, said, judged, now, now):
-        yield "status", report.patch(node, said, judged)
+    capacity = group.room if group else node.status.capacity or DEFAULT_CAPACITY
+    node_status, node_conditions = _status(node, node.metadata.name, capacity, addresses, now)
+    if report.needs_report(node, node_status, node_conditions, now, now):
+        yield "status", report.patch(node, node_status, node_conditions)
 
 
-def _annotations(place: Place) -> dict[str, str]:
-    return {node_agents.ADDRESS: place.agent, local_volumes.ROOT: VOLUMES}
+def _annotations(addresses: NodeAddresses) -> dict[str, str]:
+    return {node_agents.ADDRESS: addresses.agent, local_volumes.ROOT: VOLUMES}
 
 
 def _status(
-    node: Node, name: str, room: Mapping[str, str], place: Place, now: datetime
+    node: Node, name: str, capacity: Mapping[str, str], addresses: NodeAddresses, now: datetime
 ) -> tuple[Json, list[Json]]:
-    id = str(uuid5(_IDS, name))
-    said = report.status(
+    id = str(uuid5(_UUID_NAMESPACE, name))
+    node_status = report.status(
         replace(_MACHINE, machine_id=id, system_uuid=id, boot_id=id),
-        report.with_extended(NodeCapacity(room, room), node),
+        report.with_extended(NodeCapacity(capacity, capacity), node),
         node_name=name,
-        node_ip=place.ip,
+        node_ip=addresses.ip,
         port=PORT,
         runtime_version="simulated://1",
     )
     fault = node.metadata.annotations.get(FAILS)
-    return said, conditions(Health(faults=(fault,) if fault else ()), node, now)
+    return node_status, conditions(Health(faults=(fault,) if fault else ()), node, now)

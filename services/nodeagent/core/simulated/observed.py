@@ -7,57 +7,61 @@ from pybernetes.api.core_v1 import Container, ContainerState, ContainerStatus, P
 
 from ..pods.observed import ContainerRun, Limits, Observed, Phase, Sandbox
 from ..pods.resize import limits_of, with_allocated_resources
-from ..volumes.ephemeral import every
+from ..volumes.ephemeral import all_containers
 
 
 def observed_of(pod: Pod) -> Observed:
     """Reconstruct the runtime state from a pod's status."""
-    said = pod.status
+    status = pod.status
     limits = {
         each.name: limits_of(pod, each) for each in containers_of(with_allocated_resources(pod))
     }
     statuses = (
-        *said.init_container_statuses,
-        *said.container_statuses,
-        *said.ephemeral_container_statuses,
+        *status.init_container_statuses,
+        *status.container_statuses,
+        *status.ephemeral_container_statuses,
     )
     return Observed(
-        sandbox=Sandbox(said.pod_ip) if said.pod_ip else None,
+        sandbox=Sandbox(status.pod_ip) if status.pod_ip else None,
         runs={each.name: runs for each in statuses if (runs := _runs(each, limits.get(each.name)))},
     )
 
 
-def _runs(said: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
+def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
     """Return the last two runs that a container's status shows."""
-    newest, before = said.state, said.last_state
+    newest, before = status.state, status.last_state
     if newest.waiting is not None:  # waiting to restart, so lastState is the newest run
         newest, before = before, ContainerState()
-    found = [_run(said, newest, said.restart_count, limits)]
-    found.insert(0, _run(said, before, said.restart_count - 1, limits))
+    found = [_run(status, newest, status.restart_count, limits)]
+    found.insert(0, _run(status, before, status.restart_count - 1, limits))
     return tuple(run for run in found if run is not None)
 
 
 def _run(
-    said: ContainerStatus, state: ContainerState, attempt: int, limits: Limits | None
+    status: ContainerStatus, state: ContainerState, attempt: int, limits: Limits | None
 ) -> ContainerRun | None:
     if state.running is not None and state.running.started_at is not None:
-        run = begun(said.name, said.image, said.container_id, attempt, state.running.started_at)
+        run = started_run(
+            status.name, status.image, status.container_id, attempt, state.running.started_at
+        )
         return replace(run, limits=limits)
     if state.terminated is None or state.terminated.started_at is None:
         return None
-    end = state.terminated
-    run = begun(said.name, said.image, end.container_id, attempt, state.terminated.started_at)
+    terminated = state.terminated
+    run = started_run(
+        status.name, status.image, terminated.container_id, attempt, state.terminated.started_at
+    )
     return replace(
         run,
         phase=Phase.EXITED,
-        finished_at=end.finished_at,
-        exit_code=end.exit_code,
-        reason=end.reason,
-        message=end.message,
+        finished_at=terminated.finished_at,
+        exit_code=terminated.exit_code,
+        reason=terminated.reason,
+        message=terminated.message,
     )
 
 
-def begun(name: str, image: str, id: str, attempt: int, at: datetime) -> ContainerRun:
+def started_run(name: str, image: str, id: str, attempt: int, at: datetime) -> ContainerRun:
     """Return a run that has just started."""
     return ContainerRun(
         name=name,
@@ -72,4 +76,4 @@ def begun(name: str, image: str, id: str, attempt: int, at: datetime) -> Contain
 
 
 def containers_of(pod: Pod) -> tuple[Container, ...]:
-    return tuple(every(pod))
+    return tuple(all_containers(pod))

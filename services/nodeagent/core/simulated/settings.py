@@ -11,7 +11,12 @@ from ..node.registration import taints
 from .addresses import NODES_MAX, PODS_MAX
 from .behaviour import Rule, Seconds, convert, format_error
 
-USUAL: Final = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110"}
+DEFAULT_CAPACITY: Final = {
+    "cpu": "8",
+    "memory": "32Gi",
+    "ephemeral-storage": "100Gi",
+    "pods": "110",
+}
 LEASE_MIN_S: Final = 10
 
 
@@ -35,8 +40,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         if self.count is not None and not 0 <= self.count <= NODES_MAX:
             raise ValueError(f"count: Invalid value: {self.count}: must be 0 to {NODES_MAX}")
         for key, value in self.labels.items():
-            if wrong := (*names.qualified_name(key), *names.label_value(value)):
-                raise ValueError(f"labels: Invalid value: {key}={value}: {'; '.join(wrong)}")
+            if errors := (*names.qualified_name(key), *names.label_value(value)):
+                raise ValueError(f"labels: Invalid value: {key}={value}: {'; '.join(errors)}")
         for name, amount in self.capacity.items():
             try:
                 quantity.parse(amount)
@@ -49,7 +54,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     @property
     def room(self) -> dict[str, str]:
         """The capacity of each node, including defaults."""
-        return {**USUAL, **{name: str(amount) for name, amount in self.capacity.items()}}
+        return {**DEFAULT_CAPACITY, **{name: str(amount) for name, amount in self.capacity.items()}}
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -71,27 +76,27 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 def settings_of(tree: Any, count: int | None) -> Settings:
     """Parse the file; `count` is the command line's number of nodes. Raises ValueError."""
     try:
-        said = msgspec.convert(tree or {}, Settings, dec_hook=convert)
+        settings = msgspec.convert(tree or {}, Settings, dec_hook=convert)
     except msgspec.ValidationError as error:
         raise ValueError(format_error(error)) from error
-    if said.silence_s < LEASE_MIN_S or said.silence.is_range:
+    if settings.silence_s < LEASE_MIN_S or settings.silence.is_range:
         raise ValueError(f"silence: must be a single value, {LEASE_MIN_S}s or more")
-    groups = _counted(said.nodes, count)
+    groups = _with_count(settings.nodes, count)
     if len({group.name for group in groups}) < len(groups):
         raise ValueError("nodes: group names must be unique")
     if sum(group.count or 0 for group in groups) > NODES_MAX:
         raise ValueError(f"nodes: the total count must be {NODES_MAX} or less")
-    return msgspec.structs.replace(said, nodes=groups)
+    return msgspec.structs.replace(settings, nodes=groups)
 
 
-def _counted(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:
+def _with_count(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:
     """Assign `count` to the group that has no count, or else to a new group."""
-    open_ones = [index for index, group in enumerate(groups) if group.count is None]
-    if len(open_ones) > 1:
-        raise ValueError(f"nodes[{open_ones[1]}].count: Required value: only one group may omit it")
-    if open_ones and count is None:
-        raise ValueError(f"nodes[{open_ones[0]}].count: Required value, or --simulated-nodes")
-    if not open_ones:
+    uncounted = [index for index, group in enumerate(groups) if group.count is None]
+    if len(uncounted) > 1:
+        raise ValueError(f"nodes[{uncounted[1]}].count: Required value: only one group may omit it")
+    if uncounted and count is None:
+        raise ValueError(f"nodes[{uncounted[0]}].count: Required value, or --simulated-nodes")
+    if not uncounted:
         return (*groups, Group(count=count)) if count else groups
     return tuple(
         msgspec.structs.replace(group, count=count) if group.count is None else group

@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import PodStatus
 
 from .behaviour import Behaviour, Rule
 
-_KEPT_MAX: Final = 4_096
+_CACHE_MAX: Final = 4_096
 """Most pods have identical usage, so the values are interned."""
 
 
@@ -23,24 +23,24 @@ class PodUsage(NamedTuple):
     """Index of the rule whose load replaces `cpu`."""
 
 
-def taken(status: PodStatus, behaviour: Behaviour) -> PodUsage:
+def usage_of(status: PodStatus, behaviour: Behaviour) -> PodUsage:
     """Return a pod's current usage."""
-    every = (*status.init_container_statuses, *status.container_statuses)
-    running = tuple(each.name for each in every if each.state.running is not None)
+    statuses = (*status.init_container_statuses, *status.container_statuses)
+    running = tuple(each.name for each in statuses if each.state.running is not None)
     if not running:
-        return NOTHING
-    return _same(PodUsage(running, behaviour.cpu, behaviour.memory_bytes, behaviour.load))
+        return NO_USAGE
+    return _intern(PodUsage(running, behaviour.cpu, behaviour.memory_bytes, behaviour.load))
 
 
 class Loads:
     """Divides each rule's load among its running pods."""
 
-    def __init__(self, rules: Sequence[Rule], sharers: Mapping[int | None, int]) -> None:
+    def __init__(self, rules: Sequence[Rule], pod_counts: Mapping[int | None, int]) -> None:
         """`pod_counts` is the number of running pods by rule index."""
         self._parts = {
-            index: load[0] / sharers[index]
+            index: load[0] / pod_counts[index]
             for index, rule in enumerate(rules)
-            if (load := rule.load) and sharers.get(index)
+            if (load := rule.load) and pod_counts.get(index)
         }
 
     def cpu(self, pod: PodUsage) -> float:
@@ -48,9 +48,9 @@ class Loads:
         return pod.cpu if pod.load is None else self._parts.get(pod.load, 0.0)
 
 
-@lru_cache(maxsize=_KEPT_MAX)
-def _same(found: PodUsage) -> PodUsage:
+@lru_cache(maxsize=_CACHE_MAX)
+def _intern(found: PodUsage) -> PodUsage:
     return found
 
 
-NOTHING: Final = PodUsage()
+NO_USAGE: Final = PodUsage()

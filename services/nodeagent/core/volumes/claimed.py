@@ -15,39 +15,39 @@ from .kinds import Csi, Host, Local, Remote
 _PROTECTION = "kubernetes.io/pvc-protection"
 
 
-def claimed(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:
+def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:
     """Resolve a PVC to its volume. Raises NotMounted while that is not possible."""
     name = volumes.claim_name(pod, volume)
-    where = f"error processing PVC {pod.metadata.namespace}/{name}"
+    prefix = f"error processing PVC {pod.metadata.namespace}/{name}"
     claim = references.claims.get(name)
     if claim is None:
         text = f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found'
-        raise unmounted(volume, f"{where}: {text}")
-    if why := _objection(pod, volume, claim):
-        raise unmounted(volume, f"{where}: {why}")
-    found = references.persistent_volumes.get(claim.spec.volume_name)
-    if found is None or not volumes.is_for(found, claim):
+        raise unmounted_error(volume, f"{prefix}: {text}")
+    if reason := _pvc_error(pod, volume, claim):
+        raise unmounted_error(volume, f"{prefix}: {reason}")
+    pv = references.persistent_volumes.get(claim.spec.volume_name)
+    if pv is None or not volumes.is_for(pv, claim):
         text = f'PV "{claim.spec.volume_name}" is not bound to the claim'
-        raise unmounted(volume, f"{where}: {text}")
-    for why in _misuses(pod, volume, found):
-        raise unmounted(volume, why)
+        raise unmounted_error(volume, f"{prefix}: {text}")
+    for reason in _volume_mode_errors(pod, volume, pv):
+        raise unmounted_error(volume, reason)
     source = volume.persistent_volume_claim
-    mounted = _volume(pod, volume, found, read_only=source is not None and source.read_only)
+    mounted = _volume(pod, volume, pv, read_only=source is not None and source.read_only)
     if isinstance(mounted, Csi):
-        return replace(mounted, claim=name, grown_to=_grown_to(claim, found))
+        return replace(mounted, claim=name, grown_to=_grown_to(claim, pv))
     return mounted
 
 
-def _grown_to(claim: PersistentVolumeClaim, found: PersistentVolume) -> str:
+def _grown_to(claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
     """Return the PV's new size if a file system resize is pending, otherwise ""."""
     is_pending = claim.status.allocated_resource_statuses.get("storage", "").startswith(
         "NodeResize"
     )
-    is_old = any(each.type == "FileSystemResizePending" for each in claim.status.conditions)
-    return found.spec.capacity.get("storage", "") if is_pending or is_old else ""
+    has_condition = any(each.type == "FileSystemResizePending" for each in claim.status.conditions)
+    return pv.spec.capacity.get("storage", "") if is_pending or has_condition else ""
 
 
-def _objection(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
+def _pvc_error(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
     meta = claim.metadata
     if meta.deletion_timestamp is not None and _PROTECTION not in meta.finalizers:
         return "PVC is being deleted"
@@ -59,10 +59,10 @@ def _objection(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
     return ""
 
 
-def _misuses(pod: Pod, volume: Volume, found: PersistentVolume) -> Iterator[str]:
+def _volume_mode_errors(pod: Pod, volume: Volume, pv: PersistentVolume) -> Iterator[str]:
     """Yield errors for containers that use a Block volume as a file system, or the reverse."""
     containers: tuple[Container, ...] = (*pod.spec.init_containers, *pod.spec.containers)
-    mode = found.spec.volume_mode or "Filesystem"
+    mode = pv.spec.volume_mode or "Filesystem"
     for container in containers:
         mounts = any(each.name == volume.name for each in container.volume_mounts)
         devices = any(each.name == volume.name for each in container.volume_devices)
@@ -74,10 +74,10 @@ def _misuses(pod: Pod, volume: Volume, found: PersistentVolume) -> Iterator[str]
 
 
 def _volume(
-    pod: Pod, volume: Volume, found: PersistentVolume, *, read_only: bool
+    pod: Pod, volume: Volume, pv: PersistentVolume, *, read_only: bool
 ) -> Host | Local | Remote | Csi:
-    name, spec = found.metadata.name, found.spec
-    node = found.metadata.labels.get(local_volumes.NODE, pod.spec.node_name)
+    name, spec = pv.metadata.name, pv.spec
+    node = pv.metadata.labels.get(local_volumes.NODE, pod.spec.node_name)
     if node != pod.spec.node_name:
         text = f'MountVolume.NodeAffinity check failed for volume "{name}"'
         raise NotMounted(f"{text} : it is on {node}")
@@ -85,21 +85,21 @@ def _volume(
         return Host(volume.name, path.path, path.type or "", read_only, name)
     is_device = spec.volume_mode == "Block"
     if spec.local is not None:
-        provisioner = found.metadata.annotations.get(volumes.PROVISIONED_BY)
-        is_ours = provisioner == local_volumes.PROVISIONER
-        may_make = is_ours and not is_device and found.metadata.deletion_timestamp is None
+        provisioner = pv.metadata.annotations.get(volumes.PROVISIONED_BY)
+        is_local_provisioner = provisioner == local_volumes.PROVISIONER
+        may_make = is_local_provisioner and not is_device and pv.metadata.deletion_timestamp is None
         return Local(volume.name, spec.local.path, read_only, may_make, is_device, name)
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
         read_only = read_only or nfs.read_only
         return Remote(volume.name, "nfs", source, spec.mount_options, read_only, name)
     if spec.csi is not None:
-        return _csi(volume, found, read_only=read_only)
+        return _csi(volume, pv, read_only=read_only)
     raise failed(name, "no volume plugin matched")
 
 
-def _csi(volume: Volume, found: PersistentVolume, *, read_only: bool) -> Csi:
-    source, spec = found.spec.csi, found.spec
+def _csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
+    source, spec = pv.spec.csi, pv.spec
     assert source is not None
     stage, publish = source.node_stage_secret_ref, source.node_publish_secret_ref
     expand = source.node_expand_secret_ref
@@ -107,7 +107,7 @@ def _csi(volume: Volume, found: PersistentVolume, *, read_only: bool) -> Csi:
         name=volume.name,
         driver=source.driver,
         handle=source.volume_handle,
-        volume=found.metadata.name,
+        volume=pv.metadata.name,
         attributes=source.volume_attributes,
         type=source.fs_type,
         access_mode=spec.access_modes[0] if spec.access_modes else "",
@@ -121,15 +121,15 @@ def _csi(volume: Volume, found: PersistentVolume, *, read_only: bool) -> Csi:
     )
 
 
-def failed(volume: str, why: object) -> NotMounted:
+def failed(volume: str, reason: object) -> NotMounted:
     """Return the error of a volume that cannot be mounted."""
-    return NotMounted(f'MountVolume.SetUp failed for volume "{volume}" : {why}')
+    return NotMounted(f'MountVolume.SetUp failed for volume "{volume}" : {reason}')
 
 
-def unmounted(volume: Volume, why: str) -> NotMounted:
+def unmounted_error(volume: Volume, reason: str) -> NotMounted:
     """Return the error for a volume that fails before any mount is attempted."""
     name = volume.name
     return NotMounted(
         f"Unable to attach or mount volumes: unmounted volumes=[{name}], unattached volumes=[],"
-        f" failed to process volumes=[{name}]: {why}"
+        f" failed to process volumes=[{name}]: {reason}"
     )

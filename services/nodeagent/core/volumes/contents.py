@@ -8,8 +8,8 @@ from pybernetes.api.core_v1 import EmptyDirVolumeSource, NFSVolumeSource, Pod, V
 from pybernetes.machinery import quantity
 
 from ..pods.environment import ConfigError, NotMounted, References
-from .claimed import claimed, failed, unmounted
-from .ephemeral import every
+from .claimed import failed, resolve_pvc, unmounted_error
+from .ephemeral import all_containers
 from .kinds import Content, Csi, Empty, Host, Image, Remote
 from .written import written
 
@@ -26,14 +26,14 @@ _MIGRATED = {
     "vsphere_volume": "csi.vsphere.vmware.com",
 }
 """In-tree volume types that Kubernetes has migrated to CSI drivers."""
-_NOT_HERE = ("iscsi", "fc", "flex_volume")
+_UNSUPPORTED = ("iscsi", "fc", "flex_volume")
 """Differs: volume types that the kubelet supports and this agent does not."""
 
 
 def used_volumes(pod: Pod) -> list[Volume]:
     """Return the volumes of a pod that one of its containers uses."""
-    used = {mount.name for each in every(pod) for mount in each.volume_mounts}
-    used |= {device.name for each in every(pod) for device in each.volume_devices}
+    used = {mount.name for each in all_containers(pod) for mount in each.volume_mounts}
+    used |= {device.name for each in all_containers(pod) for device in each.volume_devices}
     return [volume for volume in pod.spec.volumes if volume.name in used]
 
 
@@ -58,7 +58,7 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
     if volume.host_path is not None:
         return Host(name, volume.host_path.path, volume.host_path.type or "")
     if volume.persistent_volume_claim is not None or volume.ephemeral is not None:
-        return claimed(pod, volume, references)
+        return resolve_pvc(pod, volume, references)
     if (image := volume.image) is not None:
         return Image(name=name, reference=image.reference, pull_policy=image.pull_policy)
     if volume.nfs is not None:
@@ -67,7 +67,7 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
         return _inline(pod, volume)
     found = written(pod, volume, references, ips)
     if found is None:
-        raise _refused(volume)
+        raise _unsupported_error(volume)
     return found
 
 
@@ -96,8 +96,8 @@ def _empty(pod: Pod, name: str, source: EmptyDirVolumeSource) -> Empty:
     if source.medium == "":
         return Empty(name)
     if source.medium == MEMORY:
-        wanted = [int(quantity.parse(source.size_limit or "0")), _memory_limit(pod)]
-        return Empty(name, in_memory=True, size_bytes=min(filter(None, wanted), default=0))
+        limits = [int(quantity.parse(source.size_limit or "0")), _memory_limit(pod)]
+        return Empty(name, in_memory=True, size_bytes=min(filter(None, limits), default=0))
     if _MEDIUM.match(source.medium):
         return Empty(name, in_memory=True, page_bytes=_page_bytes(pod, source.medium))
     raise ConfigError(f'unknown storage medium "{source.medium}"')
@@ -113,46 +113,46 @@ def _memory_limit(pod: Pod) -> int:
     limits = [each.resources.limits.get("memory") for each in pod.spec.containers]
     if not all(limits):
         return 0
-    before = [each.resources.limits.get("memory") or "0" for each in pod.spec.init_containers]
-    together = sum(int(quantity.parse(each or "0")) for each in limits)
-    return max([together, *(int(quantity.parse(each)) for each in before)])
+    init_limits = [each.resources.limits.get("memory") or "0" for each in pod.spec.init_containers]
+    total = sum(int(quantity.parse(each or "0")) for each in limits)
+    return max([total, *(int(quantity.parse(each)) for each in init_limits)])
 
 
 def _page_bytes(pod: Pod, medium: str) -> int:
     """Return the huge page size that a pod requests. Raises ConfigError if there is none."""
-    given = [pod.spec.resources.requests] if pod.spec.resources is not None else []
+    resource_lists = [pod.spec.resources.requests] if pod.spec.resources is not None else []
     for container in (*pod.spec.containers, *pod.spec.init_containers):
-        given += [container.resources.requests, container.resources.limits]
-    asked = {
+        resource_lists += [container.resources.requests, container.resources.limits]
+    sizes = {
         int(quantity.parse(name.removeprefix(HUGE_PAGES)))
-        for each in given
+        for each in resource_lists
         for name in each
         if name.startswith(HUGE_PAGES)
     }
     match = _MEDIUM.match(medium)
     if match is not None and match[1]:
-        asked &= {int(quantity.parse(match[1]))}
-    if len(asked) > 1:
+        sizes &= {int(quantity.parse(match[1]))}
+    if len(sizes) > 1:
         text = f"medium: {medium} can't be used if container requests multiple huge page sizes"
         raise ConfigError(text)
-    if not asked:
+    if not sizes:
         text = "hugePages storage requested, but there is no resource request for huge pages"
         raise ConfigError(f"medium {medium}: {text}")
-    return asked.pop()
+    return sizes.pop()
 
 
-def _refused(volume: Volume) -> ConfigError:
+def _unsupported_error(volume: Volume) -> ConfigError:
     """Return the error for an unsupported volume type."""
     if volume.git_repo is not None:
         return ConfigError("git-repo volume plugin has been disabled")
     for kind, driver in _MIGRATED.items():
         if getattr(volume, kind) is not None:
-            what = f"driver name {driver} not found in the list of registered CSI drivers"
-            return ConfigError(f"{what}; use a PVC with that driver")
-    for kind in _NOT_HERE:
+            message = f"driver name {driver} not found in the list of registered CSI drivers"
+            return ConfigError(f"{message}; use a PVC with that driver")
+    for kind in _UNSUPPORTED:
         if getattr(volume, kind) is not None:
             return ConfigError(
                 f"this node does not support volumes of type {kind.replace('_v', 'V')}"
             )
-    why = f'failed to get Plugin from volumeSpec for volume "{volume.name}" err='
-    return unmounted(volume, f"{why}no volume plugin matched")
+    prefix = f'failed to get Plugin from volumeSpec for volume "{volume.name}" err='
+    return unmounted_error(volume, f"{prefix}no volume plugin matched")

@@ -24,24 +24,24 @@ def context(pod: Pod, volume: Csi, driver: CSIDriver | None) -> dict[str, str]:
     if driver is None or not driver.spec.pod_info_on_mount:
         return dict(volume.attributes)
     meta = pod.metadata
-    about = {
+    pod_info = {
         "pod.name": meta.name,
         "pod.namespace": meta.namespace,
         "pod.uid": meta.uid,
         "serviceAccount.name": pod.spec.service_account_name,
         "ephemeral": "false" if volume.volume else "true",
     }
-    return dict(volume.attributes) | {f"{_PREFIX}{key}": value for key, value in about.items()}
+    return dict(volume.attributes) | {f"{_PREFIX}{key}": value for key, value in pod_info.items()}
 
 
-def objection(volume: Csi, driver: CSIDriver | None) -> str:
+def lifecycle_mode_error(volume: Csi, driver: CSIDriver | None) -> str:
     """Return an error if the driver does not support the volume's lifecycle mode, else ""."""
     mode = "Persistent" if volume.volume else "Ephemeral"
-    what = f'volume mode "{mode}" not supported by driver {volume.driver}'
+    message = f'volume mode "{mode}" not supported by driver {volume.driver}'
     if driver is None:
-        return "" if volume.volume else f"{what} (no CSIDriver object)"
+        return "" if volume.volume else f"{message} (no CSIDriver object)"
     modes = driver.spec.volume_lifecycle_modes or ("Persistent",)
-    return "" if mode in modes else f"{what} (only supports {list(modes)})"
+    return "" if mode in modes else f"{message} (only supports {list(modes)})"
 
 
 def has_secret_tokens(driver: CSIDriver | None) -> bool:
@@ -49,7 +49,7 @@ def has_secret_tokens(driver: CSIDriver | None) -> bool:
     return driver is not None and bool(driver.spec.service_account_token_in_secrets)
 
 
-def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
+def applies_fs_group(volume: Csi, driver: CSIDriver | None) -> bool:
     """Return whether the agent applies the pod's `fsGroup`, unless the driver does so itself."""
     policy = (driver.spec.fs_group_policy if driver else None) or "ReadWriteOnceWithFSType"
     if volume.read_only or volume.is_device or policy == "None":
@@ -59,7 +59,7 @@ def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
     return policy == "File" or (bool(volume.type) and is_single)
 
 
-def is_attached_first(volume: Csi, driver: CSIDriver | None) -> bool:
+def requires_attach(volume: Csi, driver: CSIDriver | None) -> bool:
     """Return whether the volume must be attached to the node before it is mounted."""
     return bool(volume.volume) and (driver is None or driver.spec.attach_required is not False)
 
@@ -80,7 +80,7 @@ def attachment_of(volume: Csi, node: str) -> str:
     return f"csi-{digest.hexdigest()}"
 
 
-def listed(name: str, node_id: str, topology: Iterable[str], count: int) -> CSINodeDriver:
+def csi_node_driver(name: str, node_id: str, topology: Iterable[str], count: int) -> CSINodeDriver:
     """Return a driver's entry in the CSINode."""
     return CSINodeDriver(
         name=name,
@@ -90,8 +90,14 @@ def listed(name: str, node_id: str, topology: Iterable[str], count: int) -> CSIN
     )
 
 
-def grown_status(size: str) -> Json:
+def expanded_status(size: str) -> Json:
     """Return the strategic merge patch for a PVC's status after node expansion."""
-    gone = [{"$patch": "delete", "type": each} for each in ("FileSystemResizePending", "Resizing")]
-    status = {"capacity": {"storage": size}, "allocatedResourceStatuses": None, "conditions": gone}
+    deletions = [
+        {"$patch": "delete", "type": each} for each in ("FileSystemResizePending", "Resizing")
+    ]
+    status = {
+        "capacity": {"storage": size},
+        "allocatedResourceStatuses": None,
+        "conditions": deletions,
+    }
     return {"status": status}

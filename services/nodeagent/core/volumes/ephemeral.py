@@ -21,7 +21,7 @@ def ephemeral(pod: Pod) -> Iterator[Container]:
         yield as_container(each)
 
 
-def every(pod: Pod) -> Iterator[Container]:
+def all_containers(pod: Pod) -> Iterator[Container]:
     """Yield a pod's init, regular and ephemeral containers."""
     yield from pod.spec.init_containers
     yield from pod.spec.containers

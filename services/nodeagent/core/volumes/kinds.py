@@ -58,7 +58,7 @@ class Local:
     name: str
     path: str
     read_only: bool = False
-    may_make: bool = False
+    may_create: bool = False
     """Whether the agent may create the directory on first mount."""
     is_device: bool = False
     """A raw block volume."""

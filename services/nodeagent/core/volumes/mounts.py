@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..pods.environment import REFERENCE, ConfigError, expand
 from .kinds import Content, is_read_only
-from .written import inside
+from .written import relative_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,28 +25,28 @@ class Mount:
     read_only: bool
     recursive_read_only: bool = False
     """Submounts are read-only too."""
-    may_be_less: bool = False
+    if_possible: bool = False
     """`IfPossible`: fall back to a plain read-only mount if the kernel lacks support."""
     propagation: str = ""
     """HostToContainer or Bidirectional; else empty."""
 
 
 def mounts(
-    container: Container, variables: Mapping[str, str], held: Iterable[Content] = ()
+    container: Container, variables: Mapping[str, str], contents: Iterable[Content] = ()
 ) -> list[Mount]:
     """Return a container's mounts, parents before children.
 
     Volumes whose files the agent writes are always mounted read-only.
     """
-    fixed = {each.name for each in held if is_read_only(each)}
+    read_only_volumes = {each.name for each in contents if is_read_only(each)}
     found = [
         Mount(
             volume=each.name,
             target=posixpath.normpath(posixpath.join("/", each.mount_path)),
             sub_path=_sub_path(each, variables),
-            read_only=each.read_only or each.name in fixed,
+            read_only=each.read_only or each.name in read_only_volumes,
             recursive_read_only=_is_recursive(each),
-            may_be_less=each.recursive_read_only == "IfPossible",
+            if_possible=each.recursive_read_only == "IfPossible",
             propagation=_propagation(each),
         )
         for each in container.volume_mounts
@@ -54,35 +54,35 @@ def mounts(
     return sorted(found, key=lambda mount: mount.target)
 
 
-def devices(container: Container, places: Mapping[str, PurePath]) -> dict[str, str]:
+def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[str, str]:
     """Map a container's volumeDevices paths to device paths on the host."""
     for each in container.volume_devices:
-        if each.name not in places:
+        if each.name not in host_paths:
             text = f'cannot find volume "{each.name}" to pass into container "{container.name}"'
             raise ConfigError(text)
-    return {each.device_path: str(places[each.name]) for each in container.volume_devices}
+    return {each.device_path: str(host_paths[each.name]) for each in container.volume_devices}
 
 
 def _sub_path(mount: VolumeMount, variables: Mapping[str, str]) -> str:
     if not mount.sub_path_expr:
-        return inside(mount.sub_path)
+        return relative_path(mount.sub_path)
     names = [match[2] for match in REFERENCE.finditer(mount.sub_path_expr) if match[1] != "$"]
     if missing := sorted({name for name in names if not variables.get(name)}):
         raise ConfigError(f"missing value for {', '.join(missing)}")
-    return inside(expand(mount.sub_path_expr, variables, "subPathExpr"))
+    return relative_path(expand(mount.sub_path_expr, variables, "subPathExpr"))
 
 
 def _propagation(mount: VolumeMount) -> str:
-    given = mount.mount_propagation or ""
-    return "" if given == "None" else given
+    mode = mount.mount_propagation or ""
+    return "" if mode == "None" else mode
 
 
 def _is_recursive(mount: VolumeMount) -> bool:
     if mount.recursive_read_only in (None, "Disabled"):
         return False
-    what = f'volume "{mount.name}" requested recursive read-only mode, but it is'
+    prefix = f'volume "{mount.name}" requested recursive read-only mode, but it is'
     if not mount.read_only:
-        raise ConfigError(f"{what} not read-only")
+        raise ConfigError(f"{prefix} not read-only")
     if propagation := _propagation(mount):
-        raise ConfigError(f'{what} not compatible with propagation "{propagation}"')
+        raise ConfigError(f'{prefix} not compatible with propagation "{propagation}"')
     return True

@@ -30,7 +30,7 @@ from ..pods.identity import fs_group, fs_user
 from .kinds import File, Written
 
 DEFAULT_MODE = 0o644
-OWN_MODE = 0o600
+PRIVATE_MODE = 0o600
 """For files that only the pod's user may read."""
 TOKEN_LIFETIME_S = 3600
 """The default `expirationSeconds` of a service account token."""
@@ -52,10 +52,10 @@ def written(
         optional = bool(secret.optional)
         files = _secret(references, secret.secret_name, secret.items, mode, optional)
         return Written(name, tuple(files), in_memory=True)
-    if (down := volume.downward_api) is not None:
-        mode = _or(down.default_mode, DEFAULT_MODE)
+    if (downward := volume.downward_api) is not None:
+        mode = _or(downward.default_mode, DEFAULT_MODE)
         return Written(
-            name, tuple(_downward(pod, down.items, references, mode, ips)), in_memory=True
+            name, tuple(_downward(pod, downward.items, references, mode, ips)), in_memory=True
         )
     if (projected := volume.projected) is not None:
         mode = _or(projected.default_mode, DEFAULT_MODE)
@@ -78,7 +78,7 @@ def token_keys(pod: Pod) -> list[TokenKey]:
     return list(dict.fromkeys(_token_key(source) for source in sources if source is not None))
 
 
-def inside(path: str) -> str:
+def relative_path(path: str) -> str:
     """Normalize a relative path. Raises ConfigError if it escapes the volume."""
     if not path:
         return ""
@@ -88,8 +88,8 @@ def inside(path: str) -> str:
     return normal
 
 
-def _or(given: int | None, usual: int) -> int:
-    return usual if given is None else given
+def _or(value: int | None, default: int) -> int:
+    return default if value is None else value
 
 
 def _token_key(source: ServiceAccountTokenProjection) -> TokenKey:
@@ -100,7 +100,7 @@ def _projected(
     pod: Pod, source: VolumeProjection, references: References, mode: int, ips: tuple[str, str]
 ) -> Iterator[File]:
     user = fs_user(pod)
-    own = mode if user is None and fs_group(pod) is None else OWN_MODE
+    private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
     if (config := source.config_map) is not None:
         optional = bool(config.optional)
         yield from _config_map(references, config.name, config.items, mode, optional)
@@ -110,9 +110,9 @@ def _projected(
         yield from _downward(pod, source.downward_api.items, references, mode, ips)
     elif (token := source.service_account_token) is not None:
         text = references.tokens[_token_key(token)]
-        yield File(inside(token.path), text.encode(), own, user)
+        yield File(relative_path(token.path), text.encode(), private_mode, user)
     elif (bundle := source.cluster_trust_bundle) is not None:
-        yield File(inside(bundle.path), _bundle(bundle), own, user)
+        yield File(relative_path(bundle.path), _bundle(bundle), private_mode, user)
     elif source.pod_certificate is not None:
         signer = source.pod_certificate.signer_name
         raise ConfigError(f"no certificate for the pod: this cluster has no signer {signer}")
@@ -125,8 +125,8 @@ def _bundle(source: ClusterTrustBundleProjection) -> bytes:
     if source.name is None:
         text = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
         raise ConfigError(text)
-    what = f'clustertrustbundle.certificates.k8s.io "{source.name}" not found'
-    raise ConfigError(f"while getting ClusterTrustBundle: {what}")
+    message = f'clustertrustbundle.certificates.k8s.io "{source.name}" not found'
+    raise ConfigError(f"while getting ClusterTrustBundle: {message}")
 
 
 def _config_map(
@@ -154,7 +154,7 @@ def _pick(
         yield from (File(key, value, mode) for key, value in sorted(data.items()))
     for item in items:
         if item.key in data:
-            yield File(inside(item.path), data[item.key], _or(item.mode, mode))
+            yield File(relative_path(item.path), data[item.key], _or(item.mode, mode))
         elif not optional:
             raise ConfigError(f"{missing}: {item.key}")
 
@@ -167,10 +167,10 @@ def _downward(
     ips: tuple[str, str],
 ) -> Iterator[File]:
     for item in items:
-        if (of := item.field_ref) is not None:
-            text = field_value(pod, of.field_path, *ips)
+        if (field_ref := item.field_ref) is not None:
+            text = field_value(pod, field_ref.field_path, *ips)
         elif (ref := item.resource_field_ref) is not None:
             text = resource_value(pod, None, ref, references.allocatable)
         else:
             continue
-        yield File(inside(item.path), text.encode(), _or(item.mode, mode))
+        yield File(relative_path(item.path), text.encode(), _or(item.mode, mode))

@@ -75,7 +75,7 @@ class CsiMounter:
         if again and not (about is not None and about.spec.requires_republish):
             return target
         driver = self._driver(volume.driver)
-        if why := csi.objection(volume, about):
+        if why := csi.lifecycle_mode_error(volume, about):
             raise ConfigError(f"kubernetes.io/csi: {why}")
         features, group = await driver.features(), fs_group(pod)
         secrets = await self._secret(volume.publish_secret)
@@ -93,12 +93,12 @@ class CsiMounter:
             volume_context=context,
         )
         async with self._lock(volume.driver, volume.handle):
-            is_attached = csi.is_attached_first(volume, about)
+            is_attached = csi.requires_attach(volume, about)
             _write_note(root / volume.name, _Note(volume.driver, volume.handle, is_attached))
             if volume.volume and Feature.STAGE_UNSTAGE_VOLUME in features:
                 wanted.staging_target_path = await self._stage(driver, volume, wanted)
             await driver.publish(wanted)
-        if Feature.VOLUME_MOUNT_GROUP not in features and csi.gives_group(volume, about):
+        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, about):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, policy=policy)
         return target
@@ -128,7 +128,7 @@ class CsiMounter:
         await self._client.patch(
             PersistentVolumeClaim,
             volume.claim,
-            csi.grown_status(volume.grown_to),
+            csi.expanded_status(volume.grown_to),
             pod.metadata.namespace,
             patch_type=PatchType.STRATEGIC,
             subresource="status",
@@ -195,7 +195,7 @@ class CsiMounter:
 
     async def _attached(self, volume: Csi, about: CSIDriver | None) -> Mapping[str, str]:
         """Return what was said when a volume was attached to this node."""
-        if not csi.is_attached_first(volume, about):
+        if not csi.requires_attach(volume, about):
             return {}
         name = csi.attachment_of(volume, self._config.node_name)
         found = await self._get(VolumeAttachment, name)

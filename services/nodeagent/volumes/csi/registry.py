@@ -22,7 +22,7 @@ from pybernetes.rpc.csi.v1_pb2 import NodeGetInfoResponse
 
 from ...config import Config
 from ...core.pods.environment import ConfigError
-from ...core.volumes.csi import listed, update_period_s
+from ...core.volumes.csi import csi_node_driver, update_period_s
 from .driver import Driver
 
 TYPE: Final = "CSIPlugin"
@@ -116,7 +116,7 @@ class Registry:
             about = {"metadata": {"labels": labels, "annotations": {NODE_IDS: ids}}}
             await self._client.patch(Node, name, about)
         drivers = tuple(
-            listed(
+            csi_node_driver(
                 driver.name,
                 info.node_id,
                 info.accessible_topology.segments,

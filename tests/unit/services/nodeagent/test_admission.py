@@ -82,13 +82,13 @@ def test_what_a_node_has_not_left_is_named() -> None:
 
 def test_a_node_under_pressure_takes_only_who_cannot_make_it_worse() -> None:
     short, full = frozenset({"MemoryPressure"}), frozenset({"DiskPressure"})
-    assert why(asking("1m"), under=short) == ""
+    assert why(asking("1m"), pressures=short) == ""
     text = "Evicted: The node had condition: [MemoryPressure]. "
-    assert why(asking(), under=short) == text
+    assert why(asking(), pressures=short) == text
     tolerant = {"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}
-    assert why(asking(tolerations=[tolerant]), under=short) == ""
-    assert why(asking("1m"), under=full).startswith("Evicted: ")
-    assert why(asking(priority=2_000_000_000), under=full) == ""
+    assert why(asking(tolerations=[tolerant]), pressures=short) == ""
+    assert why(asking("1m"), pressures=full).startswith("Evicted: ")
+    assert why(asking(priority=2_000_000_000), pressures=full) == ""
 
 
 def test_pods_of_another_system_are_refused() -> None:

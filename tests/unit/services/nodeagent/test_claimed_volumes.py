@@ -12,7 +12,7 @@ from pybernetes.machinery import local_volumes
 from pybernetes.machinery import volumes as words
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.volumes.contents import contents
-from pybernetes.services.nodeagent.core.volumes.csi import gives_group
+from pybernetes.services.nodeagent.core.volumes.csi import applies_fs_group
 from pybernetes.services.nodeagent.core.volumes.kinds import Csi, Host, Local, Remote
 from pybernetes.services.nodeagent.core.volumes.mounts import mounts
 from pybernetes.services.nodeagent.volumes import files as volumes
@@ -84,7 +84,7 @@ def test_what_is_behind_a_claim_is_a_path_a_device_a_share_or_for_a_driver() -> 
         return content
 
     assert behind(references(local={"path": "/d"}, volumeMode="Filesystem")) == Local(
-        "v", "/d", read_only=True, may_make=True, volume="pv"
+        "v", "/d", read_only=True, may_create=True, volume="pv"
     )
     nfs = {"server": "files", "path": "/a"}
     assert behind(references(local=None, nfs=nfs, mountOptions=["soft"])) == Remote(
@@ -140,7 +140,7 @@ def test_fs_group_applies_if_any_access_mode_has_one_writer(
 ) -> None:
     disk = {"driver": "disk.example.com", "volumeHandle": "1", "fsType": "ext4"}
     [content] = contents(pod(), references(local=None, csi=disk, accessModes=modes), "", "")
-    assert gives_group(content, None) is applies
+    assert applies_fs_group(content, None) is applies
 
 
 def test_a_pvc_directory_is_open_to_containers_but_not_to_the_hosts_users(tmp_path: Path) -> None:

@@ -84,9 +84,9 @@ def test_signals_are_what_is_left_of_the_node() -> None:
 def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> None:
     low = {"memory.available": Availability(90 * MIB, 1000 * MIB)}
     hard = evaluate(Pressure(), (SOFT, HARD), low, 0.0, 300.0)
-    assert (hard.due, hard.under) == ((HARD,), {"MemoryPressure"})
+    assert (hard.due, hard.conditions) == ((HARD,), {"MemoryPressure"})
     first = evaluate(Pressure(), (SOFT,), low, 0.0, 300.0)
-    assert (first.due, first.under) == ((), {"MemoryPressure"})
+    assert (first.due, first.conditions) == ((), {"MemoryPressure"})
     assert evaluate(first, (SOFT,), low, 29.0, 300.0).due == ()
     assert evaluate(first, (SOFT,), low, 30.0, 300.0).due == (SOFT,)
     relieved = evaluate(
@@ -98,8 +98,8 @@ def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> Non
 def test_a_condition_is_told_for_a_while_after_it_is_over() -> None:
     under = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0)
     enough = {"nodefs.available": Availability(500, 1000)}
-    assert evaluate(under, (DISK,), enough, 299.0, 300.0).under == {"DiskPressure"}
-    assert evaluate(under, (DISK,), enough, 300.0, 300.0).under == frozenset()
+    assert evaluate(under, (DISK,), enough, 299.0, 300.0).conditions == {"DiskPressure"}
+    assert evaluate(under, (DISK,), enough, 300.0, 300.0).conditions == frozenset()
 
 
 def test_pods_go_until_as_much_is_available_as_is_to_be_reclaimed() -> None:

@@ -73,7 +73,7 @@ def seen(pod: Pod, *runs: ContainerRun) -> Inputs:
 
 
 def told(inputs: Inputs) -> dict[str, Any]:
-    wanted = resize(inputs.pod, inputs.observed, inputs.lack)
+    wanted = resize(inputs.pod, inputs.observed, inputs.shortage)
     tree: dict[str, Any] = msgspec.to_builtins(
         status(Report(inputs, decide(inputs), "10.0.0.1", wanted))
     )
@@ -184,7 +184,7 @@ def given_less() -> Pod:
 def test_what_the_node_has_not_is_waited_for_and_the_old_kept() -> None:
     wanting = given_less()
     assert requests_increase(wanting)
-    inputs = replace(seen(wanting, run(limits=Limits(0, 0, 100))), lack=LACK)
+    inputs = replace(seen(wanting, run(limits=Limits(0, 0, 100))), shortage=LACK)
     plan = decide(inputs)
     assert (plan.steps, plan.recheck_at) == ((), NOW + timedelta(seconds=30))
     tree = told(inputs)

@@ -70,7 +70,7 @@ def test_a_verdict_turns_only_at_its_threshold() -> None:
     verdict = Verdict(passing=True)
     turned = []
     for success in (False, False, True, False, False, False):
-        verdict = verdict.seen(probe, success=success)
+        verdict = verdict.with_result(probe, success=success)
         turned.append(verdict.passing)
     assert turned == [True, True, True, True, True, False]
 
@@ -78,7 +78,7 @@ def test_a_verdict_turns_only_at_its_threshold() -> None:
 def test_a_container_is_unready_until_its_probe_has_passed() -> None:
     container = Container(name="main", readiness_probe=Probe(failure_threshold=1))
     assert not health(container, {}).ready
-    good = initial(Kind.READINESS).seen(Probe(), success=True)
+    good = initial(Kind.READINESS).with_result(Probe(), success=True)
     assert health(container, {Kind.READINESS: good}).ready
 
 

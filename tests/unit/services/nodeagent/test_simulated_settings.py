@@ -19,7 +19,7 @@ from tests.support.builders import pod_tree
 
 DOCUMENT = Path(__file__).parents[4] / "docs" / "simulation.md"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-PLACE = nodes.Place("127.32.0.0/24", "127.32.0.1", "127.0.0.1:1")
+PLACE = nodes.NodeAddresses("127.32.0.0/24", "127.32.0.1", "127.0.0.1:1")
 
 
 def does(rules: list[Json], uid: str = "u", **annotations: str) -> Behaviour:
@@ -119,10 +119,10 @@ def made(group: Group, index: int, **metadata: Any) -> Node:
 def test_a_new_node_needs_no_correction_and_a_failing_one_says_so() -> None:
     settings = settings_of({}, 5)
     (group,) = settings.nodes
-    assert [*nodes.corrections(made(group, 1), settings, PLACE, NOW)] == []
+    assert [*nodes.repair_patches(made(group, 1), settings, PLACE, NOW)] == []
     annotations = made(group, 1).metadata.annotations
     failing = made(group, 1, annotations={**annotations, nodes.FAILS: "its disk is full"})
-    ((subresource, patch),) = nodes.corrections(failing, settings, PLACE, NOW)
+    ((subresource, patch),) = nodes.repair_patches(failing, settings, PLACE, NOW)
     ready = patch["status"]["conditions"][-1]
     assert (subresource, ready["status"]) == ("status", "False")
     assert ready["message"] == "its disk is full"
