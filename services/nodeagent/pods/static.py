@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json
 
 from ..config import Config
 from ..core.node.settings import Settings
-from ..folder import DirectoryWatcher
+from ..inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from .. import log_links
 from ..core.pods.environment import ConfigError
-from ..core.volumes.claimed import failed
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
+from ..core.volumes.pvc import failed
 from ..privileges import is_root
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, mounting, ownership, paths, sub_paths

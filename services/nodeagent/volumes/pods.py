@@ -14,10 +14,10 @@ from ..config import Config
 from ..core.images.pull_credentials import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
-from ..core.volumes.claimed import failed
 from ..core.volumes.contents import contents
 from ..core.volumes.kinds import Content, Csi, Image, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
+from ..core.volumes.pvc import failed
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, tell_nobody
 from ..uninterrupted import in_thread
 from . import files, layers, mounting, ownership, remote

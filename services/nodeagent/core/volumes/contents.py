@@ -8,9 +8,9 @@ from pybernetes.api.core_v1 import EmptyDirVolumeSource, NFSVolumeSource, Pod, V
 from pybernetes.machinery import quantity
 
 from ..pods.environment import ConfigError, NotMounted, References
-from .claimed import failed, resolve_pvc, unmounted_error
 from .ephemeral import all_containers
 from .kinds import Content, Csi, Empty, Host, Image, Remote
+from .pvc import failed, resolve_pvc, unmounted_error
 from .written import written
 
 HUGE_PAGES = "hugepages-"
