@@ -25,7 +25,7 @@ _STORED_AS = {
     "MutatingAdmissionPolicy": "v1beta1",
     "MutatingAdmissionPolicyBinding": "v1beta1",
 }
-"""Kinds that Kubernetes stores in an older version than the newest; their hashes tell of it."""
+"""Kinds that Kubernetes stores in an older version; this affects their storageVersionHash."""
 
 
 class Subresource(Protocol):
@@ -43,12 +43,12 @@ class Subresource(Protocol):
 
     @property
     def kind(self) -> str:
-        """The kind."""
+        """The kind that its requests carry."""
         ...
 
     @property
     def verbs(self) -> Sequence[str]:
-        """What can be done with it."""
+        """The supported verbs."""
         ...
 
 
@@ -57,27 +57,27 @@ class Served(Protocol):
 
     @property
     def resource(self) -> Resource:
-        """Its coordinates."""
+        """The group, version, kind and plural."""
         ...
 
     @property
     def singular(self) -> str:
-        """Its name for one object."""
+        """The singular name."""
         ...
 
     @property
     def short_names(self) -> Sequence[str]:
-        """What people may type instead."""
+        """The short names, such as `po`."""
         ...
 
     @property
     def categories(self) -> Sequence[str]:
-        """Sets that it belongs to, such as `all`."""
+        """The categories, such as `all`."""
         ...
 
     @property
     def verbs(self) -> Sequence[str]:
-        """What can be done with it."""
+        """The supported verbs."""
         ...
 
     @property
@@ -87,25 +87,25 @@ class Served(Protocol):
 
 
 class Discovery:
-    """Every document of discovery; a change costs what is said of its group."""
+    """Builds all discovery documents. A change only invalidates its own group."""
 
     def __init__(self, served: Iterable[Served]) -> None:
         self._groups: dict[str, dict[str, dict[str, Served]]] = {}
         self._aggregates: dict[str, orjson.Fragment] = {}
-        """What was said of groups in the aggregated form."""
+        """The cached aggregated discovery JSON of each group."""
         self._described: dict[str, GroupVersionDiscovery] = {}
-        """What other servers add, by the name of their APIService."""
+        """Group versions of extension API servers, by APIService name."""
         self.add(served)
 
     def add(self, served: Iterable[Served]) -> None:
-        """Tell of more resources."""
+        """Add resources to discovery."""
         for one in served:
             group = self._groups.setdefault(one.resource.group, {})
             group.setdefault(one.resource.version, {})[one.resource.plural] = one
             self._aggregates.pop(one.resource.group, None)
 
     def remove(self, group: str, plural: str) -> None:
-        """Tell of a resource no more, in none of its versions."""
+        """Remove a resource from discovery, in all its versions."""
         versions = self._groups.get(group, {})
         for version in [version for version, found in versions.items() if plural in found]:
             del versions[version][plural]
@@ -116,7 +116,7 @@ class Discovery:
         self._aggregates.pop(group, None)
 
     def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
-        """Tell of what the server behind an APIService has; None: no more."""
+        """Set the discovery data of an APIService, or remove it if `described` is None."""
         before = self._described.pop(name, None)
         if described is not None:
             self._described[name] = described
@@ -125,7 +125,7 @@ class Discovery:
                 self._aggregates.pop(each.group, None)
 
     def schemas(self) -> Mapping[str, str]:
-        """Return where the schemas of other servers' versions are, by their root."""
+        """Return the OpenAPI URLs of extension API servers, by group version path."""
         return {each.root: each.openapi for each in self._described.values() if each.openapi}
 
     def legacy_versions(self, server_address: str) -> Json:
@@ -170,7 +170,7 @@ class Discovery:
         return _aggregate([self._aggregated_group("")], version)
 
     def aggregated(self, version: str = "v2") -> Json:
-        """Return `/apis` in the aggregated form: everything at once."""
+        """Return `/apis` in the aggregated form: all groups with their resources."""
         groups = [self._aggregated_group(group) for group in self._named_groups()]
         return _aggregate(groups, version)
 
@@ -180,13 +180,13 @@ class Discovery:
         return sorted(found, key=lambda group: (-found[group], group))
 
     def _versions(self, group: str) -> list[str]:
-        """Return the versions of a group, the one that is preferred first."""
+        """Return the versions of a group, preferred version first."""
         found = {each: each_.version_priority for each, each_ in self._added(group).items()}
         found |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
         return sorted(found, key=lambda each: (found[each], version_key(each)), reverse=True)
 
     def _added(self, group: str) -> dict[str, GroupVersionDiscovery]:
-        """Return the versions that other servers have of a group."""
+        """Return the versions of a group that extension API servers serve."""
         return {each.version: each for each in self._described.values() if each.group == group}
 
     def _group(self, group: str) -> Json:
@@ -262,7 +262,7 @@ def _resource(served: Served) -> Json:
 
 
 def storage_version_hash(stored: Resource) -> str:
-    """Return what changes when objects begin to be stored in another version."""
+    """Return the storageVersionHash, which changes with the storage version."""
     version = _STORED_AS.get(stored.kind, stored.version)
     name = f"{stored.group}/{version}/{stored.kind}"
     return base64.b64encode(hashlib.sha256(name.encode()).digest()[:8]).decode()

@@ -41,12 +41,12 @@ _UNSERVED: Final = ("apiserveripinfo", "serviceipallocations", "servicenodeporta
 
 @dataclass(frozen=True, slots=True)
 class Provider:
-    """One way to encrypt, with one key."""
+    """An encryption provider with a single key."""
 
     kind: str
     """aesgcm, aescbc, secretbox, identity or kms."""
     name: str = ""
-    """Of the key, or of the plugin."""
+    """The name of the key, or of the KMS plugin."""
     secret: bytes = b""
     endpoint: str = ""
     timeout_s: float = KMS_TIMEOUT_S
@@ -54,20 +54,20 @@ class Provider:
 
 @dataclass(frozen=True, slots=True)
 class Encrypted:
-    """Resources, and how they are encrypted: the first provider writes, all read."""
+    """Resources and their providers: the first one encrypts, and all can decrypt."""
 
     resources: Sequence[str]
     """`secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`."""
     providers: Sequence[Provider]
 
     def cover(self, group: str, plural: str) -> bool:
-        """Return whether a resource is one of them."""
+        """Return whether this entry matches a resource."""
         own = f"{plural}.{group}" if group else plural
         return any(each in (own, f"*.{group}", "*.*") for each in self.resources)
 
 
 def read(tree: Json) -> list[Encrypted]:
-    """Return what a configuration says that has been checked."""
+    """Parse a configuration that has passed `check`."""
     return [
         Encrypted(each["resources"], [p for found in each["providers"] for p in _providers(found)])
         for each in tree["resources"]
@@ -75,7 +75,7 @@ def read(tree: Json) -> list[Encrypted]:
 
 
 def check(tree: Json) -> Iterator[Cause]:
-    """Yield what is wrong with a configuration."""
+    """Validate an EncryptionConfiguration."""
     if not trees.items(tree, "resources"):
         yield checks.required("resources", "at least one resources is required")
     names: set[str] = set()
@@ -129,7 +129,7 @@ def _overlap_causes(path: str, listed: Sequence[str]) -> Iterator[Cause]:
 
 
 def _misnamed(name: str) -> str:
-    """Return why nothing is called so; "" if something may be."""
+    """Return the error for an invalid resource name, or ""."""
     plural, _, group = name.partition(".")
     for is_wrong, detail in (
         (name != name.lower(), "resource name should not contain capital letters"),
@@ -223,7 +223,7 @@ def _kms_causes(path: str, kms: Json, names: set[str]) -> Iterator[Cause]:
     elif (scheme := urlsplit(endpoint).scheme) != "unix":
         detail = f'unsupported scheme "{scheme}" for KMS provider, only unix is supported'
         yield checks.invalid(f"{path}.endpoint", endpoint, detail)
-    if version != "v2":  # Differs: v1 is off in Kubernetes by default, and is not spoken here
+    if version != "v2":  # Differs: KMS v1, off by default in Kubernetes, is unsupported
         detail = f"unsupported apiVersion {version} for KMS provider, only v2 is supported"
         yield checks.invalid(f"{path}.apiVersion", version, detail)
     elif kms.get("cachesize") is not None:

@@ -2,8 +2,8 @@
 
 
 class MissingInput(Exception):
-    """Something that has to be fetched first."""
+    """Raised when data must be fetched before a decision can be made."""
 
     async def fetch(self) -> None:
-        """Ask for it, and remember the answer. Raises ApiError."""
+        """Fetch and cache the data. Raises ApiError."""
         raise NotImplementedError

@@ -1,20 +1,19 @@
 """Strategy: the behaviour of one resource that its schema does not describe.
 
-For every write, but for new objects made from a template, the shell goes through these steps,
-in this order:
+Every write, except a create from a cached template, goes through these steps in order:
 
-1. decode and normalise (`pybernetes.schema`), which fills in plain defaults;
-2. `Strategy.default`: defaults that depend on siblings;
-3. `meta.prepare_metadata_for_create` or `…_for_update`; for updates `equality.alike`: from here on
-   old and new are equal just if Kubernetes finds them so;
-4. `Strategy.prepare_for_create` or `prepare_for_update`: clear what callers may not set;
+1. decode and normalise (`pybernetes.schema`), which fills in static defaults;
+2. `Strategy.default`: defaults that depend on other fields;
+3. `meta.prepare_metadata_for_create` or `…_for_update`; for updates `equality.alike`, after which
+   old and new compare equal exactly if they do in Kubernetes;
+4. `Strategy.prepare_for_create` or `prepare_for_update`: clear fields that clients may not set;
 5. validate: `meta.validate_metadata`, `Strategy.validate_metadata`, the schema's structure,
    `Strategy.validate`, then `Strategy.validate_create`, or for updates
    `meta.validate_metadata_update` and `Strategy.validate_update`;
-6. store; after an update `deletion.is_removable` says whether the object goes now.
+6. store; after an update, `deletion.is_removable` decides whether to delete the object now.
 
-A strategy changes the object it is given and nothing else. Every hook has an implementation here
-that suits a kind without anything special; subclasses say only what differs.
+A strategy mutates only the object that it is given. Every hook has a default implementation here;
+subclasses override what differs.
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,7 +34,7 @@ _ENVELOPE = ("apiVersion", "kind", "metadata")
 
 
 class Requester(Protocol):
-    """Who asks."""
+    """The authenticated user of a request."""
 
     @property
     def name(self) -> str:
@@ -49,75 +48,77 @@ class Requester(Protocol):
 
     @property
     def uid(self) -> str:
-        """Unique for ever; empty: none is known."""
+        """The user's UID; empty if unknown."""
         ...
 
     @property
     def extra(self) -> Sequence[tuple[str, Sequence[str]]]:
-        """What else is known, by key."""
+        """The user's extra attributes, by key."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
-    """What a write needs to know of its request."""
+    """The request context of a write."""
 
     now: datetime
     subresource: str = ""
-    """`status`, `ephemeralcontainers`, `finalize` …; empty: the object itself."""
+    """`status`, `ephemeralcontainers`, `finalize` …; empty for the main resource."""
     user: Requester | None = None
-    """None: the server itself."""
+    """None for the server's own writes."""
 
 
 OF_OBJECTS: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")
-"""Metadata that younger kinds let nobody change through their status."""
+"""Metadata that newer kinds do not allow to change through the status subresource."""
 
 
 class Strategy:
-    """Rules of a resource without anything special, and the base of all others."""
+    """The default strategy, and the base class of all others."""
 
     has_status: bool = False
-    """Status has its own endpoint: writes of the object keep it, writes of it keep the rest."""
+    """Status is a subresource: object updates preserve it, and status updates preserve the rest."""
     has_generation: ClassVar[bool] = False
-    """`metadata.generation` counts changes of what is wanted."""
+    """`metadata.generation` counts changes of the desired state."""
     kept_by_status: ClassVar[tuple[str, ...]] = ("ownerReferences", "generation")
-    """Metadata that a write of the status leaves as it is."""
+    """Metadata fields that a status update preserves."""
     needs_resource_version: ClassVar[bool] = False
-    """An update must say which version it replaces."""
+    """Updates must specify a resourceVersion."""
     creates_on_update: ClassVar[bool] = False
-    """An update of an object that does not exist makes it."""
+    """Updating an object that does not exist creates it."""
     says_all: ClassVar[bool] = False
-    """Its rules leave out nothing that the structure forbids: the schema is not asked."""
+    """The strategy's validation covers all structural checks, so schema validation is skipped."""
     judges_changes_first: ClassVar[bool] = False
-    """Of an update, what may not change is reported before what is wrong in itself."""
+    """Update errors, such as immutable fields, are reported before other validation errors."""
     judges_spec_alone: ClassVar[bool] = False
-    """`validate` looks at the spec and at nothing else: a spec judged once is known."""
+    """`validate` reads only the spec, so its result can be cached by spec."""
     takes_plain_finalizers: ClassVar[bool] = False
-    """Finalizers need no path behind their domain."""
+    """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False
-    """What is made of two new objects that differ in their names differs in nothing more."""
+    """Creates that differ only in name have otherwise equal results, so a template can be
+    cached.
+    """
     name_rule = staticmethod(names.dns1123_subdomain)
-    """From a name to what is wrong with it."""
+    """Returns the validation errors of a name."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
     sort_column: ClassVar[int | None] = None
     """The index of the column that orders the rows of a table, if not the name."""
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(
         {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace"}
     )
-    """Field selector → path in the object; what is not listed cannot be selected by."""
+    """Field selector → path in the object; only these fields are selectable."""
 
     def default(self, obj: Json) -> None:
         """Fill in, in place, the defaults that depend on other fields."""
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Clear what a caller may not set, and set what only the server may."""
+        """Clear the fields that clients may not set, and set the server-owned ones."""
         if self.has_status:
             obj["status"] = {}
         if self.has_generation:
             trees.ensure(obj, "metadata")["generation"] = 1
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep the parts of `old` that this endpoint may not change; count generations."""
+        """Reset the fields that this endpoint may not change, and update the generation."""
         if ctx.subresource == "status":
             self.keep_all_but_status(new, old)
         else:
@@ -126,7 +127,7 @@ class Strategy:
             self.count_generation(new, old)
 
     def keep_all_but_status(self, new: Json, old: Json) -> None:
-        """Take over everything from `old` but the status and most of the metadata."""
+        """Copy everything from `old` except the status and most of the metadata."""
         status = new.get("status")
         for key in [key for key in new if key not in _ENVELOPE]:
             del new[key]
@@ -136,7 +137,7 @@ class Strategy:
             keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)
 
     def count_generation(self, new: Json, old: Json) -> None:
-        """Set the generation: the old one, one more if anything wanted changed."""
+        """Carry over the generation, incremented if the desired state changed."""
         generation = trees.count(old, "metadata.generation")
         if self.has_generation and self.wanted(new) != self.wanted(old):
             generation += 1
@@ -147,30 +148,30 @@ class Strategy:
             metadata.pop("generation", None)
 
     def wanted(self, obj: Json) -> Json:
-        """Return the part of an object whose change makes a new generation."""
+        """Return the part of an object whose changes increment the generation."""
         return trees.without(obj, "apiVersion", "kind", "metadata", "status")
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """Yield what this kind does not allow in its metadata, or beside them."""
+        """Validate kind-specific constraints on the metadata and related fields."""
         return iter(())
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with an object, beyond structure and metadata."""
+        """Validate an object, beyond its structure and metadata."""
         return iter(())
 
     def validate_create(self, obj: Json) -> Causes:
-        """Yield what only a new object may not be."""
+        """Validate the constraints that apply only on create."""
         return iter(())
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Yield what may not change in this way.
+        """Validate the change from `old` to `new`.
 
-        `new` may be at fault in itself, too: all is said at once.
+        `new` may itself be invalid, since all errors are reported together.
         """
         return iter(())
 
     def row_conditions(self, obj: Json) -> list[Json]:
-        """Return what is to be said of the object's row in a table."""
+        """Return the conditions of the object's table row."""
         return []
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
@@ -178,24 +179,24 @@ class Strategy:
         return {field: _field_text(obj, path) for field, path in self.field_paths.items()}
 
     def graceful_delete(self, obj: Json, options: Json) -> int:
-        """Return for how many seconds a deletion waits for the object's agent; 0: do not wait.
+        """Return the deletion grace period in seconds; 0 deletes immediately.
 
-        `options` is a DeleteOptions; its gracePeriodSeconds is the caller's wish.
+        `options` is a DeleteOptions, with the gracePeriodSeconds that the client requested.
         """
         return 0
 
     def mark_deleted(self, obj: Json) -> None:
-        """Change, in place, what else changes when the deletion begins."""
+        """Apply, in place, any further changes when the deletionTimestamp is set."""
 
     def blocks_removal(self, obj: Json) -> bool:
-        """Return whether something other than finalizers still holds a deleted object."""
+        """Return whether something other than finalizers blocks a deleted object's removal."""
         return False
 
 
 def selectable(*paths: str, **renamed: str) -> Mapping[str, str]:
-    """Return `field_paths` with these paths beside name and namespace.
+    """Build `field_paths` from these paths, plus name and namespace.
 
-    `renamed` are selectors that do not spell their path; there `_` stands for a dot.
+    `renamed` are selectors whose name differs from their path; `_` in the name stands for a dot.
     """
     paths = ("metadata.name", "metadata.namespace", *paths)
     aliases = {field.replace("_", "."): path for field, path in renamed.items()}
@@ -203,7 +204,7 @@ def selectable(*paths: str, **renamed: str) -> Mapping[str, str]:
 
 
 def keep(new: Json, old: Json, key: str) -> None:
-    """Make `new[key]` what it was in `old`, absent if it was absent."""
+    """Copy `old[key]` to `new`, or remove the key if `old` lacks it."""
     if key in old:
         new[key] = old[key]
     else:

@@ -1,8 +1,7 @@
 """Checks that a CRD schema is structural, which pruning and defaulting require.
 
-Everything that an object may have is said outside of `anyOf`, `allOf`, `oneOf` and `not`, which
-only restrict values.
-
+Every field must be declared outside of `anyOf`, `allOf`, `oneOf` and `not`, which may only
+constrain values.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema.
 """
 
@@ -25,7 +24,7 @@ _NAMES: Final = {"name", "generateName"}
 
 
 class _Level(Enum):
-    """Where a schema stands, and what it is told if it has no type."""
+    """A schema's position; the value is the error for a missing type there."""
 
     ROOT = "must not be empty at the root"
     ITEM = "must not be empty for specified array items"
@@ -48,13 +47,13 @@ _FORBIDDEN_IN_JUNCTORS: Final = {
 
 
 def structure(field: str, schema: Json) -> Causes:
-    """Yield what keeps a schema from being structural, sorted as Kubernetes sorts it."""
+    """Yield the structural schema violations, sorted as in Kubernetes."""
     found = [*_invariants(field, schema, _Level.ROOT), *_completeness(field, schema)]
     yield from sorted(found, key=lambda cause: f"{cause.field}: {cause.message}")
 
 
 def junctors(schema: Json) -> Iterator[tuple[str, Json]]:
-    """Yield the schemas that only restrict values, each with its place below this one."""
+    """Yield the allOf, anyOf, oneOf and not subschemas, each with its relative path."""
     for key in ("allOf", "anyOf", "oneOf"):
         if key in schema:
             yield from trees.indexed(schema, key)
@@ -105,7 +104,7 @@ def _type(field: str, schema: Json, level: _Level) -> Causes:
 
 
 def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
-    """What every object has is known; a schema may add rules for names, and only at the root."""
+    """Check apiVersion, kind and metadata. At the root, only name and generateName may be set."""
     properties = trees.members(schema, "properties")
     for name, wanted in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
         found = properties.get(name)
@@ -126,7 +125,7 @@ def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
 
 
 def _restrictions(field: str, schema: Json) -> Causes:
-    """Yield what schemas say that may restrict values only."""
+    """Check that the logical junctors contain only value validations."""
     all_of = trees.items(schema, "allOf")
     for place, nested in junctors(schema):
         if place.startswith("anyOf") and schema.get("anyOf") == _BOTH_TYPES:
@@ -169,7 +168,7 @@ def _completeness(field: str, schema: Json) -> Causes:
 
 
 def _said(field: str, schema: Any, place: str, nested: Json) -> Causes:
-    """What a restriction is about must be in the schema itself."""
+    """Require every field that a junctor constrains to be declared outside of it too."""
     if not isinstance(schema, dict):
         yield checks.required(field, f"because it is defined in {place}")
         return

@@ -1,9 +1,7 @@
 """Validates values against a CRD schema, with one closure for each constraint.
 
-Closures are made when their first values come. Most values are right, and for those this is all
-that is done. What is wrong with the others is said by `faults`, which looks at the same things in
-the same way.
-
+Closures are compiled on first use. This is the fast path for valid values. For invalid ones,
+`faults` repeats the same checks and produces the error messages.
 Source: kube-openapi pkg/validation/validate.
 """
 
@@ -31,11 +29,11 @@ _CLASSES: Final[dict[str, type]] = {
     "object": dict,
 }
 _PLAIN: Final = {name: _of_class(wanted) for name, wanted in _CLASSES.items()}
-"""Tests that ask for nothing but a type."""
+"""Predicates that check only the type."""
 
 
 def compiled(schema: Json) -> Test | None:
-    """Return the test of a schema; None: it takes any value."""
+    """Compile a schema to a predicate, or return None if it accepts any value."""
     makers = (_junctors, _string, _number, _items, _enum, _members)
     tests = [made for make in makers if (made := make(schema)) is not None]
     types = types_of(schema)
@@ -58,7 +56,7 @@ def compiled(schema: Json) -> Test | None:
 
 
 def _soon(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
-    """Return what takes the place of a member's test until there is a value for it."""
+    """Return a stub that compiles a property's predicate on first use and replaces itself."""
     if not (schema.get("properties") or schema.get("items") or schema.get("additionalProperties")):
         return compiled(schema)
 
@@ -80,7 +78,7 @@ def _typed(name: str, tests: list[Test]) -> Test:
 
 
 def _junctors(schema: Json) -> Test | None:
-    """`anyOf`, `oneOf`, `allOf` and `not`; null is not asked."""
+    """Compile `anyOf`, `oneOf`, `allOf` and `not`; these are not applied to null."""
     any_of, one_of, all_of = (
         [compiled(each) or _always for each in schema.get(key) or ()]
         for key in ("anyOf", "oneOf", "allOf")
@@ -127,7 +125,7 @@ def _string(schema: Json) -> Test | None:
             if regexp is None:
                 try:
                     regexp = regexps.compile(pattern)
-                except regexps.RegexpError:  # of a definition from before patterns were judged
+                except regexps.RegexpError:  # in a CRD stored before patterns were validated
                     return False
             if regexp.search(value) is None:
                 return False
@@ -147,7 +145,9 @@ def _number(schema: Json) -> Test | None:
 
 
 def _range(schema: Json) -> tuple[float, float]:
-    """Return between which integers only numbers' rules apply, and are kept; none if not known."""
+    """Return the range of integers that satisfy the numeric constraints; empty if not that
+    simple.
+    """
     low, high, factor = (schema.get(key) for key in ("minimum", "maximum", "multipleOf"))
     is_open = schema.get("exclusiveMinimum") or schema.get("exclusiveMaximum")
     is_whole = all(limit is None or float(limit).is_integer() for limit in (low, high))

@@ -1,9 +1,8 @@
 """Converts custom resources between the versions of their CRD.
 
-What is stored is first brought into the form that its own version has today, defaults included;
-another version then takes over what it knows of that. Differing only in their version is enough for
-most; of others a webhook says what becomes of them, and somebody has to have asked it.
-
+A stored object is first pruned and defaulted by the current schema of its own version, then pruned
+to the target version. Most CRDs only change apiVersion. With a conversion webhook, the webhook's
+response must have been fetched beforehand.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/
 customresource_handler.go (crdConversionRESTOptionsGetter).
 """
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from .schema import Structural
 
 ANSWERS_MAX: Final = 500
-"""Of a webhook, that are kept for who asked: more than there are writes at a time."""
+"""Size of the webhook response cache; larger than the number of concurrent writes."""
 ANSWERS_BYTES_MAX: Final = 64 << 20
 
 _ANYTHING: Final[Json] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
@@ -33,30 +32,30 @@ _SORTED: Final = orjson.OPT_SORT_KEYS
 
 
 class WebhookConverter(Protocol):
-    """Who asks webhooks."""
+    """The client for conversion webhooks."""
 
     @property
     def tasks(self) -> Any:
-        """The task group of those who cannot wait themselves."""
+        """The task group for conversions on behalf of callers that cannot await."""
         ...
 
     @property
     def in_flight(self) -> Any:
-        """What is being converted."""
+        """The conversions in flight."""
         ...
 
     @property
     def report(self) -> Any:
-        """Takes note of stored objects that could not be converted."""
+        """Records stored objects that could not be converted."""
         ...
 
     async def ask(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
-        """Have objects of one definition converted to one version."""
+        """Call the webhook to convert objects of one CRD to one version."""
         ...
 
 
 class Unconverted(MissingInput):
-    """An object that a webhook has to be asked about first; then try again."""
+    """An object needs webhook conversion: call `fetch`, then retry."""
 
     def __init__(
         self, versions: "Versions", obj: Json, wanted: str, asker: WebhookConverter
@@ -68,15 +67,15 @@ class Unconverted(MissingInput):
         self.converter = asker
 
     async def fetch(self) -> None:
-        """Ask the webhook."""
+        """Call the conversion webhook."""
         await self.converter.ask([self])
 
 
 class Versions:
-    """What the versions of a definition make of its objects."""
+    """The schemas of a CRD's versions, and conversion between them."""
 
     def __init__(self, spec: Json, asker: WebhookConverter | None = None) -> None:
-        """Take the definition's spec; it is this object's from now on."""
+        """Takes ownership of the CRD's `spec`."""
         self.conversion: Mapping[str, Any] = spec.get("conversion") or {}
         self.list_kind: str = spec["names"].get("listKind") or ""
         self._asker = asker
@@ -94,10 +93,10 @@ class Versions:
         return self.conversion.get("strategy") == "Webhook"
 
     def handling(self, version: str) -> "Structural":
-        """Return what the schema of a version says; of the same schema only one is made."""
+        """Return a version's compiled schema; versions with equal schemas share one."""
         found = self._handlings.get(version)
         if found is None:
-            from .schema import Structural  # with all that judges objects
+            from .schema import Structural  # lazy: imports object validation
 
             schema = self._schemas[version]
             alike = (
@@ -107,19 +106,19 @@ class Versions:
         return found
 
     def is_renamed(self, one: str, other: str) -> bool:
-        """Return whether objects of two versions differ in nothing but the version."""
+        """Return whether converting between two versions changes only apiVersion."""
         return one == other or (
             not self.uses_webhook and self.handling(one) is self.handling(other)
         )
 
     def restore(self, obj: Json) -> None:
-        """Bring what was stored earlier into the form that its version has today, in place."""
+        """Prune and default a stored object by its version's current schema, in place."""
         version = _version(obj["apiVersion"])
         if version in self._schemas:
             self.handling(version).restore(obj)
 
     def converted(self, obj: Json, wanted: str) -> Json:
-        """Return an object in the version `group/name`. Raises Unconverted."""
+        """Convert an object to the apiVersion `wanted`. Raises Unconverted."""
         if obj["apiVersion"] == wanted:
             return obj
         if _version(obj["apiVersion"]) not in self._schemas:
@@ -132,14 +131,14 @@ class Versions:
         else:
             answer = self._answers.get((wanted, orjson.dumps(obj, option=_SORTED)))
             if answer is None:
-                assert self._asker is not None  # whoever serves objects has one
+                assert self._asker is not None  # always set in a running server
                 raise Unconverted(self, obj, wanted, self._asker)
             made = _copy(answer)
         self.handling(_version(wanted)).prune(made)
         return made
 
     def learn(self, obj: Json, wanted: str, answer: Json) -> None:
-        """Take what a webhook made of an object."""
+        """Cache the webhook's conversion of an object."""
         answers, asked = self._answers, orjson.dumps(obj, option=_SORTED)
         if (known := answers.pop((wanted, asked), None)) is not None:
             self._answers_bytes -= len(asked) + len(known)

@@ -13,7 +13,7 @@ from .. import trees
 
 AUTO_UPDATE: Final = "apf.kubernetes.io/autoupdate-spec"
 MANDATORY: Final = frozenset({"exempt", "catch-all"})
-"""What must be as it is here, whatever anybody writes."""
+"""The mandatory objects, whose spec is always reset to the default."""
 
 _KNOWN = ("system:unauthenticated", "system:authenticated")
 _CONTROLLER, _SCHEDULER = "system:kube-controller-manager", "system:kube-scheduler"
@@ -169,7 +169,7 @@ LEVELS: Final = (
 
 
 def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]]:
-    """Return schemas and levels that do no more than limit reads, and all other requests.
+    """Return FlowSchemas and levels that only limit read-only and mutating requests in flight.
 
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/maxinflight.go.
     """
@@ -192,9 +192,10 @@ def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]
 
 
 def revised(current: Json, default: Json) -> Json | None:
-    """Return what a stored object should be instead; None if it is good.
+    """Reconcile a stored object with its default. Return None if it is up to date.
 
-    Suggested ones belong to whoever changes them, unless an annotation says that we keep them.
+    A suggested object that a user has edited is left alone, unless its autoupdate annotation is
+    true.
     """
     metadata = trees.members(current, "metadata")
     said = trees.annotations_of(current).get(AUTO_UPDATE, "")
@@ -214,7 +215,7 @@ def revised(current: Json, default: Json) -> Json | None:
 
 
 def _holds(found: Any, wanted: Any) -> bool:
-    """Return whether what is stored says all that is wanted; defaults may have been added."""
+    """Return whether the stored value contains the wanted one; defaults may have been added."""
     if isinstance(wanted, dict):
         return isinstance(found, dict) and all(
             _holds(found.get(key), value) for key, value in wanted.items()

@@ -1,7 +1,7 @@
 """APF priority levels: concurrency limits, and fair queuing of waiting requests.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol, fairqueuing above all.
-Differs: what a level may borrow is counted when it is needed, not every ten seconds.
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol, mainly fairqueuing. Differs:
+borrowing is computed on demand, not every ten seconds.
 """
 
 import math
@@ -21,19 +21,19 @@ SHARES_DEFAULT: Final = 30
 
 @dataclass(slots=True)
 class _Queue(Generic[T]):
-    """Requests of a few flows, in their order."""
+    """A FIFO queue that a few flows share."""
 
     waiting: list[tuple[T, int]]
-    """Few: an empty deque takes ten times the memory, and there are hundreds."""
+    """A list, not a deque: an empty deque takes ten times the memory, and there are hundreds."""
     served: float = 0.0
-    """How much it has had, in seats: who has had the least is next."""
+    """Virtual time, in seats served; the queue with the lowest is dispatched next."""
 
 
 class Level(Generic[T]):
-    """A PriorityLevelConfiguration, and what is under way there. A waiting request is a T."""
+    """A PriorityLevelConfiguration with its seats in use and its queues of requests (T)."""
 
     def __init__(self, tree: Json, seats: int) -> None:
-        """`seats` are those that are its own."""
+        """`seats` is the level's nominal concurrency limit."""
         self.name = trees.name_of(tree)
         self.uid = trees.text(tree, "metadata.uid")
         self.is_exempt = trees.text(tree, "spec.type") == "Exempt"
@@ -47,30 +47,30 @@ class Level(Generic[T]):
         self.length_max = trees.count(queuing, "queueLengthLimit")
         self.queues: list[_Queue[T]] = [_Queue([]) for _ in range(trees.count(queuing, "queues"))]
         self.used = 0
-        """Seats taken now."""
+        """Seats in use."""
         self.waiting = 0
         """Requests in all queues."""
         self._served = 0.0
 
     def enqueue(self, request: T, width: int, flow: str) -> bool:
-        """Have a request wait; False if there is no room, or nobody may wait here."""
+        """Queue a request. Return False if the queue is full or the level has no queues."""
         if not self.queues:
             return False
         queue = min((self.queues[index] for index in self._dealt(flow)), key=_length)
         if len(queue.waiting) >= self.length_max:
             return False
-        if not queue.waiting:  # nobody saves up for later
+        if not queue.waiting:  # an idle queue earns no credit
             queue.served = max(queue.served, self._served)
         queue.waiting.append((request, width))
         self.waiting += 1
         return True
 
     def head(self) -> int:
-        """Return how many seats the request needs that is next; 0: nobody waits."""
+        """Return the number of seats that the next request needs, or 0 if none is queued."""
         return self._next().waiting[0][1] if self.waiting else 0
 
     def dequeue(self) -> T:
-        """Return the request that is next."""
+        """Remove and return the next request."""
         queue = self._next()
         request, width = queue.waiting.pop(0)
         self._served = queue.served
@@ -79,7 +79,7 @@ class Level(Generic[T]):
         return request
 
     def remove(self, request: T) -> None:
-        """Forget a request that waits no longer."""
+        """Remove a cancelled request from its queue."""
         for queue in self.queues:
             for each in queue.waiting:
                 if each[0] is request:
@@ -91,7 +91,7 @@ class Level(Generic[T]):
         return min((each for each in self.queues if each.waiting), key=_served)
 
     def _dealt(self, flow: str) -> Sequence[int]:
-        """Return the queues of a flow: those of two flows are hardly ever the same.
+        """Shuffle sharding: return a flow's queue indexes, which two flows rarely share entirely.
 
         Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/shufflesharding.
         """
@@ -113,7 +113,7 @@ def _served(queue: _Queue[T]) -> float:
 
 
 def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
-    """Return levels by name; they share all seats as their configurations say."""
+    """Build the levels by name, dividing the seats by nominalConcurrencyShares."""
     trees_ = list(objects)
     shares = [_shares(each) for each in trees_]
     total = sum(shares) or 1
@@ -124,7 +124,7 @@ def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
 
 
 def may_take(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
-    """Return whether a level may begin a request now, be it on seats that others do not need."""
+    """Return whether a level can dispatch a request now, possibly on borrowed seats."""
     wanted = level.used + width
     if wanted <= level.seats or not level.used:
         return True

@@ -48,18 +48,18 @@ class Schema:
     rules: Sequence[Rule]
 
     def covers(self, user: Requester, access: Access) -> bool:
-        """Return whether a request belongs to one of its flows."""
+        """Return whether the FlowSchema matches a request."""
         return any(rule.has_subject(user) and _covers(rule.tree, access) for rule in self.rules)
 
     def flow(self, user: Requester, access: Access) -> str:
-        """Return what tells the flow of a request from others of this schema."""
+        """Return the request's flow distinguisher."""
         if self.distinguisher == "ByUser":
             return user.name
         return access.namespace if self.distinguisher == "ByNamespace" else ""
 
 
 def schemas_of(objects: Iterable[Json]) -> list[Schema]:
-    """Return schemas in the order in which they are asked."""
+    """Parse FlowSchemas and sort them in matching order."""
     found = [
         Schema(
             trees.name_of(each),

@@ -34,7 +34,7 @@ class ValidatingWebhookConfigurations(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Every webhook has a name of its own, an address, and rules."""
+        """Require a unique name, a clientConfig and valid rules for each webhook."""
         seen: set[str] = set()
         for path, webhook in trees.indexed(obj, "webhooks"):
             yield from _webhook(path, webhook, is_mutating=self.is_mutating)

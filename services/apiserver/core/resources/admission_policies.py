@@ -30,7 +30,7 @@ _RESERVED: Final = re.compile(
     "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|"
     "namespace|return|var|void|while"
 )
-"""Words of CEL that cannot name a variable."""
+"""CEL reserved words, which cannot be variable names."""
 
 
 class ValidatingPolicies(Strategy):
@@ -48,7 +48,7 @@ class ValidatingPolicies(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Requests that are meant, and what must hold."""
+        """Validate the match constraints, validations and audit annotations."""
         spec = trees.members(obj, "spec")
         compiler = _compiler(spec, composes=bool(spec.get("variables")))
         yield from _policy(obj, compiler)
@@ -71,7 +71,7 @@ class ValidatingPolicies(Strategy):
             seen.add(key)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A status says what is odd about expressions, and where."""
+        """Validate the type-checking warnings and conditions of a status update."""
         if subresource != "status":
             return
         for path, found in trees.indexed(new, "status.typeChecking.expressionWarnings"):
@@ -96,7 +96,7 @@ class MutatingPolicies(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Requests that are meant, and changes."""
+        """Validate the match constraints, mutations and reinvocation policy."""
         compiler = _compiler(trees.members(obj, "spec"), composes=True)
         yield from _policy(obj, compiler, is_mutating=True)
         if not trees.items(obj, "spec.mutations"):
@@ -122,7 +122,7 @@ class MutatingBindings(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """A policy, parameters that can be found, and requests that can be changed."""
+        """Validate the policy name, paramRef and matchResources."""
         yield from _binding(obj)
         yield from _mutable("spec.matchResources", trees.members(obj, "spec.matchResources"))
 
@@ -131,7 +131,7 @@ class ValidatingBindings(MutatingBindings):
     """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding."""
 
     def validate(self, obj: Json) -> Causes:
-        """A policy, parameters that can be found, and something that happens."""
+        """Validate the policy name, paramRef, matchResources and validationActions."""
         yield from _binding(obj)
         field, actions = "spec.validationActions", trees.items(obj, "spec.validationActions")
         for index, action in enumerate(actions):
@@ -151,7 +151,7 @@ class ValidatingBindings(MutatingBindings):
 
 
 def _compiler(spec: Json, *, composes: bool) -> "Compiler":
-    from ..admission.expressions import Compiler  # CEL is loaded with the first expression
+    from ..admission.expressions import Compiler  # lazy: CEL is slow to import
 
     return Compiler(params=spec.get("paramKind") is not None, composes=composes)
 
@@ -211,7 +211,7 @@ def _kind(path: str, found: Json) -> Causes:
 
 
 def _mutable(path: str, found: Json) -> Causes:
-    """What is being deleted cannot be changed any more."""
+    """Reject the DELETE operation, which cannot be mutated."""
     for rule in trees.items(found, "resourceRules"):
         for operation in trees.items(rule, "operations"):
             if operation not in _MUTATED:

@@ -1,8 +1,7 @@
 """apiextensions.k8s.io/v1 CustomResourceDefinition (CRD).
 
-Kubernetes judges a form of its own, in which what all versions share stands beside them: so errors
-name `spec.validation` where there is one version only.
-
+Kubernetes validates its internal form, where fields common to all versions move to the top level.
+Errors therefore name `spec.validation` if there is only one version.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/{registry,apis}.
 """
 
@@ -29,7 +28,7 @@ _SHARED: Final = {
     "additionalPrinterColumns": "additionalPrinterColumns",
     "selectableFields": "selectableFields",
 }
-"""Members of a version, and what they are called beside all versions."""
+"""Per-version fields, and their top-level names in the internal form."""
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
     "byte",
@@ -60,19 +59,19 @@ class CustomResourceDefinitions(Strategy):
     columns = (cols.NAME, cols.CREATED_AT)
 
     def default(self, obj: Json) -> None:
-        """Make the names that follow from the kind."""
+        """Default `singular` and `listKind` from the kind."""
         found = trees.ensure(trees.ensure(obj, "spec"), "names")
         if kind := found.get("kind"):
             found.setdefault("singular", kind.lower())
             found.setdefault("listKind", f"{kind}List")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Note which version is stored."""
+        """Initialize status.storedVersions with the storage version."""
         super().prepare_for_create(obj, ctx)
         obj["status"] = {"storedVersions": _stored(obj)[:1]}
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Note which versions have ever been stored."""
+        """Add the storage version to status.storedVersions."""
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource != "status":
             status = trees.ensure(new, "status")
@@ -81,7 +80,7 @@ class CustomResourceDefinitions(Strategy):
             status["storedVersions"] = [*listed, *added]
 
     def mark_deleted(self, obj: Json) -> None:
-        """Hold it until its objects are gone."""
+        """Add the cleanup finalizer, which holds the CRD until its custom resources are deleted."""
         metadata = obj["metadata"]
         finalizers = metadata.get("finalizers") or []
         if FINALIZER not in finalizers:
@@ -92,7 +91,7 @@ class CustomResourceDefinitions(Strategy):
         )
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """The name says what is defined."""
+        """Require the name to be `<plural>.<group>`."""
         spec = trees.members(obj, "spec")
         wanted = f"{trees.text(spec, 'names.plural')}.{spec.get('group') or ''}"
         if trees.name_of(obj) != wanted:
@@ -100,7 +99,7 @@ class CustomResourceDefinitions(Strategy):
             yield checks.invalid("metadata.name", trees.name_of(obj), detail)
 
     def validate(self, obj: Json) -> Causes:
-        """A group, versions of which one is stored, and names that fit together."""
+        """Validate the group, scope, versions, names and conversion."""
         spec = trees.members(obj, "spec")
         yield from _group(spec.get("group") or "")
         yield from checks.chosen("spec.scope", spec.get("scope"), ("Cluster", "Namespaced"))
@@ -143,11 +142,11 @@ class CustomResourceDefinitions(Strategy):
             )
 
     def validate_create(self, obj: Json) -> Causes:
-        """Kubernetes' own groups are not for everybody."""
+        """Require the API approval annotation in Kubernetes' own groups."""
         yield from approval.check(trees.text(obj, "spec.group"), trees.annotations_of(obj))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What a resource is called stays, and once it is established, what kind it is of."""
+        """Group and plural are immutable; so are scope and kind once the CRD is Established."""
         if subresource == "status":
             accepted = trees.members(new, "status.acceptedNames")
             yield from _names("status.acceptedNames", accepted)
@@ -170,7 +169,7 @@ def _stored(obj: Json) -> list[str]:
 
 
 def _shared(versions: list[Any]) -> Json:
-    """Return the members that are the same in all versions."""
+    """Return the per-version fields that are equal in all versions."""
     first = versions[0] if versions else {}
     return {
         key: first[key]
@@ -210,9 +209,9 @@ def _deprecation(path: str, version: Json) -> Causes:
 
 
 def _content(path: str, found: Json, called: Mapping[str, str], *, has_status: bool) -> Causes:
-    """Yield what is wrong with what a version, or all of them, says of objects.
+    """Validate the schema, scale, columns and selectable fields of one version or of all.
 
-    `called`: what members are called here, if not as in versions.
+    `field_names` overrides the per-version field names in error paths.
     """
     schema = trees.at(found, "schema.openAPIV3Schema")
     if schema is not None:
