@@ -93,7 +93,7 @@ class Discovery:
         self._groups: dict[str, dict[str, dict[str, Served]]] = {}
         self._aggregates: dict[str, orjson.Fragment] = {}
         """The cached aggregated discovery JSON of each group."""
-        self._described: dict[str, GroupVersionDiscovery] = {}
+        self._remote: dict[str, GroupVersionDiscovery] = {}
         """Group versions of extension API servers, by APIService name."""
         self.add(served)
 
@@ -117,16 +117,16 @@ class Discovery:
 
     def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
         """Set the discovery data of an APIService, or remove it if `described` is None."""
-        before = self._described.pop(name, None)
+        before = self._remote.pop(name, None)
         if described is not None:
-            self._described[name] = described
+            self._remote[name] = described
         for each in (before, described):
             if each is not None:
                 self._aggregates.pop(each.group, None)
 
     def schemas(self) -> Mapping[str, str]:
         """Return the OpenAPI URLs of extension API servers, by group version path."""
-        return {each.root: each.openapi for each in self._described.values() if each.openapi}
+        return {each.root: each.openapi for each in self._remote.values() if each.openapi}
 
     def legacy_versions(self, server_address: str) -> Json:
         """Return `/api`: APIVersions. `server_address` is `host:port`, as clients reach it."""
@@ -154,15 +154,15 @@ class Discovery:
         served = self._groups.get(group, {}).get(version)
         if served is None:
             return None
-        listed: list[Json] = []
+        resources: list[Json] = []
         for _, one in sorted(served.items()):
-            listed.append(_resource(one))
-            listed += [_subresource(one, name, each) for name, each in one.subresources.items()]
+            resources.append(_resource(one))
+            resources += [_subresource(one, name, each) for name, each in one.subresources.items()]
         return {
             "kind": "APIResourceList",
             "apiVersion": "v1",
             "groupVersion": f"{group}/{version}" if group else version,
-            "resources": listed,
+            "resources": resources,
         }
 
     def aggregated_legacy(self, version: str = "v2") -> Json:
@@ -175,19 +175,21 @@ class Discovery:
         return _aggregate(groups, version)
 
     def _named_groups(self) -> list[str]:
-        found = {each.group: each.group_priority for each in self._described.values()}
+        found = {each.group: each.group_priority for each in self._remote.values()}
         found |= {group: group_priority(group) for group in self._groups if group}
         return sorted(found, key=lambda group: (-found[group], group))
 
     def _versions(self, group: str) -> list[str]:
         """Return the versions of a group, preferred version first."""
-        found = {each: each_.version_priority for each, each_ in self._added(group).items()}
+        found = {
+            each: each_.version_priority for each, each_ in self._remote_versions(group).items()
+        }
         found |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
         return sorted(found, key=lambda each: (found[each], version_key(each)), reverse=True)
 
-    def _added(self, group: str) -> dict[str, GroupVersionDiscovery]:
+    def _remote_versions(self, group: str) -> dict[str, GroupVersionDiscovery]:
         """Return the versions of a group that extension API servers serve."""
-        return {each.version: each for each in self._described.values() if each.group == group}
+        return {each.version: each for each in self._remote.values() if each.group == group}
 
     def _group(self, group: str) -> Json:
         versions = [
@@ -197,18 +199,18 @@ class Discovery:
         return {"name": group, "versions": versions, "preferredVersion": versions[0]}
 
     def _aggregated_group(self, group: str) -> orjson.Fragment:
-        made = self._aggregates.get(group)
-        if made is None:
-            written = orjson.dumps(self._aggregate_group(group))
-            made = self._aggregates[group] = orjson.Fragment(written)
-        return made
+        fragment = self._aggregates.get(group)
+        if fragment is None:
+            encoded = orjson.dumps(self._aggregate_group(group))
+            fragment = self._aggregates[group] = orjson.Fragment(encoded)
+        return fragment
 
     def _aggregate_group(self, group: str) -> Json:
-        ours, added = self._groups.get(group, {}), self._added(group)
+        local, remote = self._groups.get(group, {}), self._remote_versions(group)
         return {
             "metadata": {"name": group, "creationTimestamp": None},
             "versions": [
-                _of_version(version, ours[version]) if version in ours else added[version].entry
+                _of_version(version, local[version]) if version in local else remote[version].entry
                 for version in self._versions(group)
             ],
         }

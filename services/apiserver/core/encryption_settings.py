@@ -62,8 +62,8 @@ class Encrypted:
 
     def cover(self, group: str, plural: str) -> bool:
         """Return whether this entry matches a resource."""
-        own = f"{plural}.{group}" if group else plural
-        return any(each in (own, f"*.{group}", "*.*") for each in self.resources)
+        qualified = f"{plural}.{group}" if group else plural
+        return any(each in (qualified, f"*.{group}", "*.*") for each in self.resources)
 
 
 def read(tree: Json) -> list[Encrypted]:
@@ -86,13 +86,13 @@ def check(tree: Json) -> Iterator[Cause]:
             yield checks.required(at, f"at least one {at} is required")
         yield from _overlap_causes(at, listed)
         for index, name in enumerate(listed):
-            if detail := _misnamed(name):
+            if detail := _resource_name_error(name):
                 yield checks.invalid(f"{at}[{index}]", name, detail)
         if not trees.items(each, "providers"):
             at = f"{path}.providers"
             yield checks.required(at, f"at least one {at} is required")
-        for place, provider in trees.indexed(each, "providers", f"{path}."):
-            yield from _provider_causes(place, provider, names)
+        for item_path, provider in trees.indexed(each, "providers", f"{path}."):
+            yield from _provider_causes(item_path, provider, names)
 
 
 def _providers(found: Json) -> Iterator[Provider]:
@@ -128,7 +128,7 @@ def _overlap_causes(path: str, listed: Sequence[str]) -> Iterator[Cause]:
         yield checks.invalid(path, listed, detail)
 
 
-def _misnamed(name: str) -> str:
+def _resource_name_error(name: str) -> str:
     """Return the error for an invalid resource name, or ""."""
     plural, _, group = name.partition(".")
     for is_wrong, detail in (
@@ -177,8 +177,8 @@ def _provider_causes(path: str, provider: Json, names: set[str]) -> Iterator[Cau
         at = f"{path}.{kind}.keys"
         if not trees.items(provider[kind], "keys"):
             yield checks.required(at, "at least one keys is required")
-        for place, key in trees.indexed(provider[kind], "keys", f"{path}.{kind}."):
-            yield from _key_causes(place, key, KEY_BYTES[kind])
+        for item_path, key in trees.indexed(provider[kind], "keys", f"{path}.{kind}."):
+            yield from _key_causes(item_path, key, KEY_BYTES[kind])
 
 
 def _key_causes(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:

@@ -68,7 +68,7 @@ class Context:
     """None for the server's own writes."""
 
 
-OF_OBJECTS: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")
+OBJECT_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")
 """Metadata that newer kinds do not allow to change through the status subresource."""
 
 
@@ -79,7 +79,7 @@ class Strategy:
     """Status is a subresource: object updates preserve it, and status updates preserve the rest."""
     has_generation: ClassVar[bool] = False
     """`metadata.generation` counts changes of the desired state."""
-    kept_by_status: ClassVar[tuple[str, ...]] = ("ownerReferences", "generation")
+    status_preserves: ClassVar[tuple[str, ...]] = ("ownerReferences", "generation")
     """Metadata fields that a status update preserves."""
     needs_resource_version: ClassVar[bool] = False
     """Updates must specify a resourceVersion."""
@@ -89,9 +89,9 @@ class Strategy:
     """The strategy's validation covers all structural checks, so schema validation is skipped."""
     judges_changes_first: ClassVar[bool] = False
     """Update errors, such as immutable fields, are reported before other validation errors."""
-    judges_spec_alone: ClassVar[bool] = False
+    validates_spec_only: ClassVar[bool] = False
     """`validate` reads only the spec, so its result can be cached by spec."""
-    takes_plain_finalizers: ClassVar[bool] = False
+    allows_unqualified_finalizers: ClassVar[bool] = False
     """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False
     """Creates that differ only in name have otherwise equal results, so a template can be
@@ -133,7 +133,7 @@ class Strategy:
             del new[key]
         new.update(trees.without(old, *_ENVELOPE))
         new["status"] = status if status is not None else {}
-        for key in self.kept_by_status:
+        for key in self.status_preserves:
             keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)
 
     def count_generation(self, new: Json, old: Json) -> None:

@@ -17,7 +17,7 @@ from pybernetes.schema.scheme import ResourceType
 from ..core import trees
 from ..core.custom import conversion
 from ..core.custom.kind import CustomResource
-from ..core.custom.versions import ANSWERS_MAX, Unconverted
+from ..core.custom.versions import RESPONSES_MAX, Unconverted
 from ..core.watching.entry import Entry
 from ..core.watching.unreadable import KEYS_SHOWN_MAX
 from ..core.writing import versions
@@ -75,7 +75,7 @@ class Conversions:
             raise conversion.failed(subject, error.message) from None
         found = conversion.converted(review, response, subject, is_list=is_list)
         for each, converted in zip(missing, found, strict=True):
-            objects.learn(each.obj, target, converted)
+            objects.cache_response(each.obj, target, converted)
 
 
 async def ensure_converted(
@@ -91,7 +91,7 @@ async def ensure_converted(
         if not idle:
             await converter.in_flight[missing[0][0], served.form].wait()
             continue
-        sizes = accumulate(len(entry.raw) for entry, _ in idle[:ANSWERS_MAX])
+        sizes = accumulate(len(entry.raw) for entry, _ in idle[:RESPONSES_MAX])
         count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
         await _convert(idle[:count], served, is_list=is_list)
         waiting = [entry for entry, _ in missing]

@@ -16,7 +16,7 @@ from .. import request_notes
 from ..auth.authn import User
 from ..core.auth.grants import Access
 from ..core.flow_control.defaults import LEVELS, SCHEMAS
-from ..core.flow_control.levels import Level, levels_of, may_take
+from ..core.flow_control.levels import Level, can_dispatch, levels_of
 from ..core.flow_control.schemas import Schema, schemas_of
 
 WAIT_S: Final = 15.0
@@ -154,7 +154,7 @@ class FlowControl:
     def _may_take(self, level: Level[Waiting], width: int) -> bool:
         if level.used + width <= level.seats:
             return True
-        return may_take(level, width, self.levels.values())
+        return can_dispatch(level, width, self.levels.values())
 
     def _reject(self, flow: Flow, why: str) -> TooManyRequests:
         flow.rejected[why] = flow.rejected.get(why, 0) + 1

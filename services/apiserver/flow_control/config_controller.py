@@ -18,7 +18,7 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..bootstrap import complete_object
 from ..core import trees
-from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, revised
+from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
 from ..housekeeping import RETRY_S, reconcile_on_wake
@@ -108,7 +108,7 @@ class ConfigController:
                 except AlreadyExists:
                     continue  # the watch will trigger another reconcile
                 log.info("created", resource=served.resource.plural, name=name)
-            elif (updated := revised(found[name], default)) is not None:
+            elif (updated := reconciled(found[name], default)) is not None:
                 key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
                 if _is_from_a_server(found[name]) and now_s < self._next_restore_s.get(key, 0.0):
                     self._postpone(key, self._next_restore_s[key] - now_s)

@@ -51,34 +51,38 @@ def metadata_type() -> Type:
     return scheme.load().types["meta.v1.ObjectMeta"]
 
 
-def shape(schema: Json, *, keeps: bool = False, is_root: bool = True) -> Shape:
-    """Return a schema's shape; `preserves_unknown`: an enclosing schema keeps unknown fields."""
-    keeps = keeps or bool(schema.get(PRESERVE))
+def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True) -> Shape:
+    """Return a schema's shape; `preserves_unknown`: an enclosing schema preserves_unknown unknown fields."""
+    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
     type_, items = schema.get("type") or "", schema.get("items")
     if type_ == "array" and isinstance(items, dict):
-        return _list(schema, items, keeps=keeps)
+        return _list(schema, items, preserves_unknown=preserves_unknown)
     is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
         return WHOLE
     properties = schema.get("properties") or {}
-    named = {name: shape(child, keeps=keeps, is_root=False) for name, child in properties.items()}
+    named = {
+        name: shape(child, preserves_unknown=preserves_unknown, is_root=False)
+        for name, child in properties.items()
+    }
     if is_root or schema.get(EMBEDDED):
         named |= {"apiVersion": WHOLE, "kind": WHOLE, "metadata": of_type(metadata_type())}
     additional = schema.get("additionalProperties")
     if isinstance(additional, dict):
-        others = shape(additional, keeps=keeps, is_root=False)
+        others = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
     else:
-        others = _ANYTHING if additional or keeps or not properties else WHOLE
+        others = _ANYTHING if additional or preserves_unknown or not properties else WHOLE
     return _Object(named=named, others=others, is_open=not type_)
 
 
-def _list(schema: Json, items: Json, *, keeps: bool) -> Shape:
+def _list(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
     match schema.get("x-kubernetes-list-type"):
         case "set":
             return Shape(items=WHOLE, step=by_value)
         case "map":
             return Shape(
-                items=shape(items, keeps=keeps, is_root=False), step=by_keys(_keys(schema))
+                items=shape(items, preserves_unknown=preserves_unknown, is_root=False),
+                step=by_keys(_keys(schema)),
             )
         case _:
             return WHOLE
@@ -120,7 +124,7 @@ def _value(
         if value.__class__ is not list:
             yield path, f"expected list, got {golang.pointer(value)}"
             return
-        yield from _items(schema, value, path, keeps=preserves_unknown)
+        yield from _items(schema, value, path, preserves_unknown=preserves_unknown)
     elif type_:
         yield from _scalar(schema, type_, value, path)
 
@@ -149,7 +153,7 @@ def _members(
             return
 
 
-def _items(schema: Json, value: list[Any], path: str, *, keeps: bool) -> _Faults:
+def _items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
     items, to_step = schema.get("items") or {}, shape(schema, is_root=False).step
     seen: set[str] = set()
     for index, item in enumerate(value):
@@ -164,7 +168,7 @@ def _items(schema: Json, value: list[Any], path: str, *, keeps: bool) -> _Faults
             if step in seen:
                 yield path, f"duplicate entries for key {path_text((step,))}"
             seen.add(step)
-        yield from _value(items, item, child_path, preserves_unknown=keeps)
+        yield from _value(items, item, child_path, preserves_unknown=preserves_unknown)
 
 
 def _scalar(schema: Json, type_: str, value: Any, path: str) -> _Faults:

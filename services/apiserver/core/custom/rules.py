@@ -67,9 +67,9 @@ class _Stop(Exception):
 class _Location(NamedTuple):
     """A value's location: its parent, its field name or index, and its path segment."""
 
-    parent: "_Place | None"
+    parent: "_Location | None"
     step: str | int
-    shown: str
+    segment: str
 
     def steps(self) -> list[str | int]:
         """Return the field names and indexes that lead here from the root."""
@@ -78,7 +78,7 @@ class _Location(NamedTuple):
 
     def path(self) -> str:
         """Return the field path for error messages."""
-        return f"{self.parent.path() if self.parent is not None else ''}{self.shown}"
+        return f"{self.parent.path() if self.parent is not None else ''}{self.segment}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,19 +110,19 @@ class Rules:
         old: Json | None = None,
         *,
         known: Iterable[Cause] = (),
-        forgiven: list[Cause] | None = None,
+        ratcheted: list[Cause] | None = None,
     ) -> Causes:
         """Yield an error for each rule that an object violates.
 
         `known` are its schema errors; structural ones skip the rules, which may rely on the
-        structure. `forgiven` collects the ratcheted violations on unchanged values, to be returned
+        structure. `ratcheted` collects the ratcheted violations on unchanged values, to be returned
         as warnings.
         """
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
         elif self._root is not None:
             evaluation = _RuleEvaluation(
-                self._root.schema, new, old, [] if forgiven is None else forgiven
+                self._root.schema, new, old, [] if ratcheted is None else ratcheted
             )
             try:
                 yield from evaluation.value(self._root, new, old, None)
@@ -151,14 +151,14 @@ def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
 class _RuleEvaluation:
     """Evaluates the rules on one object and tracks the remaining cost budget."""
 
-    __slots__ = ("_ratcheted", "_remaining", "_new", "_old", "_schema")
+    __slots__ = ("_new", "_old", "_ratcheted", "_remaining", "_schema")
 
-    def __init__(self, schema: Json, new: Json, old: Json | None, forgiven: list[Cause]) -> None:
+    def __init__(self, schema: Json, new: Json, old: Json | None, ratcheted: list[Cause]) -> None:
         self._schema = schema
         self._new = new
         self._old = old
         self._remaining = OBJECT_COST_MAX
-        self._ratcheted = forgiven
+        self._ratcheted = ratcheted
 
     def value(self, node: _Node, new: Any, old: Any, location: _Location | None) -> Causes:
         """Yield the rule violations of a value, then those of its children."""

@@ -75,7 +75,7 @@ class Structural:
         yield from found
         if self._rules is not None:
             ratcheted: list[Cause] = []
-            yield from self._rules.validate(new, old, known=found, forgiven=ratcheted)
+            yield from self._rules.validate(new, old, known=found, ratcheted=ratcheted)
             for cause in ratcheted:
                 request_notes.warn(f"{cause.field}: {cause.message}")
 

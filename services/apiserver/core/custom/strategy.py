@@ -23,7 +23,7 @@ class CustomStrategy(Strategy):
 
     says_all = True
     needs_resource_version = True
-    takes_plain_finalizers = True
+    allows_unqualified_finalizers = True
 
     def __init__(self, version: Version, type_: CustomType) -> None:
         self.has_status = version.has_status

@@ -67,30 +67,30 @@ def _invariants(field: str, schema: Json, level: _Level) -> Causes:
         yield checks.required(f"{field}.items", "must be specified")
     if isinstance(items, dict):
         yield from _invariants(f"{field}.items", items, _Level.ITEM)
-    for name, below in trees.members(schema, "properties").items():
-        yield from _invariants(f"{field}.properties[{name}]", below, _Level.FIELD)
-    more = schema.get("additionalProperties")
-    if more is not None and level is _Level.ROOT:
+    for name, child in trees.members(schema, "properties").items():
+        yield from _invariants(f"{field}.properties[{name}]", child, _Level.FIELD)
+    additional = schema.get("additionalProperties")
+    if additional is not None and level is _Level.ROOT:
         yield checks.forbidden(f"{field}.additionalProperties", "must not be used at the root")
-    if isinstance(more, dict):
-        yield from _invariants(f"{field}.additionalProperties", more, _Level.FIELD)
+    if isinstance(additional, dict):
+        yield from _invariants(f"{field}.additionalProperties", additional, _Level.FIELD)
     if schema.get(_INT_OR_STRING):
         for key in (_PRESERVE, _EMBEDDED):
             if schema.get(key):
                 detail = f"must be false if {_INT_OR_STRING} is true"
                 yield checks.invalid(f"{field}.{key}", True, detail)
-    yield from _restrictions(field, schema)
+    yield from _value_validations(field, schema)
     yield from _type(field, schema, level)
     if level is _Level.ROOT or schema.get(_EMBEDDED):
         yield from _identity(field, schema, is_root=level is _Level.ROOT)
 
 
 def _type(field: str, schema: Json, level: _Level) -> Causes:
-    type_, place = schema.get("type") or "", f"{field}.type"
+    type_, path = schema.get("type") or "", f"{field}.type"
     if schema.get(_EMBEDDED):
         if type_ != "object":
             detail = f"must be object if {_EMBEDDED} is true"
-            yield checks.invalid(place, type_, detail) if type_ else checks.required(place, detail)
+            yield checks.invalid(path, type_, detail) if type_ else checks.required(path, detail)
         if schema.get("additionalProperties") is not None:
             detail = f"must not be used if {_EMBEDDED} is set"
             yield checks.forbidden(f"{field}.additionalProperties", detail)
@@ -98,25 +98,25 @@ def _type(field: str, schema: Json, level: _Level) -> Causes:
             detail = f"must not be empty if {_EMBEDDED} is true without {_PRESERVE}"
             yield checks.required(f"{field}.properties", detail)
     elif not type_ and not schema.get(_INT_OR_STRING) and not schema.get(_PRESERVE):
-        yield checks.required(place, level.value)
+        yield checks.required(path, level.value)
     if level is _Level.ROOT and type_ and type_ != "object":
-        yield checks.invalid(place, type_, "must be object at the root")
+        yield checks.invalid(path, type_, "must be object at the root")
 
 
 def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
     """Check apiVersion, kind and metadata. At the root, only name and generateName may be set."""
     properties = trees.members(schema, "properties")
-    for name, wanted in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
+    for name, expected in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
         found = properties.get(name)
-        if found is not None and found.get("type") != wanted:
-            place = f"{field}.properties[{name}].type"
-            yield checks.invalid(place, found.get("type") or "", f"must be {wanted}")
+        if found is not None and found.get("type") != expected:
+            path = f"{field}.properties[{name}].type"
+            yield checks.invalid(path, found.get("type") or "", f"must be {expected}")
     metadata = properties.get("metadata")
     if metadata is not None and is_root:
-        said = trees.without(metadata, "type", "default")
-        if set(said.get("properties") or ()) <= _NAMES:
-            said.pop("properties", None)
-        if any(said.values()):
+        specified = trees.without(metadata, "type", "default")
+        if set(specified.get("properties") or ()) <= _NAMES:
+            specified.pop("properties", None)
+        if any(specified.values()):
             yield checks.forbidden(
                 f"{field}.properties[metadata]",
                 "must not specify anything other than name and generateName, but metadata is "
@@ -124,14 +124,14 @@ def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
             )
 
 
-def _restrictions(field: str, schema: Json) -> Causes:
+def _value_validations(field: str, schema: Json) -> Causes:
     """Check that the logical junctors contain only value validations."""
     all_of = trees.items(schema, "allOf")
-    for place, nested in junctors(schema):
-        if place.startswith("anyOf") and schema.get("anyOf") == _BOTH_TYPES:
+    for path, nested in junctors(schema):
+        if path.startswith("anyOf") and schema.get("anyOf") == _BOTH_TYPES:
             continue
-        is_first = place == "allOf[0]" and trees.items(all_of[0], "anyOf") == _BOTH_TYPES
-        yield from _nested(f"{field}.{place}", nested, may_say_types=is_first)
+        is_first = path == "allOf[0]" and trees.items(all_of[0], "anyOf") == _BOTH_TYPES
+        yield from _nested(f"{field}.{path}", nested, allows_int_or_string=is_first)
     yield from _pattern(field, schema)
 
 
@@ -144,16 +144,16 @@ def _pattern(field: str, schema: Json) -> Causes:
         yield checks.invalid(f"{field}.pattern", pattern, detail)
 
 
-def _nested(field: str, schema: Json, *, may_say_types: bool = False) -> Causes:
-    for place, nested in junctors(schema):
-        if not (may_say_types and place.startswith("anyOf")):
-            yield from _nested(f"{field}.{place}", nested)
+def _nested(field: str, schema: Json, *, allows_int_or_string: bool = False) -> Causes:
+    for path, nested in junctors(schema):
+        if not (allows_int_or_string and path.startswith("anyOf")):
+            yield from _nested(f"{field}.{path}", nested)
     yield from _pattern(field, schema)
     if isinstance(schema.get("items"), dict):
         yield from _nested(f"{field}.items", schema["items"])
     properties = trees.members(schema, "properties")
-    for name, below in properties.items():
-        yield from _nested(f"{field}.properties[{name}]", below)
+    for name, child in properties.items():
+        yield from _nested(f"{field}.properties[{name}]", child)
     for key, detail in _FORBIDDEN_IN_JUNCTORS.items():
         if schema.get(key) or (key in ("additionalProperties", "default") and key in schema):
             yield checks.forbidden(f"{field}.{key}", detail)
@@ -163,20 +163,24 @@ def _nested(field: str, schema: Json, *, may_say_types: bool = False) -> Causes:
 
 
 def _completeness(field: str, schema: Json) -> Causes:
-    for place, nested in junctors(schema):
-        yield from _said(field, schema, f"{field}.{place}", nested)
+    for path, nested in junctors(schema):
+        yield from _require_declared(field, schema, f"{field}.{path}", nested)
 
 
-def _said(field: str, schema: Any, place: str, nested: Json) -> Causes:
+def _require_declared(field: str, schema: Any, path: str, nested: Json) -> Causes:
     """Require every field that a junctor constrains to be declared outside of it too."""
     if not isinstance(schema, dict):
-        yield checks.required(field, f"because it is defined in {place}")
+        yield checks.required(field, f"because it is defined in {path}")
         return
-    for below, more in junctors(nested):
-        yield from _said(field, schema, f"{place}.{below}", more)
+    for subpath, subschema in junctors(nested):
+        yield from _require_declared(field, schema, f"{path}.{subpath}", subschema)
     if isinstance(nested.get("items"), dict):
-        yield from _said(f"{field}.items", schema.get("items"), f"{place}.items", nested["items"])
-    known = trees.members(schema, "properties")
-    for name, more in trees.members(nested, "properties").items():
+        yield from _require_declared(
+            f"{field}.items", schema.get("items"), f"{path}.items", nested["items"]
+        )
+    properties = trees.members(schema, "properties")
+    for name, subschema in trees.members(nested, "properties").items():
         at = f"properties[{name}]"
-        yield from _said(f"{field}.{at}", known.get(name), f"{place}.{at}", more)
+        yield from _require_declared(
+            f"{field}.{at}", properties.get(name), f"{path}.{at}", subschema
+        )

@@ -18,8 +18,8 @@ from .json_types import allows_type, has_duplicates, is_in_enum, types_of
 Test = Callable[[Any], bool]
 
 
-def _of_class(wanted: type) -> Test:
-    return lambda value: value.__class__ is wanted
+def _of_class(expected: type) -> Test:
+    return lambda value: value.__class__ is expected
 
 
 _CLASSES: Final[dict[str, type]] = {
@@ -34,11 +34,11 @@ _PLAIN: Final = {name: _of_class(wanted) for name, wanted in _CLASSES.items()}
 
 def compiled(schema: Json) -> Test | None:
     """Compile a schema to a predicate, or return None if it accepts any value."""
-    makers = (_junctors, _string, _number, _items, _enum, _members)
-    tests = [made for make in makers if (made := make(schema)) is not None]
+    compilers = (_junctors, _string, _number, _items, _enum, _members)
+    tests = [predicate for make in compilers if (predicate := make(schema)) is not None]
     types = types_of(schema)
-    takes_null = allows_type(schema, None) and not schema.get("enum")
-    if len(types) == 1 and types[0] in _PLAIN and not formats.of(schema) and not takes_null:
+    allows_null = allows_type(schema, None) and not schema.get("enum")
+    if len(types) == 1 and types[0] in _PLAIN and not formats.of(schema) and not allows_null:
         return _typed(types[0], tests)
     if not tests and not types and not formats.of(schema):
         return None
@@ -49,32 +49,32 @@ def compiled(schema: Json) -> Test | None:
         if value.__class__ is int and low <= value <= high:
             return True
         if value is None:
-            return takes_null
+            return allows_null
         return allows_type(schema, value) and all(each(value) for each in tests)
 
     return test
 
 
-def _soon(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
+def _lazy(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
     """Return a stub that compiles a property's predicate on first use and replaces itself."""
     if not (schema.get("properties") or schema.get("items") or schema.get("additionalProperties")):
         return compiled(schema)
 
     def test(value: Any) -> bool:
-        made = tests[name] = compiled(schema)
-        return made is None or made(value)
+        predicate = tests[name] = compiled(schema)
+        return predicate is None or predicate(value)
 
     return test
 
 
 def _typed(name: str, tests: list[Test]) -> Test:
-    wanted = _CLASSES[name]
+    expected = _CLASSES[name]
     if not tests:
         return _PLAIN[name]
     if len(tests) == 1:
         only = tests[0]
-        return lambda value: value.__class__ is wanted and only(value)
-    return lambda value: value.__class__ is wanted and all(test(value) for test in tests)
+        return lambda value: value.__class__ is expected and only(value)
+    return lambda value: value.__class__ is expected and all(test(value) for test in tests)
 
 
 def _junctors(schema: Json) -> Test | None:
@@ -83,8 +83,8 @@ def _junctors(schema: Json) -> Test | None:
         [compiled(each) or _always for each in schema.get(key) or ()]
         for key in ("anyOf", "oneOf", "allOf")
     )
-    never = None if schema.get("not") is None else compiled(schema["not"]) or _always
-    if not (any_of or one_of or all_of or never):
+    negated = None if schema.get("not") is None else compiled(schema["not"]) or _always
+    if not (any_of or one_of or all_of or negated):
         return None
 
     def test(value: Any) -> bool:
@@ -92,7 +92,7 @@ def _junctors(schema: Json) -> Test | None:
             (not any_of or any(each(value) for each in any_of))
             and (not one_of or sum(each(value) for each in one_of) == 1)
             and all(each(value) for each in all_of)
-            and (never is None or not never(value))
+            and (negated is None or not negated(value))
         )
 
     return test
@@ -107,12 +107,12 @@ def _never(value: Any) -> bool:
 
 
 def _string(schema: Json) -> Test | None:
-    longest, shortest = schema.get("maxLength"), schema.get("minLength")
+    max_length, min_length = schema.get("maxLength"), schema.get("minLength")
     pattern = schema.get("pattern")
     format_ = "" if types_of(schema) in (("integer",), ("number",)) else formats.of(schema)
-    if longest is None and shortest is None and not pattern and not format_:
+    if max_length is None and min_length is None and not pattern and not format_:
         return None
-    low, high = shortest or 0, math.inf if longest is None else longest
+    low, high = min_length or 0, math.inf if max_length is None else max_length
     regexp: regexps.Regexp | None = None
 
     def test(value: Any) -> bool:
@@ -154,17 +154,19 @@ def _range(schema: Json) -> tuple[float, float]:
     if is_open or factor is not None or not is_whole or types_of(schema) != ("integer",):
         return math.inf, -math.inf
     bits = 31 if formats.of(schema) == "int32" else 63
-    least, most = -(1 << bits), (1 << bits) - 1
-    return max(least, least if low is None else low), min(most, most if high is None else high)
+    minimum, maximum = -(1 << bits), (1 << bits) - 1
+    return max(minimum, minimum if low is None else low), min(
+        maximum, maximum if high is None else high
+    )
 
 
 def _items(schema: Json) -> Test | None:
-    items, most, least = schema.get("items"), schema.get("maxItems"), schema.get("minItems")
+    items, maximum, minimum = schema.get("items"), schema.get("maxItems"), schema.get("minItems")
     of_item = compiled(items) if isinstance(items, dict) else None
     is_unique = schema.get("uniqueItems")
-    if of_item is None and most is None and least is None and not is_unique:
+    if of_item is None and maximum is None and minimum is None and not is_unique:
         return None
-    low, high = least or 0, math.inf if most is None else most
+    low, high = minimum or 0, math.inf if maximum is None else maximum
 
     def test(value: Any) -> bool:
         if value.__class__ is not list:
@@ -191,19 +193,19 @@ def _enum(schema: Json) -> Test | None:
 
 
 def _members(schema: Json) -> Test | None:
-    most, least = schema.get("maxProperties"), schema.get("minProperties")
-    required, more = tuple(schema.get("required") or ()), schema.get("additionalProperties")
+    maximum, minimum = schema.get("maxProperties"), schema.get("minProperties")
+    required, additional = tuple(schema.get("required") or ()), schema.get("additionalProperties")
     properties = schema.get("properties") or {}
     tests: dict[str, Test | None] = {}
-    for name, below in properties.items():
-        tests[name] = _soon(tests, name, below)
-    other: Test | None = compiled(more) if isinstance(more, dict) else None
-    if more is False:
+    for name, child in properties.items():
+        tests[name] = _lazy(tests, name, child)
+    other: Test | None = compiled(additional) if isinstance(additional, dict) else None
+    if additional is False:
         other = _never
     is_open = other is None and not any(tests.values())
-    if is_open and most is None and least is None and not required:
+    if is_open and maximum is None and minimum is None and not required:
         return None
-    low, high = least or 0, math.inf if most is None else most
+    low, high = minimum or 0, math.inf if maximum is None else maximum
     classes = {
         name: _CLASSES[kind]
         for name, test in tests.items()

@@ -23,9 +23,9 @@ from ..watching.unreadable import INVALID_VERSION
 if TYPE_CHECKING:
     from .schema import Structural
 
-ANSWERS_MAX: Final = 500
+RESPONSES_MAX: Final = 500
 """Size of the webhook response cache; larger than the number of concurrent writes."""
-ANSWERS_BYTES_MAX: Final = 64 << 20
+RESPONSES_BYTES_MAX: Final = 64 << 20
 
 _ANYTHING: Final[Json] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 _SORTED: Final = orjson.OPT_SORT_KEYS
@@ -58,13 +58,13 @@ class Unconverted(MissingInput):
     """An object needs webhook conversion: call `fetch`, then retry."""
 
     def __init__(
-        self, versions: "Versions", obj: Json, wanted: str, asker: WebhookConverter
+        self, versions: "Versions", obj: Json, wanted: str, converter: WebhookConverter
     ) -> None:
         super().__init__(f"not converted to {wanted}")
         self.versions = versions
         self.obj = obj
         self.wanted = wanted
-        self.converter = asker
+        self.converter = converter
 
     async def fetch(self) -> None:
         """Call the conversion webhook."""
@@ -74,18 +74,18 @@ class Unconverted(MissingInput):
 class Versions:
     """The schemas of a CRD's versions, and conversion between them."""
 
-    def __init__(self, spec: Json, asker: WebhookConverter | None = None) -> None:
+    def __init__(self, spec: Json, converter: WebhookConverter | None = None) -> None:
         """Takes ownership of the CRD's `spec`."""
         self.conversion: Mapping[str, Any] = spec.get("conversion") or {}
         self.list_kind: str = spec["names"].get("listKind") or ""
-        self._asker = asker
+        self._converter = converter
         self._schemas: dict[str, Json] = {
             each["name"]: trees.at(each, "schema.openAPIV3Schema") or _ANYTHING
             for each in spec["versions"]
         }
         self._handlings: dict[str, Structural] = {}
-        self._answers: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
-        self._answers_bytes = 0
+        self._responses: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
+        self._responses_bytes = 0
 
     @property
     def uses_webhook(self) -> bool:
@@ -99,10 +99,10 @@ class Versions:
             from .schema import Structural  # lazy: imports object validation
 
             schema = self._schemas[version]
-            alike = (
+            same_schema = (
                 other for name, other in self._handlings.items() if self._schemas[name] == schema
             )
-            found = self._handlings[version] = next(alike, None) or Structural(schema)
+            found = self._handlings[version] = next(same_schema, None) or Structural(schema)
         return found
 
     def is_renamed(self, one: str, other: str) -> bool:
@@ -124,36 +124,36 @@ class Versions:
         if _version(obj["apiVersion"]) not in self._schemas:
             raise StorageReadError(f"{INVALID_VERSION}: {obj['apiVersion']}")
         if not self.uses_webhook:
-            made = {**obj, "apiVersion": wanted}
+            result = {**obj, "apiVersion": wanted}
             if self.is_renamed(_version(obj["apiVersion"]), _version(wanted)):
-                return made
-            made = _copy(orjson.dumps(made))  # it is pruned in place
+                return result
+            result = _copy(orjson.dumps(result))  # it is pruned in place
         else:
-            answer = self._answers.get((wanted, orjson.dumps(obj, option=_SORTED)))
-            if answer is None:
-                assert self._asker is not None  # always set in a running server
-                raise Unconverted(self, obj, wanted, self._asker)
-            made = _copy(answer)
-        self.handling(_version(wanted)).prune(made)
-        return made
+            response = self._responses.get((wanted, orjson.dumps(obj, option=_SORTED)))
+            if response is None:
+                assert self._converter is not None  # always set in a running server
+                raise Unconverted(self, obj, wanted, self._converter)
+            result = _copy(response)
+        self.handling(_version(wanted)).prune(result)
+        return result
 
-    def learn(self, obj: Json, wanted: str, answer: Json) -> None:
+    def cache_response(self, obj: Json, wanted: str, response: Json) -> None:
         """Cache the webhook's conversion of an object."""
-        answers, asked = self._answers, orjson.dumps(obj, option=_SORTED)
-        if (known := answers.pop((wanted, asked), None)) is not None:
-            self._answers_bytes -= len(asked) + len(known)
-        answers[wanted, asked] = made = orjson.dumps(answer)
-        self._answers_bytes += len(asked) + len(made)
-        while len(answers) > ANSWERS_MAX or (
-            len(answers) > 1 and self._answers_bytes > ANSWERS_BYTES_MAX
+        responses, original = self._responses, orjson.dumps(obj, option=_SORTED)
+        if (previous := responses.pop((wanted, original), None)) is not None:
+            self._responses_bytes -= len(original) + len(previous)
+        responses[wanted, original] = encoded = orjson.dumps(response)
+        self._responses_bytes += len(original) + len(encoded)
+        while len(responses) > RESPONSES_MAX or (
+            len(responses) > 1 and self._responses_bytes > RESPONSES_BYTES_MAX
         ):
-            (_, asked), made = answers.popitem(last=False)
-            self._answers_bytes -= len(asked) + len(made)
+            (_, original), encoded = responses.popitem(last=False)
+            self._responses_bytes -= len(original) + len(encoded)
 
 
 def _copy(raw: bytes) -> Json:
-    made: Json = orjson.loads(raw)
-    return made
+    result: Json = orjson.loads(raw)
+    return result
 
 
 def _version(api_version: str) -> str:

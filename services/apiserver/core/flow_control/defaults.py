@@ -15,7 +15,7 @@ AUTO_UPDATE: Final = "apf.kubernetes.io/autoupdate-spec"
 MANDATORY: Final = frozenset({"exempt", "catch-all"})
 """The mandatory objects, whose spec is always reset to the default."""
 
-_KNOWN = ("system:unauthenticated", "system:authenticated")
+_ALL_USER_GROUPS = ("system:unauthenticated", "system:authenticated")
 _CONTROLLER, _SCHEDULER = "system:kube-controller-manager", "system:kube-scheduler"
 
 
@@ -73,7 +73,7 @@ SCHEMAS: Final = (
         "exempt",
         2,
         "",
-        _groups(*_KNOWN),
+        _groups(*_ALL_USER_GROUPS),
         {
             "nonResourceRules": [
                 {"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}
@@ -131,8 +131,10 @@ SCHEMAS: Final = (
         _groups("system:serviceaccounts"),
         _ANYTHING,
     ),
-    _schema("global-default", "global-default", 9900, "ByUser", _groups(*_KNOWN), _ANYTHING),
-    _schema("catch-all", "catch-all", 10000, "ByUser", _groups(*_KNOWN), _ANYTHING),
+    _schema(
+        "global-default", "global-default", 9900, "ByUser", _groups(*_ALL_USER_GROUPS), _ANYTHING
+    ),
+    _schema("catch-all", "catch-all", 10000, "ByUser", _groups(*_ALL_USER_GROUPS), _ANYTHING),
 )
 
 
@@ -140,10 +142,10 @@ def _level(name: str, spec: Json) -> Json:
     return {"metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}}, "spec": spec}
 
 
-def _limited(name: str, shares: int, lendable: int, queues: int = 0, hand: int = 0) -> Json:
+def _limited(name: str, shares: int, lendable: int, queues: int = 0, hand_size: int = 0) -> Json:
     response: Json = {"type": "Reject"}
     if queues:
-        queuing = {"queues": queues, "handSize": hand, "queueLengthLimit": 50}
+        queuing = {"queues": queues, "handSize": hand_size, "queueLengthLimit": 50}
         response = {"type": "Queue", "queuing": queuing}
     limited = {
         "nominalConcurrencyShares": shares,
@@ -173,15 +175,15 @@ def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]
 
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/maxinflight.go.
     """
-    everybody = _groups(*_KNOWN)
-    reading: Json = {
+    all_users = _groups(*_ALL_USER_GROUPS)
+    read_rules: Json = {
         "resourceRules": [_resources(("get", "list", "watch"), "*", "*")],
         "nonResourceRules": [{"verbs": ["get", "head"], "nonResourceURLs": ["*"]}],
     }
     schemas = (
         SCHEMAS[0],
-        _schema("read-only", "read-only", 2, "", everybody, reading),
-        _schema("catch-all", "catch-all", 3, "", everybody, _ANYTHING),
+        _schema("read-only", "read-only", 2, "", all_users, read_rules),
+        _schema("catch-all", "catch-all", 3, "", all_users, _ANYTHING),
     )
     levels = [LEVELS[0]]
     for name, shares in (("read-only", read_only), ("catch-all", mutating)):
@@ -191,39 +193,39 @@ def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]
     return schemas, levels
 
 
-def revised(current: Json, default: Json) -> Json | None:
+def reconciled(current: Json, default: Json) -> Json | None:
     """Reconcile a stored object with its default. Return None if it is up to date.
 
     A suggested object that a user has edited is left alone, unless its autoupdate annotation is
     true.
     """
     metadata = trees.members(current, "metadata")
-    said = trees.annotations_of(current).get(AUTO_UPDATE, "")
+    annotation = trees.annotations_of(current).get(AUTO_UPDATE, "")
     if trees.name_of(default) in MANDATORY:
-        is_ours = True
-    elif said in ("true", "false"):
-        is_ours = said == "true"
+        auto_updates = True
+    elif annotation in ("true", "false"):
+        auto_updates = annotation == "true"
     else:
-        is_ours = trees.count(metadata, "generation") <= 1
-    wanted = "true" if is_ours else "false"
-    is_changed = is_ours and not _holds(current.get("spec"), default["spec"])
-    if said == wanted and not is_changed:
+        auto_updates = trees.count(metadata, "generation") <= 1
+    wanted = "true" if auto_updates else "false"
+    is_changed = auto_updates and not _contains(current.get("spec"), default["spec"])
+    if annotation == wanted and not is_changed:
         return None
     annotations = {**trees.annotations_of(current), AUTO_UPDATE: wanted}
     spec = default["spec"] if is_changed else current.get("spec")
     return {**current, "metadata": {**metadata, "annotations": annotations}, "spec": spec}
 
 
-def _holds(found: Any, wanted: Any) -> bool:
+def _contains(found: Any, wanted: Any) -> bool:
     """Return whether the stored value contains the wanted one; defaults may have been added."""
     if isinstance(wanted, dict):
         return isinstance(found, dict) and all(
-            _holds(found.get(key), value) for key, value in wanted.items()
+            _contains(found.get(key), value) for key, value in wanted.items()
         )
     if isinstance(wanted, list):
         return (
             isinstance(found, list)
             and len(found) == len(wanted)
-            and all(map(_holds, found, wanted))
+            and all(map(_contains, found, wanted))
         )
     return bool(found == wanted) or (not wanted and found is None)

@@ -56,7 +56,7 @@ class Level(Generic[T]):
         """Queue a request. Return False if the queue is full or the level has no queues."""
         if not self.queues:
             return False
-        queue = min((self.queues[index] for index in self._dealt(flow)), key=_length)
+        queue = min((self.queues[index] for index in self._deal_hand(flow)), key=_length)
         if len(queue.waiting) >= self.length_max:
             return False
         if not queue.waiting:  # an idle queue earns no credit
@@ -90,17 +90,17 @@ class Level(Generic[T]):
     def _next(self) -> _Queue[T]:
         return min((each for each in self.queues if each.waiting), key=_served)
 
-    def _dealt(self, flow: str) -> Sequence[int]:
+    def _deal_hand(self, flow: str) -> Sequence[int]:
         """Shuffle sharding: return a flow's queue indexes, which two flows rarely share entirely.
 
         Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/shufflesharding.
         """
         number = int.from_bytes(blake2b(flow.encode(), digest_size=16).digest(), "little")
-        left = list(range(len(self.queues)))
+        remaining = list(range(len(self.queues)))
         hand = []
-        for _ in range(min(self.hand, len(left))):
-            number, index = divmod(number, len(left))
-            hand.append(left.pop(index))
+        for _ in range(min(self.hand, len(remaining))):
+            number, index = divmod(number, len(remaining))
+            hand.append(remaining.pop(index))
         return hand
 
 
@@ -123,12 +123,12 @@ def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
     }
 
 
-def may_take(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
+def can_dispatch(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
     """Return whether a level can dispatch a request now, possibly on borrowed seats."""
-    wanted = level.used + width
-    if wanted <= level.seats or not level.used:
+    needed = level.used + width
+    if needed <= level.seats or not level.used:
         return True
-    if wanted - level.seats > level.borrowed_max:
+    if needed - level.seats > level.borrowed_max:
         return False
     lent = free = 0
     for each in others:
@@ -136,7 +136,7 @@ def may_take(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
             continue
         lent += max(0, each.used - each.seats)
         free += min(each.lendable, max(0, each.seats - each.used))
-    return wanted - level.seats <= free - lent
+    return needed - level.seats <= free - lent
 
 
 def _shares(tree: Json) -> int:

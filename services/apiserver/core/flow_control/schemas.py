@@ -84,11 +84,11 @@ def _rule_of(rule: Json) -> Rule:
                 groups.add(trees.text(subject, "group.name"))
             case _:
                 account = trees.members(subject, "serviceAccount")
-                home, name = trees.text(account, "namespace"), trees.text(account, "name")
+                namespace, name = trees.text(account, "namespace"), trees.text(account, "name")
                 if name == ALL:
-                    prefixes.append(service_accounts.user_of(home, ""))
+                    prefixes.append(service_accounts.user_of(namespace, ""))
                 else:
-                    users.add(service_accounts.user_of(home, name))
+                    users.add(service_accounts.user_of(namespace, name))
     if ALL in users | groups:
         prefixes.append("")
     return Rule(frozenset(users), frozenset(groups), tuple(prefixes), rule)
@@ -97,18 +97,18 @@ def _rule_of(rule: Json) -> Rule:
 def _covers(rule: Json, access: Access) -> bool:
     if access.path:
         return any(
-            _holds(each, "verbs", access.verb)
-            and any(_fits(access.path, url) for url in trees.items(each, "nonResourceURLs"))
+            _includes(each, "verbs", access.verb)
+            and any(_url_matches(access.path, url) for url in trees.items(each, "nonResourceURLs"))
             for each in trees.items(rule, "nonResourceRules")
         )
     sub = access.subresource
-    whole = f"{access.resource}/{sub}" if sub else access.resource
+    full_name = f"{access.resource}/{sub}" if sub else access.resource
     return any(
-        _holds(each, "verbs", access.verb)
-        and _holds(each, "resources", whole)
-        and _holds(each, "apiGroups", access.group)
+        _includes(each, "verbs", access.verb)
+        and _includes(each, "resources", full_name)
+        and _includes(each, "apiGroups", access.group)
         and (
-            _holds(each, "namespaces", access.namespace)
+            _includes(each, "namespaces", access.namespace)
             if access.namespace
             else each.get("clusterScope") is True
         )
@@ -116,10 +116,10 @@ def _covers(rule: Json, access: Access) -> bool:
     )
 
 
-def _holds(rule: Json, key: str, wanted: str) -> bool:
+def _includes(rule: Json, key: str, value: str) -> bool:
     listed = trees.items(rule, key)
-    return wanted in listed or listed == [ALL]
+    return value in listed or listed == [ALL]
 
 
-def _fits(path: str, url: str) -> bool:
+def _url_matches(path: str, url: str) -> bool:
     return url in (ALL, path) or path.startswith(url.removesuffix("*").removesuffix("/") + "/")

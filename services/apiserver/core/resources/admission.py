@@ -43,8 +43,8 @@ class ValidatingWebhookConfigurations(Strategy):
                 trees.items(webhook, "admissionReviewVersions"),
             )
             if not versions:
-                known = ", ".join(webhook_rules.REVIEW_VERSIONS)
-                yield checks.required(field, f"must specify one of {known}")
+                supported = ", ".join(webhook_rules.REVIEW_VERSIONS)
+                yield checks.required(field, f"must specify one of {supported}")
             else:
                 yield from webhook_rules.versions_distinct(field, versions)
             name = webhook.get("name") or ""
@@ -61,8 +61,8 @@ class MutatingWebhookConfigurations(ValidatingWebhookConfigurations):
 
 def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
     yield from _name(f"{path}.name", webhook.get("name") or "")
-    for place, rule in trees.indexed(webhook, "rules", f"{path}."):
-        yield from admission_rules.rule(place, rule)
+    for rule_path, rule in trees.indexed(webhook, "rules", f"{path}."):
+        yield from admission_rules.rule(rule_path, rule)
     for key, supported in (
         ("failurePolicy", admission_rules.FAILURE_POLICIES),
         ("matchPolicy", admission_rules.MATCH_POLICIES),
@@ -85,8 +85,8 @@ def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
         yield from checks.one_of(f"{path}.reinvocationPolicy", policy, supported)
     config = trees.members(webhook, "clientConfig")
     yield from webhook_rules.client_config(f"{path}.clientConfig", config)
-    listed = trees.items(webhook, "matchConditions")
-    yield from admission_rules.conditions(f"{path}.matchConditions", listed)
+    match_conditions = trees.items(webhook, "matchConditions")
+    yield from admission_rules.conditions(f"{path}.matchConditions", match_conditions)
 
 
 def _name(field: str, name: str) -> Causes:

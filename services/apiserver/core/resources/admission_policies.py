@@ -23,7 +23,7 @@ AUDIT_ANNOTATIONS_MAX: Final = 20
 AUDIT_EXPRESSION_BYTES_MAX: Final = 5 * 1024
 
 _ACTIONS: Final = ("Audit", "Deny", "Warn")
-_MUTATED: Final = ("*", "CONNECT", "CREATE", "UPDATE")
+_MUTABLE_OPERATIONS: Final = ("*", "CONNECT", "CREATE", "UPDATE")
 _REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 _PATCHES: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 _RESERVED: Final = re.compile(
@@ -78,8 +78,8 @@ class ValidatingPolicies(Strategy):
             for key in ("warning", "fieldRef"):
                 if not (found.get(key) or "").strip():
                     yield checks.required(f"{path}.{key}")
-        listed = trees.items(new, "status.conditions")
-        yield from condition_rules.conditions("status.conditions", listed)
+        conditions = trees.items(new, "status.conditions")
+        yield from condition_rules.conditions("status.conditions", conditions)
 
 
 class MutatingPolicies(Strategy):
@@ -171,9 +171,9 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
             yield checks.required(f"{field}.resourceRules")
         if is_mutating:
             yield from _mutable(field, constraints)
-    listed = trees.items(spec, "matchConditions")
+    conditions = trees.items(spec, "matchConditions")
     params = spec.get("paramKind") is not None
-    yield from admission_rules.conditions("spec.matchConditions", listed, params=params)
+    yield from admission_rules.conditions("spec.matchConditions", conditions, params=params)
     for path, variable in trees.indexed(spec, "variables", "spec."):
         name = variable.get("name") or ""
         if not name.strip():
@@ -214,9 +214,9 @@ def _mutable(path: str, found: Json) -> Causes:
     """Reject the DELETE operation, which cannot be mutated."""
     for rule in trees.items(found, "resourceRules"):
         for operation in trees.items(rule, "operations"):
-            if operation not in _MUTATED:
+            if operation not in _MUTABLE_OPERATIONS:
                 field = f"{path}.resourceRules.operations"
-                yield checks.not_supported(field, operation, _MUTATED)
+                yield checks.not_supported(field, operation, _MUTABLE_OPERATIONS)
 
 
 def _validation(path: str, found: Json, compiler: "Compiler") -> Causes:
@@ -239,8 +239,8 @@ def _validation(path: str, found: Json, compiler: "Compiler") -> Causes:
 
 
 def _audit(path: str, found: Json, policy: str, compiler: "Compiler") -> Causes:
-    key, given = found.get("key") or "", found.get("valueExpression") or ""
-    expression = given.strip()
+    key, value = found.get("key") or "", found.get("valueExpression") or ""
+    expression = value.strip()
     if policy:
         yield from checks.named(f"{path}.key", f"{policy}/{key}", names.qualified_name)
     else:
@@ -253,21 +253,21 @@ def _audit(path: str, found: Json, policy: str, compiler: "Compiler") -> Causes:
             field, f"must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"
         )
     elif fault := compiler.compile(expression, (STRING, NULL)).fault:
-        yield checks.invalid(field, given, fault)
+        yield checks.invalid(field, value, fault)
 
 
 def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
     kind = mutation.get("patchType")
     yield from checks.chosen(f"{path}.patchType", kind, _PATCHES)
-    for wanted, member in _PATCHES.items() if kind in _PATCHES else ():
-        given, field = mutation.get(member), f"{path}.{member}"
-        if kind != wanted:
-            if given is not None:
+    for patch_type, member in _PATCHES.items() if kind in _PATCHES else ():
+        value, field = mutation.get(member), f"{path}.{member}"
+        if kind != patch_type:
+            if value is not None:
                 detail = f"must not be specified when patchType is {kind}"
                 yield checks.invalid(field, f"{{{member}}}", detail)
-        elif given is None:
+        elif value is None:
             yield checks.required(field, f"must be specified when patchType is {kind}")
-        elif text := (given.get("expression") or "").strip():
+        elif text := (value.get("expression") or "").strip():
             if fault := compiler.mutation(text, is_patch=member == "jsonPatch").fault:
                 yield checks.invalid(f"{field}.expression", text, fault)
         else:

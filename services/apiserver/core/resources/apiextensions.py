@@ -55,7 +55,7 @@ class CustomResourceDefinitions(Strategy):
     has_status = True
     has_generation = True
     needs_resource_version = True
-    takes_plain_finalizers = True
+    allows_unqualified_finalizers = True
     columns = (cols.NAME, cols.CREATED_AT)
 
     def default(self, obj: Json) -> None:
@@ -93,8 +93,8 @@ class CustomResourceDefinitions(Strategy):
     def validate_metadata(self, obj: Json) -> Causes:
         """Require the name to be `<plural>.<group>`."""
         spec = trees.members(obj, "spec")
-        wanted = f"{trees.text(spec, 'names.plural')}.{spec.get('group') or ''}"
-        if trees.name_of(obj) != wanted:
+        expected = f"{trees.text(spec, 'names.plural')}.{spec.get('group') or ''}"
+        if trees.name_of(obj) != expected:
             detail = 'must be spec.names.plural+"."+spec.group'
             yield checks.invalid("metadata.name", trees.name_of(obj), detail)
 
@@ -115,8 +115,8 @@ class CustomResourceDefinitions(Strategy):
                 yield checks.invalid(f"{path}.name", name, ",".join(messages))
             yield from _deprecation(path, version)
             has_status = trees.at(version, "subresources.status") is not None
-            own = trees.without(version, *shared)
-            yield from _content(path, own, {}, has_status=has_status)
+            per_version = trees.without(version, *shared)
+            yield from _content(path, per_version, {}, has_status=has_status)
         if len({version.get("name") for version in versions}) < len(versions):
             yield checks.invalid("spec.versions", versions, "must contain unique version names")
         if len(_stored(obj)) != 1:
@@ -208,26 +208,29 @@ def _deprecation(path: str, version: Json) -> Causes:
             return
 
 
-def _content(path: str, found: Json, called: Mapping[str, str], *, has_status: bool) -> Causes:
+def _content(path: str, found: Json, field_names: Mapping[str, str], *, has_status: bool) -> Causes:
     """Validate the schema, scale, columns and selectable fields of one version or of all.
 
     `field_names` overrides the per-version field names in error paths.
     """
     schema = trees.at(found, "schema.openAPIV3Schema")
     if schema is not None:
-        place = f"{path}.{called.get('schema', 'schema')}.openAPIV3Schema"
-        yield from schema_rules.schema(place, schema, has_status=has_status)
+        item_path = f"{path}.{field_names.get('schema', 'schema')}.openAPIV3Schema"
+        yield from schema_rules.schema(item_path, schema, has_status=has_status)
     scale = trees.at(found, "subresources.scale")
     if scale is not None:
         yield from _scale(f"{path}.subresources.scale", scale)
-    for place, column in trees.indexed(found, "additionalPrinterColumns", f"{path}."):
-        yield from _column(place, column)
+    for item_path, column in trees.indexed(found, "additionalPrinterColumns", f"{path}."):
+        yield from _column(item_path, column)
     fields = trees.items(found, "selectableFields")
     for index, selectable in enumerate(fields):
-        place, wanted = f"{path}.selectableFields[{index}].jsonPath", selectable.get("jsonPath")
-        yield from _selectable(place, wanted or "", schema or {})
+        item_path, json_path = (
+            f"{path}.selectableFields[{index}].jsonPath",
+            selectable.get("jsonPath"),
+        )
+        yield from _selectable(item_path, json_path or "", schema or {})
         if selectable in fields[:index]:
-            yield checks.duplicate(place, wanted)
+            yield checks.duplicate(item_path, json_path)
     if len(fields) > SELECTABLE_FIELDS_MAX:
         yield checks.too_many(f"{path}.selectableFields", len(fields), SELECTABLE_FIELDS_MAX)
 
@@ -238,21 +241,21 @@ def _scale(path: str, scale: Json) -> Causes:
         ("statusReplicasPath", (".status",)),
         ("labelSelectorPath", (".spec", ".status")),
     ):
-        given, field = scale.get(key) or "", f"{path}.{key}"
-        if not given:
+        value, field = scale.get(key) or "", f"{path}.{key}"
+        if not value:
             if len(roots) == 1:
                 yield checks.required(field)
-        elif not given.startswith("."):
-            yield checks.invalid(field, given, "must be a simple json path starting with .")
-        elif not given.startswith(tuple(f"{root}." for root in roots)):
+        elif not value.startswith("."):
+            yield checks.invalid(field, value, "must be a simple json path starting with .")
+        elif not value.startswith(tuple(f"{root}." for root in roots)):
             under = roots[0] if len(roots) == 1 else f"either {' or '.join(roots)}"
-            yield checks.invalid(field, given, f"should be a json path under {under}")
+            yield checks.invalid(field, value, f"should be a json path under {under}")
 
 
 def _column(path: str, column: Json) -> Causes:
     if not column.get("name"):
         yield checks.required(f"{path}.name")
-    type_, format_, place = (column.get(key) or "" for key in ("type", "format", "jsonPath"))
+    type_, format_, json_path = (column.get(key) or "" for key in ("type", "format", "jsonPath"))
     detail = f"must be one of {','.join(_COLUMN_TYPES)}"
     if not type_:
         yield checks.required(f"{path}.type", detail)
@@ -261,11 +264,11 @@ def _column(path: str, column: Json) -> Causes:
     if format_ and format_ not in _COLUMN_FORMATS:
         detail = f"must be one of {','.join(_COLUMN_FORMATS)}"
         yield checks.invalid(f"{path}.format", format_, detail)
-    if not place:
+    if not json_path:
         yield checks.required(f"{path}.JSONPath")
-    elif not place.startswith("."):
+    elif not json_path.startswith("."):
         detail = "must be a simple json path starting with ."
-        yield checks.invalid(f"{path}.JSONPath", place, detail)
+        yield checks.invalid(f"{path}.JSONPath", json_path, detail)
 
 
 def _selectable(field: str, path: str, schema: Json) -> Causes:
@@ -297,13 +300,13 @@ def _names(path: str, found: Json) -> Causes:
         if value and (messages := names.dns1035_label(value.lower())):
             detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
             yield checks.invalid(f"{path}.{key}", value, detail)
-    for place, value in trees.indexed(found, "shortNames", f"{path}."):
-        yield from _label(place, value)
+    for item_path, value in trees.indexed(found, "shortNames", f"{path}."):
+        yield from _label(item_path, value)
     if found.get("kind") and found["kind"] == found.get("listKind"):
         detail = "kind and listKind may not be the same"
         yield checks.invalid(f"{path}.listKind", found["listKind"], detail)
-    for place, value in trees.indexed(found, "categories", f"{path}."):
-        yield from _label(place, value)
+    for item_path, value in trees.indexed(found, "categories", f"{path}."):
+        yield from _label(item_path, value)
 
 
 def _label(field: str, value: str | None) -> Causes:

@@ -9,7 +9,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import OF_OBJECTS, Strategy
+from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
 from ..tables import columns as cols
@@ -24,7 +24,7 @@ class ApiServices(Strategy):
 
     says_all = True
     has_status = True
-    kept_by_status = OF_OBJECTS
+    status_preserves = OBJECT_METADATA
     needs_resource_version = True
     name_rule = staticmethod(names.path_segment)
     columns = (

@@ -9,7 +9,7 @@ from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import OF_OBJECTS, Context, Strategy
+from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
 from ..tables import columns as cols
@@ -30,7 +30,7 @@ class VolumeAttachments(Strategy):
 
     says_all = True
     has_status = True
-    kept_by_status = OF_OBJECTS
+    status_preserves = OBJECT_METADATA
     needs_resource_version = True
     columns = (
         cols.NAME,

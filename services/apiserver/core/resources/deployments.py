@@ -20,7 +20,7 @@ class Deployments(Strategy):
     says_all = True
     has_status = True
     has_generation = True
-    kept_by_status = (*Strategy.kept_by_status, "labels")
+    status_preserves = (*Strategy.status_preserves, "labels")
     columns = (
         cols.NAME,
         cols.made("Ready", workloads.ready, "Ready replicas out of desired replicas."),

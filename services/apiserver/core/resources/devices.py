@@ -8,7 +8,7 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import OF_OBJECTS, Context, Strategy
+from ..resource import OBJECT_METADATA, Context, Strategy
 from ..rules import checks, device_rules
 from ..rules.checks import Causes
 from ..tables import columns as cols
@@ -39,7 +39,7 @@ class ResourceClaims(Strategy):
     """resource.k8s.io/v1 ResourceClaim."""
 
     has_status = True
-    kept_by_status = OF_OBJECTS
+    status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
         cols.made("State", lambda obj: _state(obj), "Allocation state of the ResourceClaim."),

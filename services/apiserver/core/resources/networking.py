@@ -10,7 +10,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import OF_OBJECTS, Strategy
+from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks, ips
 from ..rules.checks import Causes
 from ..tables import columns as cols
@@ -169,7 +169,7 @@ class ServiceCidrs(Strategy):
 
     says_all = True
     has_status = True
-    kept_by_status = OF_OBJECTS
+    status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
         cols.made(

@@ -39,7 +39,7 @@ class Pods(Strategy):
     """v1 Pod."""
 
     says_all = True
-    judges_spec_alone = True
+    validates_spec_only = True
     is_templated = True
     has_status = True
     has_generation = True

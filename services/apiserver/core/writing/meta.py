@@ -159,7 +159,7 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
     yield from _validate_annotations(metadata.get("annotations") or {})
     yield from _validate_owners(metadata.get("ownerReferences") or [])
     yield from _validate_finalizers(
-        metadata.get("finalizers") or [], needs_path=not strategy.takes_plain_finalizers
+        metadata.get("finalizers") or [], needs_path=not strategy.allows_unqualified_finalizers
     )
 
 

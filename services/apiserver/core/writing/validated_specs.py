@@ -29,7 +29,7 @@ class ValidatedSpecs:
 
     def key(self, strategy: Strategy, obj: Json) -> Key | None:
         """Return what an object's spec is remembered by; None: the kind looks at more than that."""
-        if not strategy.judges_spec_alone:
+        if not strategy.validates_spec_only:
             return None
         raw = orjson.dumps(obj.get("spec"))
         return (strategy, raw) if len(raw) <= BYTES_MAX else None

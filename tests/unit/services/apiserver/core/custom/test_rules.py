@@ -108,7 +108,7 @@ def test_what_was_wrong_before_and_has_not_changed_is_a_warning() -> None:
     old = {"spec": {"name": "bad", "other": 1}}
     forgiven: list[Cause] = []
     new = {"spec": {"name": "bad", "other": 2}}
-    assert list(Rules(schema).validate(new, old, forgiven=forgiven)) == []
+    assert list(Rules(schema).validate(new, old, ratcheted=forgiven)) == []
     assert [cause.message for cause in forgiven] == [
         "Invalid value: \"bad\": failed rule: self != 'bad'"
     ]

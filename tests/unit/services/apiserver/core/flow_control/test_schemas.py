@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.core.auth.grants import Access
-from pybernetes.services.apiserver.core.flow_control.defaults import LEVELS, SCHEMAS, revised
+from pybernetes.services.apiserver.core.flow_control.defaults import LEVELS, SCHEMAS, reconciled
 from pybernetes.services.apiserver.core.flow_control.levels import levels_of
 from pybernetes.services.apiserver.core.flow_control.schemas import schemas_of
 
@@ -61,13 +61,13 @@ def test_levels_share_the_seats() -> None:
 def test_what_must_be_is_put_right_and_what_is_suggested_may_be_changed() -> None:
     catch_all, global_default = LEVELS[1], LEVELS[7]
     changed = {"type": "Limited", "limited": {"nominalConcurrencyShares": 1}}
-    assert revised(catch_all, catch_all) is None
-    better = revised({**catch_all, "spec": changed}, catch_all)
+    assert reconciled(catch_all, catch_all) is None
+    better = reconciled({**catch_all, "spec": changed}, catch_all)
     assert better is not None
     assert better["spec"] == catch_all["spec"]
     mine = {"metadata": {"name": "global-default", "generation": 2}, "spec": changed}
-    better = revised(mine, global_default)
+    better = reconciled(mine, global_default)
     assert better is not None
     assert better["spec"] == changed
     assert better["metadata"]["annotations"] == {"apf.kubernetes.io/autoupdate-spec": "false"}
-    assert revised(better, global_default) is None
+    assert reconciled(better, global_default) is None
