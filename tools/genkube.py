@@ -1,10 +1,10 @@
-"""Generate what is derived from protos/kube: descriptor sets, typed views and gRPC services.
+"""Generate descriptor sets, typed views and gRPC services from protos/kube.
 
-The descriptors of protos/openapi are made here, too: the schemas' library carries both.
+Also generates the descriptors of protos/openapi, because the schema package ships both.
 
-tools/genkube.py            rewrite pybernetes/schema/protos/*.fds, pybernetes/api/*.py and
-                            protos/kube/*/*_services.proto
-tools/genkube.py --check    regenerate elsewhere, compare, list stale paths, exit 1 if any
+- `tools/genkube.py` rewrites pybernetes/schema/protos/*.fds, pybernetes/api/*.py and
+  protos/kube/*/*_services.proto.
+- `tools/genkube.py --check` changes nothing, lists stale paths and exits 1 if there are any.
 """
 
 import argparse
@@ -52,7 +52,7 @@ def main(arguments: list[str]) -> int:
 
 
 def generate(protos: Path) -> Iterator[tuple[Path, bytes]]:
-    """Every generated file as (path below the root, content)."""
+    """Yield each generated file as (path relative to the root, content)."""
     descriptors = compile_descriptors(protos)
     yield DESCRIPTORS, descriptors
     yield OPENAPI_DESCRIPTORS, compile_descriptors(protos, "openapi")
@@ -75,7 +75,7 @@ def compile_services(protos: Path, services: dict[str, str]) -> bytes:
 
 
 def run_protoc(*arguments: str) -> descriptor_pb2.FileDescriptorSet:
-    """Return the descriptors that protoc makes."""
+    """Run protoc and return its descriptor set."""
     with tempfile.TemporaryDirectory() as scratch:
         out = Path(scratch) / "found.fds"
         include = Path(protoc.__file__).parent / "_proto"
@@ -85,7 +85,7 @@ def run_protoc(*arguments: str) -> descriptor_pb2.FileDescriptorSet:
 
 
 def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
-    """Compile a tree to a descriptor set that keeps kube's comments, no other source location."""
+    """Compile a proto tree to a descriptor set, keeping only the comments of kube packages."""
     names = sorted(str(path.relative_to(protos)) for path in (protos / tree).rglob("*.proto"))
     files = [name for name in names if name != REQUESTS and not name.endswith(SUFFIX)]
     found = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
@@ -104,7 +104,7 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
 
 
 def read(path: Path) -> bytes | None:
-    """The content of a file, or None when there is none."""
+    """Return the content of a file, or None if it does not exist."""
     return path.read_bytes() if path.exists() else None
 
 

@@ -36,7 +36,7 @@ STRUCT_OPTIONS = "frozen=True, kw_only=True, omit_defaults=True, gc=False, renam
 
 
 def modules(descriptors: bytes) -> dict[str, str]:
-    """File name to text, for every module of pybernetes/api."""
+    """Return the source of every pybernetes/api module, by file name."""
     types = Types(descriptors)
     packages: dict[str, list[Type]] = {}
     for type_ in types:
@@ -58,7 +58,7 @@ def modules(descriptors: bytes) -> dict[str, str]:
 
 
 def irregular_names(packages: dict[str, list[Type]]) -> dict[str, str]:
-    """Attributes whose JSON name is not plain camel case, where no other field spells it so."""
+    """Map attributes to their JSON name where it is unique and not plain camel case."""
     spellings: dict[str, set[str]] = {}
     for type_ in (type_ for members in packages.values() for type_ in members):
         for name in type_.fields:
@@ -71,7 +71,7 @@ def irregular_names(packages: dict[str, list[Type]]) -> dict[str, str]:
 
 
 class Module:
-    """The text of one module."""
+    """Renders one generated module."""
 
     def __init__(self, package: str, types: list[Type], irregular: dict[str, str]) -> None:
         self.package = package
@@ -81,7 +81,7 @@ class Module:
         self.uses: set[str] = set()
 
     def text(self) -> str:
-        """Render the module, classes after those they use."""
+        """Render the module, with each class after its dependencies."""
         classes = "".join(self.render(type_) for type_ in in_order(self.types))
         first = next(iter(self.types))
         lines = [HEADER % f"The kinds of {first.api_version}."]
@@ -124,7 +124,7 @@ class Module:
             if type_.kind is None or field.json not in ("apiVersion", "kind"):
                 hint, default = self.annotation(field)
                 if field.type is type_:
-                    hint = f'"{hint}"'  # the class is not there yet
+                    hint = f'"{hint}"'  # forward reference
                 if self.irregular.get(snake(field.json), camel(snake(field.json))) != field.json:
                     self.uses.add("field")
                     default = f'field(default={default}, name="{field.json}")'
@@ -132,7 +132,6 @@ class Module:
         return "".join(lines)
 
     def attribute(self, field: Field) -> str:
-        """The attribute's name."""
         return snake(field.json)
 
     def annotation(self, field: Field) -> tuple[str, str]:
@@ -155,7 +154,7 @@ class Module:
         return f"{item} | None", "None"
 
     def reference(self, field: Field) -> str:
-        """The Python type of a message field's value, imported when it is another module's."""
+        """Return the Python type of a message field, adding an import if necessary."""
         assert field.type is not None
         if field.type.json:
             hint = SPECIAL[field.type.json]
@@ -172,7 +171,7 @@ class Module:
 
 
 def in_order(types: list[Type]) -> Iterator[Type]:
-    """Each type after the types of its own package that it refers to."""
+    """Yield the types in dependency order within their package."""
     done: set[str] = set()
     own = {type_.name for type_ in types}
 
@@ -190,7 +189,7 @@ def in_order(types: list[Type]) -> Iterator[Type]:
 
 
 def names_module(irregular: dict[str, str]) -> str:
-    """The module that turns attribute names back into JSON names."""
+    """Render the module that maps attribute names to JSON names."""
     table = "".join(f'    "{key}": "{value}",\n' for key, value in sorted(irregular.items()))
     return (
         HEADER % "From the attributes' names to those in JSON."

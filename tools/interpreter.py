@@ -1,7 +1,7 @@
-"""Print the interpreter that `make setup` makes the environment of.
+"""Print the interpreter that `make setup` uses to create the virtual environment.
 
-Of those on the PATH that have a version we support and can make an environment: an optimised one,
-and one of the version that `python3` has, if there is such. Any `python3` can run this.
+Considers the supported Python versions on the PATH that can create a venv. Prefers an optimised
+build, then the version of `python3`. Any `python3` can run this script.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ ANSWER_S = 30.0
 
 
 def main() -> int:
-    """Print its path; fail if there is none."""
+    """Print the interpreter's path; fail if there is none."""
     oldest = oldest_version()
     chosen = best(usable(os.environ.get("PATH", ""), oldest))
     if chosen is None:
@@ -42,7 +42,7 @@ def oldest_version() -> list[int]:
 
 
 def best(found: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
-    """Return the first that is optimised and of the first one's version, or comes near it."""
+    """Return the best interpreter: optimised if possible, then with the first one's version."""
     chosen, chosen_rank, usual = None, (0, 0), None
     for each in found:
         usual = usual or each["version"]
@@ -50,12 +50,12 @@ def best(found: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
         if rank > chosen_rank:
             chosen, chosen_rank = each, rank
         if rank == (2, True):
-            break  # asking the others takes time
+            break  # probing the others is slow
     return chosen
 
 
 def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
-    """Yield what interpreters say of themselves, `python3` before those named by a version."""
+    """Yield the descriptions of usable interpreters, `python3` before versioned names."""
     found: dict[str, str] = {}
     for directory in filter(os.path.isdir, path.split(os.pathsep)):
         for name in filter(NAME.fullmatch, sorted(os.listdir(directory))):
@@ -68,7 +68,7 @@ def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
 
 
 def asked(place: str) -> dict[str, Any] | None:
-    """Return what an interpreter says of itself; None if it does not work."""
+    """Return an interpreter's description, or None if it fails to run."""
     command = [place, str(DESCRIBE)]
     try:
         answer = subprocess.run(command, capture_output=True, timeout=ANSWER_S, check=True)

@@ -1,4 +1,4 @@
-"""Access to a cluster: our client for objects, HTTP for container streams."""
+"""Cluster access: the Pybernetes client for objects, and HTTP for logs and exec."""
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
@@ -25,7 +25,7 @@ class Finished:
     stdout: bytes
     stderr: bytes
     status: dict[str, Any]
-    """The meta/v1 Status with which it ended."""
+    """The final meta/v1 Status."""
 
 
 class Access:
@@ -37,7 +37,7 @@ class Access:
 
     @classmethod
     async def open(cls, kubeconfig: Path, held: AsyncExitStack) -> "Access":
-        """Return a connection that stays open until `held` closes. Raises KubeconfigError."""
+        """Return a connection that stays open until `stack` closes. Raises KubeconfigError."""
         opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
         return cls(await held.enter_async_context(opening))
 
@@ -46,7 +46,7 @@ class Access:
         return await self.connection.resources.resolve(name, api_version)
 
     def forget_resources(self) -> None:
-        """Discover resources again: a CRD may have changed the scope or names of a kind."""
+        """Invalidate the discovery cache: a CRD may have changed the scope or names of a kind."""
         self.connection.resources.forget()
 
     async def read(self, path: str, query: dict[str, str]) -> bytes:

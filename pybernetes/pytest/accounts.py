@@ -29,7 +29,7 @@ async def of_service_account(
 ) -> Path:
     """Return a kubeconfig that authenticates as a ServiceAccount, in its namespace.
 
-    It has a client certificate if the cluster's CA directory (`authority`) is available, since that
+    It has a client certificate if the cluster's CA directory (`ca_dir`) is available, since that
     works for both REST and gRPC. Otherwise it has a token.
     """
     if authority is not None:
@@ -42,7 +42,7 @@ async def of_service_account(
 
 
 def _certified(authority: Path, directory: Path, name: str, namespace: str) -> Json:
-    from pybernetes.cluster.pki.issuer import issue, make_ca  # takes a while to load
+    from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
     files = issue(
         make_ca(authority),

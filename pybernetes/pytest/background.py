@@ -14,7 +14,7 @@ from pybernetes.transport.log import Nowhere, write_to
 T = TypeVar("T")
 
 CLOSE_S = 2.0
-"""The close timeout: uvloop would wait forever for what a crashed service left half open."""
+"""The close timeout: uvloop would wait forever for the open handles of a crashed service."""
 
 
 class Background:
@@ -31,7 +31,7 @@ class Background:
         try:
             return future.result()
         finally:
-            future.cancel()  # when we were interrupted
+            future.cancel()  # in case the caller was interrupted
 
     async def arun(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the thread without blocking the caller's event loop."""
@@ -39,12 +39,12 @@ class Background:
 
     def submit(self, work: Coroutine[Any, Any, T]) -> "Future[T]":
         """Start a coroutine on the thread."""
-        context = Context()  # what the test has in its own is not our business
+        context = Context()  # do not inherit the test's context variables
         context.run(write_to, Nowhere())
         return context.run(asyncio.run_coroutine_threadsafe, work, self._loop)
 
     def close(self) -> None:
-        """Stop the thread; everything that was submitted has ended."""
+        """Stop the thread. All submitted coroutines must have finished."""
         self.run(self._loop.shutdown_asyncgens())
         self.run(_shutdown_executor(self._loop))
         self._loop.call_soon_threadsafe(self._loop.stop)

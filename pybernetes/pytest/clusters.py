@@ -43,7 +43,7 @@ UP_TIMEOUT_S = 60
 SETTLE_S = 60.0
 """Longer than a pod may take to terminate."""
 EXPECTED = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
-"""Errors that tests provoke or cause; any other is shown with its full traceback."""
+"""Errors that tests cause, shown without internal frames; others keep their full traceback."""
 
 
 class Cluster:
@@ -60,13 +60,18 @@ class Cluster:
         end: Callable[[], Awaitable[None]] | None = None,
         container: str = "",
     ) -> None:
-        """`life` completes when the cluster has stopped for any reason; `end` stops it."""
+        """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
+
+        `life` completes when the cluster has stopped for any reason; `end` stops the cluster.
+        """
         self.kubeconfig = kubeconfig
         """The administrator's kubeconfig."""
         self.directory = directory
-        """A directory for the files of tests."""
+        """A scratch directory for generated kubeconfigs and failure artifacts."""
         self.spec = spec
-        """The locations of its services, data and logs; None for an existing cluster."""
+        """The cluster's ports, data and log directories; None if it does not run on this
+        machine.
+        """
         self.container = container
         """For a cluster in Docker, the name of its container."""
         self._background = background
@@ -78,31 +83,34 @@ class Cluster:
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
-        """Return a new namespace with the prefix `name`; a `with` block deletes it on exit."""
+        """Create a namespace whose name starts with `name`, and return a `Pyb` for it.
+
+        As a context manager, the result deletes the namespace on exit.
+        """
         from .namespace import Namespace
         from .pyb import Pyb
 
         return Pyb(Namespace(self, self.run(self._new_namespace(name))))
 
     async def _new_namespace(self, name: str) -> str:
-        """Make a namespace in which pods can be made at once; return its name."""
+        """Create a namespace and its default ServiceAccount; return the namespace's name."""
         from pybernetes.api.core_v1 import Namespace, ServiceAccount
 
         client = (await self.access()).client
         made = await client.create(Namespace, {"metadata": {"generateName": f"{name}-"}})
-        with suppress(AlreadyExists):  # its control loop was faster
+        with suppress(AlreadyExists):  # the ServiceAccount controller was faster
             await client.create(
                 ServiceAccount, {"metadata": {"name": "default"}}, made.metadata.name
             )
         return made.metadata.name
 
     def settle(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until no work is pending, like `Pyb.settle`."""
+        """Wait until the cluster has no pending work, like `Pyb.settle`."""
         __tracebackhide__ = True
         self.run(self.settled(timeout_s))
 
     async def settled(self, timeout_s: float) -> None:
-        """The coroutine behind `settle`; use it within `run` only."""
+        """The coroutine behind `settle`; await it only through `run` or `arun`."""
         from .settling import components_of, settle
 
         if self.container:
@@ -124,7 +132,7 @@ class Cluster:
         faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
-        """Freeze a process until `resume`, or until the end of a `with` block."""
+        """Freeze a process until `resume` is called, or until the end of a `with` block."""
         __tracebackhide__ = True
         spec = self._of_processes("pause")
         faults.wait_running(spec, name)
@@ -134,7 +142,7 @@ class Cluster:
         return block
 
     def resume(self, name: str) -> None:
-        """Let a paused process continue."""
+        """Resume a paused process."""
         __tracebackhide__ = True
         faults.resume(self._of_processes("resume"), name)
 
@@ -153,18 +161,21 @@ class Cluster:
         return None if self.spec is None else self.spec.pki
 
     async def access(self) -> Access:
-        """Return our connection; within `run` only."""
+        """Return the shared client connection; await it only through `run` or `arun`."""
         if self._access is None:
             self._access = await Access.open(self.kubeconfig, self._held)
         return self._access
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine and wait for it. Raises ClusterError if the cluster stops."""
+        """Run a coroutine on the client's thread and return its result.
+
+        Raises ClusterError if the cluster stops meanwhile.
+        """
         __tracebackhide__ = True
         try:
             return self._background.run(self._while_alive(work))
         except EXPECTED as error:
-            raise error.with_traceback(None) from None  # how we found out is not the test's concern
+            raise error.with_traceback(None) from None  # hide internal frames from the test
 
     async def arun(self, work: Coroutine[Any, Any, T]) -> T:
         """Like `run`, without blocking the caller's event loop."""
@@ -213,7 +224,11 @@ class Cluster:
 
 
 class Clusters:
-    """A cluster factory; `close` stops the clusters that are still running."""
+    """A cluster factory: the value of the `pyb_factory` fixture.
+
+    Call it for an in-process cluster, or use `in_processes` or `existing`. `close` stops the
+    clusters that are still running.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -311,7 +326,7 @@ class Clusters:
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         more = [] if keep else [f"--owner={os.getpid()}"]
         if not (data_dir / "cluster.json").exists():
-            more.append(f"--api-port={free_port()}")  # others may come up at the same time
+            more.append(f"--api-port={free_port()}")  # other clusters may start concurrently
             more += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
             more += [f"--images={images}", f"--context={CONTEXT}"]
             more.append(f"--rootless-network={rootless_network}")
@@ -323,14 +338,14 @@ class Clusters:
             await asyncio.to_thread(faults.run, "down", where)
 
         spec = load(data_dir)
-        assert spec is not None  # `up` has made it
+        assert spec is not None  # created by `up`
         stay = None if keep else end
         return self._keep(
             Cluster(spec.kubeconfig, self._directory, self._background, spec=spec, end=stay)
         )
 
     def existing(self, kubeconfig: Path) -> Cluster:
-        """Return the cluster that a kubeconfig names; it stays up."""
+        """Return the running cluster of a kubeconfig; closing the result does not stop it."""
         home = kubeconfig.parent
         if data_dirs.is_in_docker(home):
             from pybernetes.operations.in_docker import container
@@ -367,7 +382,7 @@ def _require_linux() -> None:
 
 
 def _forget(spec: ClusterSpec) -> None:
-    """Remove the data of a cluster that has ended well; its logs stay."""
+    """Remove the data of a cleanly stopped cluster, keeping its logs."""
     from pybernetes.services.nodeagent.images.folders import remove  # Linux only
 
     for each in spec.data_dir.iterdir():

@@ -21,7 +21,7 @@ OMITTED = frozenset({"events", "podmetrics"})
 
 
 def leave(pyb: "Pyb", directory: Path, told: str) -> str:
-    """Save the artifacts; return the text for the report, without what is already `told`."""
+    """Save the artifacts; return the report text, omitting events already in `error_text`."""
     try:
         files = pyb.cluster.run(_collect(pyb._of))
         directory.mkdir(parents=True, exist_ok=True)
@@ -37,7 +37,7 @@ def leave(pyb: "Pyb", directory: Path, told: str) -> str:
 
 
 async def _collect(namespace: "Namespace") -> dict[str, str]:
-    """Return the files' texts by their names."""
+    """Return the content of each artifact, by file name."""
     client = (await namespace.cluster.access()).client
     found: list[Json] = []
     for resource, verbs in await client.discover():

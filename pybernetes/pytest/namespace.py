@@ -30,7 +30,10 @@ CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
 class CommandError(AssertionError):
-    """A command exited with a non-zero code."""
+    """A command exited with a non-zero code.
+
+    The attributes `code`, `stdout` and `stderr` hold its exit code and output.
+    """
 
     def __init__(self, command: str, code: int, stdout: str, stderr: str) -> None:
         super().__init__(f"{command}: exit {code}\n{stdout}{stderr}".rstrip())
@@ -83,7 +86,9 @@ class Namespace:
     async def _note_stray(
         self, client: ObjectsClient, resource: Resource, name: str, namespace: str
     ) -> None:
-        """Remember an object that this test creates; wait if an earlier one is being deleted."""
+        """Record an object for cleanup, first waiting for a terminating predecessor to be
+        deleted.
+        """
         with suppress(errors.NotFound):
             metadata = (await client.get_raw(resource, name, namespace))["metadata"]
             if not metadata.get("deletionTimestamp"):
@@ -99,7 +104,7 @@ class Namespace:
         return _view(kind, await client.get_raw(resource, name, self._place(resource)))
 
     async def list(self, kind: Any, selector: str = "") -> Any:
-        """Return the objects whose labels match."""
+        """Return the objects that match a label selector."""
         resource, client = await self._find(kind)
         found = await client.list_raw(resource, self._place(resource), label_selector=selector)
         return [_view(kind, each) for each in found]
@@ -135,7 +140,7 @@ class Namespace:
         addresses = addresses_of(self.cluster.spec)
         try:
             found = await report.of_object(connection, addresses, resource, name, self.name)
-        except errors.NotFound:  # something else in the test's namespace may have to create it
+        except errors.NotFound:  # its creator, such as an operator, may be failing
             found = await report.of_cluster(connection, addresses, self.name)
         return "\n\n".join(report.blocks(found)) if found.findings else ""
 
@@ -148,7 +153,11 @@ class Namespace:
         await self.cluster.settled(timeout_s)
 
     async def logs(self, pod: str, *, container: str = "", previous: bool = False) -> str:
-        """Return a container's log so far."""
+        """Return the log of a pod's container.
+
+        `container` selects one of several containers. With `previous`, the log is that of the
+        container's previous instance.
+        """
         access = await self.cluster.access()
         query = {"container": container, "previous": str(previous).lower()}
         said = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
@@ -157,7 +166,11 @@ class Namespace:
     async def exec(
         self, pod: str, *command: str, container: str = "", stdin: str | None = None
     ) -> str:
-        """Run a command in a container; return its output. Raises CommandError."""
+        """Run a command in a pod's container and return its standard output.
+
+        `container` selects one of several containers, and `stdin` is sent to the command. Raises
+        CommandError if the command fails.
+        """
         access = await self.cluster.access()
         query = [("command", word) for word in command]
         query += [("stdout", "true"), ("stderr", "true"), ("container", container)]
@@ -174,9 +187,9 @@ class Namespace:
         return stdout
 
     async def kubectl(self, *arguments: str, stdin: str = "") -> str:
-        """Run kubectl in this namespace; return its output. Skips the test without kubectl.
+        """Run kubectl in this namespace and return its standard output.
 
-        Raises CommandError.
+        Skips the test if kubectl is not installed. Raises CommandError on a non-zero exit code.
         """
         if shutil.which("kubectl") is None:
             pytest.skip("kubectl is not on the PATH; the other methods of pyb do not need it")
@@ -214,7 +227,7 @@ class Namespace:
         endpoints = await self.wait("endpoints", service, is_ready, WAIT_S)
         container = self.cluster.container
         if self.cluster.spec is not None or container:
-            await self.cluster.settled(WAIT_S)  # the proxy knows them, too
+            await self.cluster.settled(WAIT_S)  # wait until the proxy has the endpoints
         host, number = spec["clusterIP"], ports[0]["port"]
         if container:
             return self._listeners.enter_context(in_docker.forwarding(container, host, number))
@@ -250,11 +263,11 @@ class Namespace:
         return accounts.in_namespace(self.cluster.kubeconfig, self.cluster.directory, self.name)
 
     async def close(self) -> None:
-        """Delete the namespace and what `apply` created elsewhere, without waiting."""
+        """Delete the namespace and the objects that `apply` created outside it, without waiting."""
         await asyncio.to_thread(self._listeners.close)
         resource, client = await self._find("namespaces")
         for each, name, namespace in (*reversed(self._strays), (resource, self.name, "")):
-            with suppress(errors.NotFound):  # the test has done it itself
+            with suppress(errors.NotFound):  # already deleted by the test
                 await client.delete_raw(each, name, namespace, propagation="Background")
 
     async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
@@ -267,7 +280,7 @@ class Namespace:
 
 
 def _view(kind: Any, tree: Json) -> Any:
-    """Return a tree as whoever names a type wants to see it."""
+    """Return the object as a dict if `kind` is a string, or else as that Struct."""
     return tree if isinstance(kind, str) else msgspec.json.decode(orjson.dumps(tree), type=kind)
 
 

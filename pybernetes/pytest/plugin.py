@@ -1,8 +1,8 @@
 """The pytest entry point: options, the marker, the fixtures and failure artifacts.
 
-Every run of pytest in an environment with pybernetes imports this, so it imports nothing else of
-ours until a fixture is used. It also keeps to the API that pytest 6.2 and pluggy 0.12 have: no
-stash, no new-style hook wrapper, and no annotation is evaluated.
+Every pytest run in an environment with pybernetes imports this module, so it imports no other
+Pybernetes module until a fixture is used. It also uses only the API of pytest 6.2 and pluggy 0.12:
+no stash, no new-style hook wrapper, and no annotation is evaluated.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _kept: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare our options."""
+    """Register the command-line options."""
     group = parser.getgroup("pybernetes", "Kubernetes clusters for tests (pybernetes)")
     group.addoption(
         "--pyb-keep",
@@ -65,21 +65,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Declare our marker."""
+    """Register the `pybernetes` marker."""
     config.addinivalue_line("markers", MARKER)
     _kept[config] = []
 
 
 @pytest.fixture(scope="session")
 def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
-    """Create more clusters, quickly; each stops with its `with` block or with the session."""
+    """A factory for additional clusters; each stops with its `with` block or with the session."""
     require_unix()
     from pybernetes.services.nodeagent.node import private_dirs
 
     from .clusters import Clusters
 
     directory = tmp_path_factory.mktemp("pybernetes")
-    private_dirs.register(directory)  # pods must not see the clusters that come later, either
+    private_dirs.register(directory)  # also hides clusters created later from pods
     clusters = Clusters(directory)
     yield clusters
     clusters.close()
@@ -118,7 +118,7 @@ def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
 
 
 def _shape(marker: pytest.Mark | None) -> dict[str, Any] | None:
-    """Return the cluster that a test wants for itself; None: it shares one."""
+    """Return the marker's arguments for a dedicated cluster, or None for the shared one."""
     if marker is None:
         return None
     given = dict(marker.kwargs)
@@ -160,7 +160,7 @@ def pytest_runtest_makereport(
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Tell the main process which clusters an xdist worker keeps."""
+    """Report an xdist worker's kept clusters to the main process."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
         output["pybernetes_kept"] = _kept[session.config]

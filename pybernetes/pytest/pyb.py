@@ -36,24 +36,24 @@ def _awaited(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], Await
 
 
 class _Common:
-    """What needs no waiting."""
+    """The properties shared by `Pyb` and `AsyncPyb`."""
 
     def __init__(self, of: Namespace) -> None:
         self._of = of
 
     @property
     def cluster(self) -> Cluster:
-        """The cluster in which the namespace is."""
+        """The cluster that contains the namespace."""
         return self._of.cluster
 
     @property
     def namespace(self) -> str:
-        """Its name."""
+        """The name of the namespace."""
         return self._of.name
 
     @property
     def kubeconfig(self) -> Path:
-        """The administrator's kubeconfig, in this namespace: for programs under test."""
+        """The path of an administrator kubeconfig that defaults to this namespace."""
         return self._of.kubeconfig
 
 
@@ -65,7 +65,7 @@ class AsyncPyb(_Common):
     @overload
     async def get(self, kind: str, name: str) -> Json: ...
     async def get(self, kind: Any, name: str) -> Any:
-        """As `Pyb.get`."""
+        """Return an object, like `Pyb.get`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._of.get(kind, name))
 
@@ -74,7 +74,7 @@ class AsyncPyb(_Common):
     @overload
     async def list(self, kind: str, selector: str = "") -> Sequence[Json]: ...
     async def list(self, kind: Any, selector: str = "") -> Any:
-        """As `Pyb.list`."""
+        """Return the objects of a kind, like `Pyb.list`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._of.list(kind, selector))
 
@@ -92,7 +92,7 @@ class AsyncPyb(_Common):
         self, kind: str, name: str, until: str | Callable[[Json], object], *, timeout_s: float = ...
     ) -> Json: ...
     async def wait(self, kind: Any, name: str, until: Any, *, timeout_s: float = WAIT_S) -> Any:
-        """As `Pyb.wait`."""
+        """Wait until an object meets a condition and return it, like `Pyb.wait`."""
         __tracebackhide__ = True
         return await self.cluster.arun(self._of.wait(kind, name, until, timeout_s))
 

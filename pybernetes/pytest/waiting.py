@@ -30,7 +30,7 @@ def test_of(until: str) -> Test:
 
 
 def _has(found: Json, name: str, status: str) -> bool:
-    """Say whether a condition has a status, and was judged after the last change of the spec."""
+    """Return whether a condition has the status and reflects the current generation."""
     told = found.get("status", {})
     for condition in told.get("conditions", ()):
         if condition["type"].lower() == name.lower():
@@ -51,7 +51,7 @@ async def wait(
     timeout_s: float,
     diagnose: Callable[[], Awaitable[str]] | None = None,
 ) -> Json:
-    """Return the object once it passes the test; for a deleted one, its final state.
+    """Return the object once the predicate holds; for a deleted object, its final state.
 
     Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
     """
@@ -80,7 +80,7 @@ async def wait(
                             if test(last):
                                 return event.object
                 except errors.Gone:
-                    pass  # list again
+                    pass  # relist
     except TimeoutError:
         pass
     async with asyncio.TaskGroup() as tasks:
@@ -97,7 +97,7 @@ async def wait(
 
 
 async def _bounded(text: Awaitable[str], otherwise: str) -> str:
-    """Return a part of the message, or why there is none: nothing may hide the timeout."""
+    """Return a message part, or the reason it is missing; errors must not hide the timeout."""
     try:
         async with asyncio.timeout(EXPLAIN_S):
             return await text

@@ -1,4 +1,4 @@
-"""What clients do to a store in its benchmark: each function measures one thing on one store."""
+"""Client workloads for bench_store.py; each function takes one measurement on one store."""
 
 import asyncio
 import os
@@ -41,7 +41,7 @@ TICKS_S = 1 / os.sysconf("SC_CLK_TCK")
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """One store, as a client and as the operating system see it."""
+    """A store cluster: its client addresses and its processes."""
 
     name: str
     addresses: list[str]
@@ -51,13 +51,13 @@ class Servers:
     pid: Callable[[], int]
 
     def cpu_s(self) -> float:
-        """Return the processor time that all members have used."""
+        """Return the total CPU time of all members."""
         return sum(map(_cpu_s, self.pids))
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """What one phase gave."""
+    """The result of one measurement."""
 
     rate: float
     p50_ms: float
@@ -92,7 +92,7 @@ def _channels(stack: AsyncExitStack, servers: Servers, count: int) -> list[Chann
 
 
 async def wait_serving(addresses: list[str]) -> None:
-    """Wait until every member answers a linearizable read."""
+    """Wait until every member serves a linearizable read."""
     for address in addresses:
         channel = Channel(address)
         read = pb_grpc.KVStub(channel).Range
@@ -103,7 +103,7 @@ async def wait_serving(addresses: list[str]) -> None:
 async def _phase(
     stubs: list[pb_grpc.KVStub], operation: Operation, clients: int, until: Callable[[], bool]
 ) -> list[float]:
-    """Let some clients call as fast as they can, each one call at a time."""
+    """Run closed-loop clients until `until` holds; return the latency of each call."""
     latencies: list[float] = []
 
     async def client(id: int) -> None:
@@ -146,7 +146,7 @@ async def _leads(address: str) -> bool:
 async def _throughput(
     servers: Servers, operation: Operation, clients: int, quick: bool, *, at_leader: bool = True
 ) -> Figure:
-    """The first client's member is chosen by its role: who wins the election must not matter."""
+    """Measure an operation. Members are ordered by role, so the election result cannot matter."""
     leads = {address: await _leads(address) for address in servers.addresses}
     servers = replace(servers, addresses=sorted(leads, key=leads.__getitem__, reverse=at_leader))
     async with AsyncExitStack() as stack:
@@ -184,27 +184,27 @@ def _serializable(kv: pb_grpc.KVStub, client: int, number: int) -> Awaitable[obj
 
 
 async def puts(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Write one key after the other."""
+    """Measure puts."""
     return await _throughput(servers, _put, clients, quick)
 
 
 async def forwarded_puts(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Write through a follower."""
+    """Measure puts sent to a follower."""
     return await _throughput(servers, _put, clients, quick, at_leader=False)
 
 
 async def txns(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Compare and write."""
+    """Measure compare-and-put transactions."""
     return await _throughput(servers, _txn, clients, quick)
 
 
 async def ranges(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Read what is committed."""
+    """Measure linearizable reads."""
     return await _throughput(servers, _range, clients, quick)
 
 
 async def serializable_ranges(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Read what this member has."""
+    """Measure serializable reads."""
     return await _throughput(servers, _serializable, clients, quick)
 
 
@@ -225,7 +225,7 @@ async def _fill(servers: Servers, prefix: bytes, keys: int, clients: int) -> Non
 
 
 async def lists(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Read 10,000 keys of 2.5 KB at once, without decoding them: that costs the client most."""
+    """Measure ranges of 10,000 keys of 2.5 KB; decoding is skipped, as it would dominate."""
     await _fill(servers, b"list/", LISTED, 64)
     async with AsyncExitStack() as stack:
         (channel,) = _channels(stack, servers, 1)
@@ -242,10 +242,10 @@ async def lists(servers: Servers, clients: int, quick: bool) -> Figure:
 
 
 class _Watchers(asyncio.Protocol):
-    """Many watch streams on one connection, read with as little work as there can be.
+    """Many watch streams on one connection, read with minimal overhead.
 
-    A usual client takes longer to take an event in than the store to send it, and with a
-    thousand of them on the same machine would measure itself.
+    A normal client takes longer to receive an event than the store takes to send it, so a thousand
+    of them on the same machine would measure the client.
     """
 
     def __init__(self, key: bytes, streams: int, seen: Callable[[bytes], None]) -> None:
@@ -281,7 +281,7 @@ class _Watchers(asyncio.Protocol):
 
 
 async def watches(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Let many watchers see each of some writes: from the moment it is sent to each delivery."""
+    """Measure the latency from sending a put to its delivery to each of many watchers."""
     latencies: list[float] = []
     sent: dict[bytes, float] = {}
     round_over = asyncio.Event()
@@ -316,7 +316,7 @@ async def watches(servers: Servers, clients: int, quick: bool) -> Figure:
 
 
 async def memory(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Store 100,000 keys of 2.5 KB; the rate is that of the writes."""
+    """Measure memory use with 100,000 keys of 2.5 KB; the rate is that of the puts."""
     keys = 10_000 if quick else 100_000
     before, cpu_s = time.perf_counter(), servers.cpu_s()
     await _fill(servers, b"memory/", keys, clients)
@@ -328,7 +328,7 @@ async def memory(servers: Servers, clients: int, quick: bool) -> Figure:
 
 
 async def restart(servers: Servers, clients: int, quick: bool) -> Figure:
-    """Kill a store that holds a gigabyte, and wait until it answers again."""
+    """Kill a store with 1 GB of data and measure the time until it serves again."""
     await _fill(servers, b"restart/", 40_000 if quick else 400_000, clients)
     servers.kill()
     before = time.perf_counter()
@@ -339,13 +339,13 @@ async def restart(servers: Servers, clients: int, quick: bool) -> Figure:
 
 
 async def snapshot(servers: Servers) -> dict[str, Figure]:
-    """Write beside a snapshot of a gigabyte, and before it."""
+    """Measure puts before and during a 1 GB snapshot."""
     await _fill(servers, b"snapshot/", 400_000, 64)
     async with AsyncExitStack() as stack:
         channels = _channels(stack, servers, CHANNELS)
         stubs = [pb_grpc.KVStub(channel) for channel in channels]
         maintenance = pb_grpc.MaintenanceStub(channels[0])
-        await maintenance.Defragment(pb.DefragmentRequest(), timeout=SNAPSHOT_S)  # the fill's own
+        await maintenance.Defragment(pb.DefragmentRequest(), timeout=SNAPSHOT_S)  # after the fill
         figures = {}
         phases: dict[str, Callable[[], Awaitable[object]]] = {
             "no snapshot": lambda: asyncio.sleep(10),

@@ -1,4 +1,4 @@
-"""Pods come and go while their agent is killed: nothing of them stays, and nobody else notices."""
+"""Pod churn while the node agent is killed leaks nothing and does not disturb other pods."""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A few runs against our store, and one against etcd: the suite itself must be right.
+"""Fault injection runs against the store, and one against etcd to validate the suite.
 
 For long runs: `python -m pybernetes.testing.robustness --seeds 1-200`.
 """
@@ -18,7 +18,7 @@ from pybernetes.testing.robustness.wires import Wires, WiresUnavailable
 SECONDS = 6.0
 
 ANSWERS = 10
-"""Fewer say nothing of a store; a lone member that is killed again and again gives few more."""
+"""The minimum for a meaningful run; a single member that is killed repeatedly serves few more."""
 
 pytestmark = [
     pytest.mark.slow,
@@ -28,7 +28,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def possible() -> tuple[str, ...]:
-    """Return the kinds of faults that this machine and user can make."""
+    """Return the fault kinds that this machine and user can inject."""
     if os.geteuid() != 0:
         return tuple(kind for kind in FAULTS if kind not in NETWORK | DISK | CLOCK)
     try:
@@ -60,7 +60,7 @@ async def test_our_store_keeps_every_promise(
 
 @pytest.mark.timeout(150)
 async def test_a_single_member_keeps_every_promise(tmp_path: Path) -> None:
-    seconds = 2 * SECONDS  # it is down for most of them where processes start slowly
+    seconds = 2 * SECONDS  # where processes start slowly, it is down most of the time
     await judge(Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path)
 
 

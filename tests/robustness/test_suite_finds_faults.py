@@ -1,4 +1,4 @@
-"""Our store, made worse on purpose: the suite must notice."""
+"""The robustness suite detects bugs that are deliberately injected into the store."""
 
 import re
 from pathlib import Path
@@ -14,7 +14,7 @@ pytestmark = [
 ]
 
 SEEDS = 8
-"""Runs in which it must be found; one nearly always is enough."""
+"""The maximum number of runs; one is nearly always enough."""
 
 READS_WITHOUT_ASKING = """
 import asyncio

@@ -1,7 +1,7 @@
-"""Clusters of the store live through what their seeds bring, and nothing is ever wrong.
+"""Deterministic simulation of store clusters under seeded faults.
 
-`PYBERNETES_SEEDS=1000-2000 pytest tests/simulation` tries others; the order of a failure's story
-is the order of what happened.
+`PYBERNETES_SEEDS=1000-2000 pytest tests/simulation` runs other seeds. A failure's trace is in
+chronological order.
 """
 
 import os

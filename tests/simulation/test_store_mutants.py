@@ -1,6 +1,6 @@
-"""The simulation finds what it is there to find: each known fault, put in on purpose, is noticed.
+"""Mutation tests: the simulation detects each deliberately injected bug.
 
-The faults are those of pysyncobj, and those that a careless hand could bring in.
+The bugs are those of pysyncobj and likely regressions.
 """
 
 import gc
@@ -25,7 +25,7 @@ FOUND_BY = {
     "renames_a_snapshot_before_it_is_durable": 1,
     "lets_leases_end_by_another_clock": 3,
 }
-"""Seeds that bring a rare fault to light: they come first, the others when that has changed."""
+"""Seeds known to expose a rare bug. They run first; the other seeds are a fallback."""
 
 Patch = pytest.MonkeyPatch
 Mutant = Callable[[Patch], None]
@@ -102,7 +102,7 @@ def votes_twice(patch: Patch) -> None:
 
     original = Engine._on_request_vote
     patch.setattr(Engine, "_on_request_vote", on_request_vote)
-    patch.setattr(library, "ELECTION_S", (0.5, 0.51))  # so that several stand in one term
+    patch.setattr(library, "ELECTION_S", (0.5, 0.51))  # so that several candidates run in one term
 
 
 def reads_before_it_knows_what_is_committed(patch: Patch) -> None:
@@ -167,10 +167,10 @@ def fails(seed: int) -> bool:
         causes: Any = failure.__cause__
         print(f"seed {seed}: {causes!r}")
         if causes.subgroup((Violation, snapshots.BrokenSnapshot)) is None:
-            raise  # a mistake in this file
+            raise  # a bug in this file
         return True
     finally:
-        gc.collect()  # a run that fails leaves connections open: here, not in another test
+        gc.collect()  # collect a failed run's open connections here, not in another test
     return False
 
 
