@@ -33,19 +33,19 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     outputs = dict(generate(ROOT / "protos"))
     stale = [path for path, content in outputs.items() if read(ROOT / path) != content]
-    known = {ROOT / path for path in outputs}
+    generated = {ROOT / path for path in outputs}
     existing = [*ROOT.glob("pybernetes/api/*.py"), *ROOT.glob(f"protos/kube/*/*{SUFFIX}")]
-    left_over = [path for path in existing if path not in known]
+    obsolete = [path for path in existing if path not in generated]
     if options.check:
-        for path in [*stale, *(path.relative_to(ROOT) for path in left_over)]:
+        for path in [*stale, *(path.relative_to(ROOT) for path in obsolete)]:
             print(f"stale: {path}")
-        return 1 if stale or left_over else 0
+        return 1 if stale or obsolete else 0
     for path in stale:
         target = ROOT / path
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_bytes(outputs[path])
         print(f"wrote {path}")
-    for path in left_over:
+    for path in obsolete:
         path.unlink()
         print(f"removed {path.relative_to(ROOT)}")
     return 0
@@ -91,7 +91,7 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
     found = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
     for file in found.file:
         commented = [x for x in file.source_code_info.location if x.leading_comments]
-        kept = [
+        locations = [
             descriptor_pb2.SourceCodeInfo.Location(
                 path=location.path, leading_comments=location.leading_comments
             )
@@ -99,7 +99,7 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
             if file.package.startswith("kube.") and location.path
         ]
         del file.source_code_info.location[:]
-        file.source_code_info.location.extend(kept)
+        file.source_code_info.location.extend(locations)
     return found.SerializeToString(deterministic=True)
 
 

@@ -172,15 +172,15 @@ class Module:
 
 def in_order(types: list[Type]) -> Iterator[Type]:
     """Yield the types in dependency order within their package."""
-    done: set[str] = set()
-    own = {type_.name for type_ in types}
+    visited: set[str] = set()
+    local_names = {type_.name for type_ in types}
 
     def visit(type_: Type) -> Iterator[Type]:
-        if type_.name in done:
+        if type_.name in visited:
             return
-        done.add(type_.name)
+        visited.add(type_.name)
         for field in type_.fields.values():
-            if field.type is not None and field.type.name in own:
+            if field.type is not None and field.type.name in local_names:
                 yield from visit(field.type)
         yield type_
 

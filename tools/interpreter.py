@@ -18,7 +18,7 @@ from typing import Any
 ROOT = Path(__file__).parents[1]
 DESCRIBE = ROOT / "tests" / "support" / "interpreter.py"
 NAME = re.compile(r"python3(\.\d+)?")
-ANSWER_S = 30.0
+PROBE_TIMEOUT_S = 30.0
 
 
 def main() -> int:
@@ -43,10 +43,10 @@ def oldest_version() -> list[int]:
 
 def best(found: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the best interpreter: optimised if possible, then with the first one's version."""
-    chosen, chosen_rank, usual = None, (0, 0), None
+    chosen, chosen_rank, default_version = None, (0, 0), None
     for each in found:
-        usual = usual or each["version"]
-        rank = (1 + each["is_optimised"], each["version"] == usual)
+        default_version = default_version or each["version"]
+        rank = (1 + each["is_optimised"], each["version"] == default_version)
         if rank > chosen_rank:
             chosen, chosen_rank = each, rank
         if rank == (2, True):
@@ -59,23 +59,25 @@ def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
     found: dict[str, str] = {}
     for directory in filter(os.path.isdir, path.split(os.pathsep)):
         for name in filter(NAME.fullmatch, sorted(os.listdir(directory))):
-            place = os.path.join(directory, name)
-            found.setdefault(os.path.realpath(place), place)
-    for place in sorted(found.values(), key=lambda place: not place.endswith("python3")):
-        about = asked(place)
-        if about is not None and about["version"] >= oldest and about["makes_environments"]:
-            yield about
+            executable = os.path.join(directory, name)
+            found.setdefault(os.path.realpath(executable), executable)
+    for executable in sorted(
+        found.values(), key=lambda executable: not executable.endswith("python3")
+    ):
+        info = probe(executable)
+        if info is not None and info["version"] >= oldest and info["makes_environments"]:
+            yield info
 
 
-def asked(place: str) -> dict[str, Any] | None:
+def probe(executable: str) -> dict[str, Any] | None:
     """Return an interpreter's description, or None if it fails to run."""
-    command = [place, str(DESCRIBE)]
+    command = [executable, str(DESCRIBE)]
     try:
-        answer = subprocess.run(command, capture_output=True, timeout=ANSWER_S, check=True)
-        about: dict[str, Any] = json.loads(answer.stdout)
+        result = subprocess.run(command, capture_output=True, timeout=PROBE_TIMEOUT_S, check=True)
+        info: dict[str, Any] = json.loads(result.stdout)
     except (OSError, ValueError, subprocess.SubprocessError):
         return None
-    return about
+    return info
 
 
 if __name__ == "__main__":

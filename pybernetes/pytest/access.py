@@ -19,7 +19,7 @@ STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class ExecResult:
     """The result of a command that has run in a container."""
 
     stdout: bytes
@@ -55,17 +55,17 @@ class Access:
 
     async def execute(
         self, path: str, query: Sequence[tuple[str, str]], stdin: bytes | None
-    ) -> Finished:
+    ) -> ExecResult:
         """Run a command in a container until it exits. Raises ApiError when it cannot start."""
         import aiohttp
 
-        said = {STDOUT: b"", STDERR: b"", STATUS: b""}
+        output = {STDOUT: b"", STDERR: b"", STATUS: b""}
         async with self.connection.rest.websocket(path, query, EXEC_PROTOCOL) as stream:
             if stdin is not None:
                 await stream.send_bytes(bytes([STDIN]) + stdin)
                 await stream.send_bytes(bytes([CLOSE, STDIN]))
             async for message in stream:
                 if message.type is aiohttp.WSMsgType.BINARY and message.data:
-                    said[message.data[0]] += message.data[1:]
-        status = orjson.loads(said[STATUS] or b'{"status": "Failure", "message": "cut off"}')
-        return Finished(said[STDOUT], said[STDERR], status)
+                    output[message.data[0]] += message.data[1:]
+        status = orjson.loads(output[STATUS] or b'{"status": "Failure", "message": "cut off"}')
+        return ExecResult(output[STDOUT], output[STDERR], status)

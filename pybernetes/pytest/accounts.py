@@ -16,7 +16,7 @@ _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=T
 
 def in_namespace(kubeconfig: Path, directory: Path, namespace: str) -> Path:
     """Return a copy of a kubeconfig with another current namespace."""
-    return _derived(kubeconfig, directory / f"{namespace}.kubeconfig", namespace, None)
+    return _derive_kubeconfig(kubeconfig, directory / f"{namespace}.kubeconfig", namespace, None)
 
 
 async def of_service_account(
@@ -33,19 +33,23 @@ async def of_service_account(
     works for both REST and gRPC. Otherwise it has a token.
     """
     if authority is not None:
-        user = _certified(authority, directory, name, namespace)
+        user = _certificate_user(authority, directory, name, namespace)
     else:
-        asked = {"spec": {"expirationSeconds": TOKEN_S}}
-        told = await client.create_raw(_ACCOUNTS, asked, namespace, subresource="token", name=name)
-        user = {"token": told["status"]["token"]}
-    return _derived(kubeconfig, directory / f"{namespace}.{name}.kubeconfig", namespace, user)
+        request = {"spec": {"expirationSeconds": TOKEN_S}}
+        response = await client.create_raw(
+            _ACCOUNTS, request, namespace, subresource="token", name=name
+        )
+        user = {"token": response["status"]["token"]}
+    return _derive_kubeconfig(
+        kubeconfig, directory / f"{namespace}.{name}.kubeconfig", namespace, user
+    )
 
 
-def _certified(authority: Path, directory: Path, name: str, namespace: str) -> Json:
+def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) -> Json:
     from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
     files = issue(
-        make_ca(authority),
+        make_ca(ca_dir),
         user_of(namespace, name),
         groups_of(namespace),
         (),
@@ -55,7 +59,7 @@ def _certified(authority: Path, directory: Path, name: str, namespace: str) -> J
     return {"client-certificate": str(files.cert), "client-key": str(files.key)}
 
 
-def _derived(kubeconfig: Path, path: Path, namespace: str, user: Json | None) -> Path:
+def _derive_kubeconfig(kubeconfig: Path, path: Path, namespace: str, user: Json | None) -> Path:
     if path.exists():
         return path
     tree: Any = yaml_text.read(kubeconfig, strict=False)

@@ -97,12 +97,12 @@ class Cluster:
         from pybernetes.api.core_v1 import Namespace, ServiceAccount
 
         client = (await self.access()).client
-        made = await client.create(Namespace, {"metadata": {"generateName": f"{name}-"}})
+        namespace = await client.create(Namespace, {"metadata": {"generateName": f"{name}-"}})
         with suppress(AlreadyExists):  # the ServiceAccount controller was faster
             await client.create(
-                ServiceAccount, {"metadata": {"name": "default"}}, made.metadata.name
+                ServiceAccount, {"metadata": {"name": "default"}}, namespace.metadata.name
             )
-        return made.metadata.name
+        return namespace.metadata.name
 
     def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
@@ -127,14 +127,14 @@ class Cluster:
         The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
         """
         __tracebackhide__ = True
-        spec = self._of_processes("kill")
+        spec = self._process_spec("kill")
         faults.wait_running(spec, name)
         faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
         """Freeze a process until `resume` is called, or until the end of a `with` block."""
         __tracebackhide__ = True
-        spec = self._of_processes("pause")
+        spec = self._process_spec("pause")
         faults.wait_running(spec, name)
         faults.pause(spec, name)
         block = ExitStack()
@@ -144,9 +144,9 @@ class Cluster:
     def resume(self, name: str) -> None:
         """Resume a paused process."""
         __tracebackhide__ = True
-        faults.resume(self._of_processes("resume"), name)
+        faults.resume(self._process_spec("resume"), name)
 
-    def _of_processes(self, verb: str) -> ClusterSpec:
+    def _process_spec(self, verb: str) -> ClusterSpec:
         __tracebackhide__ = True
         if self.spec is None or self._life is not None:
             raise ValueError(
@@ -233,7 +233,7 @@ class Clusters:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._background = Background()
-        self._up: list[Cluster] = []
+        self._clusters: list[Cluster] = []
         self._numbers = count(1)
 
     def __call__(
@@ -260,32 +260,36 @@ class Clusters:
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
         if runtime not in RUNTIMES:
-            known = ", ".join(f'"{each}"' for each in RUNTIMES)
-            raise ValueError(f'runtime: Unsupported value: "{runtime}": supported values: {known}')
+            supported = ", ".join(f'"{each}"' for each in RUNTIMES)
+            raise ValueError(
+                f'runtime: Unsupported value: "{runtime}": supported values: {supported}'
+            )
         if images not in IMAGES:
-            known = ", ".join(f'"{each}"' for each in IMAGES)
-            raise ValueError(f'images: Unsupported value: "{images}": supported values: {known}')
-        chosen = controllers if isinstance(controllers, str) else ",".join(controllers)
-        shape = ClusterSpec(
+            supported = ", ".join(f'"{each}"' for each in IMAGES)
+            raise ValueError(
+                f'images: Unsupported value: "{images}": supported values: {supported}'
+            )
+        selection = controllers if isinstance(controllers, str) else ",".join(controllers)
+        requested = ClusterSpec(
             self._next_directory(),
             nodes=nodes,
-            controllers=chosen,
+            controllers=selection,
             runtime=runtime,
             images=images,
             scheduler_config=str(scheduler_config or ""),
             simulated_nodes=simulated_nodes,
             simulated_config=str(simulated_config or ""),
         )
-        return self._keep(self._background.run(self._begin(shape)))
+        return self._track(self._background.run(self._start(requested)))
 
-    async def _begin(self, shape: ClusterSpec) -> Cluster:
+    async def _start(self, requested: ClusterSpec) -> Cluster:
         from pybernetes.cluster.in_process import running  # Linux only
 
         up: asyncio.Future[ClusterSpec] = asyncio.get_running_loop().create_future()
         stop = asyncio.Event()
 
         async def live() -> None:
-            async with running(shape, self._directory / "keys") as spec:
+            async with running(requested, self._directory / "keys") as spec:
                 up.set_result(spec)
                 await stop.wait()
 
@@ -297,7 +301,7 @@ class Clusters:
         async def end() -> None:
             stop.set()
             await life
-            await asyncio.to_thread(_forget, spec)
+            await asyncio.to_thread(_remove_data, spec)
 
         spec = up.result()
         return Cluster(
@@ -323,25 +327,25 @@ class Clusters:
         """
         _require_linux()
         data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
-        where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
-        more = [] if keep else [f"--owner={os.getpid()}"]
+        target = f"--name={keep}" if keep else f"--data-dir={data_dir}"
+        flags = [] if keep else [f"--owner={os.getpid()}"]
         if not (data_dir / "cluster.json").exists():
-            more.append(f"--api-port={free_port()}")  # other clusters may start concurrently
-            more += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
-            more += [f"--images={images}", f"--context={CONTEXT}"]
-            more.append(f"--rootless-network={rootless_network}")
+            flags.append(f"--api-port={free_port()}")  # other clusters may start concurrently
+            flags += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
+            flags += [f"--images={images}", f"--context={CONTEXT}"]
+            flags.append(f"--rootless-network={rootless_network}")
             if simulated_nodes is not None:
-                more.append(f"--simulated-nodes={simulated_nodes}")
-        faults.run("up", where, f"--timeout={UP_TIMEOUT_S}", *more)
+                flags.append(f"--simulated-nodes={simulated_nodes}")
+        faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags)
 
         async def end() -> None:
-            await asyncio.to_thread(faults.run, "down", where)
+            await asyncio.to_thread(faults.run, "down", target)
 
         spec = load(data_dir)
         assert spec is not None  # created by `up`
-        stay = None if keep else end
-        return self._keep(
-            Cluster(spec.kubeconfig, self._directory, self._background, spec=spec, end=stay)
+        on_close = None if keep else end
+        return self._track(
+            Cluster(spec.kubeconfig, self._directory, self._background, spec=spec, end=on_close)
         )
 
     def existing(self, kubeconfig: Path) -> Cluster:
@@ -351,24 +355,24 @@ class Clusters:
             from pybernetes.operations.in_docker import container
 
             name = container.of(home).name
-            return self._keep(
+            return self._track(
                 Cluster(kubeconfig, self._directory, self._background, container=name)
             )
         spec = load(home) if (home / "cluster.json").exists() else None
-        return self._keep(Cluster(kubeconfig, self._directory, self._background, spec=spec))
+        return self._track(Cluster(kubeconfig, self._directory, self._background, spec=spec))
 
     def close(self) -> None:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
-        with ExitStack() as everything:
-            everything.callback(self._background.close)
-            for cluster in self._up:
-                everything.callback(cluster.close)
+        with ExitStack() as stack:
+            stack.callback(self._background.close)
+            for cluster in self._clusters:
+                stack.callback(cluster.close)
 
     def _next_directory(self) -> Path:
         return self._directory / f"cluster-{next(self._numbers)}"
 
-    def _keep(self, cluster: Cluster) -> Cluster:
-        self._up = [*(each for each in self._up if not each.is_closed), cluster]
+    def _track(self, cluster: Cluster) -> Cluster:
+        self._clusters = [*(each for each in self._clusters if not each.is_closed), cluster]
         return cluster
 
 
@@ -381,7 +385,7 @@ def _require_linux() -> None:
         )
 
 
-def _forget(spec: ClusterSpec) -> None:
+def _remove_data(spec: ClusterSpec) -> None:
     """Remove the data of a cleanly stopped cluster, keeping its logs."""
     from pybernetes.services.nodeagent.images.folders import remove  # Linux only
 

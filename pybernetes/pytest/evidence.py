@@ -20,10 +20,10 @@ EVENTS = "events.txt"
 OMITTED = frozenset({"events", "podmetrics"})
 
 
-def leave(pyb: "Pyb", directory: Path, told: str) -> str:
+def save(pyb: "Pyb", directory: Path, told: str) -> str:
     """Save the artifacts; return the report text, omitting events already in `error_text`."""
     try:
-        files = pyb.cluster.run(_collect(pyb._of))
+        files = pyb.cluster.run(_collect(pyb._operations))
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():
             (directory / name).write_text(text)

@@ -25,7 +25,7 @@ from .manifests import Manifest, objects
 
 WAIT_S = 30.0
 KUBECTL_S = 120.0
-PORTS_OF_ROOT = 1024
+FIRST_UNPRIVILEGED_PORT = 1024
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
@@ -46,7 +46,7 @@ class Namespace:
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster = cluster
         self.name = name
-        self._strays: list[tuple[Resource, str, str]] = []
+        self._external_objects: list[tuple[Resource, str, str]] = []
         self._listeners = ExitStack()
 
     async def apply(self, *manifests: Manifest) -> Sequence[Json]:
@@ -63,27 +63,27 @@ class Namespace:
             for tree in objects(manifest):
                 resource = await access.resource(tree["kind"], tree["apiVersion"])
                 metadata = tree.get("metadata") or {}
-                namespace = self._place(resource, metadata.get("namespace", ""))
+                namespace = self._namespace_for(resource, metadata.get("namespace", ""))
                 name = metadata.get("name", "")
                 if not name:
                     stored.append(await access.client.create_raw(resource, tree, namespace))
                     continue
                 if namespace != self.name:
-                    await self._note_stray(access.client, resource, name, namespace)
+                    await self._track_external(access.client, resource, name, namespace)
                 stored.append(
                     await access.client.patch_raw(
                         resource, name, tree, namespace, patch_type=PatchType.APPLY
                     )
                 )
                 if (resource.group, resource.plural) == CRDS:
-                    established = waiting.test_of("Established")
+                    established = waiting.predicate_for("Established")
                     await waiting.wait(
                         access.client, resource, name, "", established, "Established", WAIT_S
                     )
                     access.forget_resources()
         return stored
 
-    async def _note_stray(
+    async def _track_external(
         self, client: ObjectsClient, resource: Resource, name: str, namespace: str
     ) -> None:
         """Record an object for cleanup, first waiting for a terminating predecessor to be
@@ -93,32 +93,36 @@ class Namespace:
             metadata = (await client.get_raw(resource, name, namespace))["metadata"]
             if not metadata.get("deletionTimestamp"):
                 return
-            gone = waiting.test_of("delete")
-            why = "deleted (an earlier test left it; do finalizers block it?)"
-            await waiting.wait(client, resource, name, namespace, gone, why, WAIT_S)
-        self._strays.append((resource, name, namespace))
+            is_deleted = waiting.predicate_for("delete")
+            description = "deleted (an earlier test left it; do finalizers block it?)"
+            await waiting.wait(client, resource, name, namespace, is_deleted, description, WAIT_S)
+        self._external_objects.append((resource, name, namespace))
 
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound."""
         resource, client = await self._find(kind)
-        return _view(kind, await client.get_raw(resource, name, self._place(resource)))
+        return _view(kind, await client.get_raw(resource, name, self._namespace_for(resource)))
 
     async def list(self, kind: Any, selector: str = "") -> Any:
         """Return the objects that match a label selector."""
         resource, client = await self._find(kind)
-        found = await client.list_raw(resource, self._place(resource), label_selector=selector)
+        found = await client.list_raw(
+            resource, self._namespace_for(resource), label_selector=selector
+        )
         return [_view(kind, each) for each in found]
 
     async def delete(self, kind: type | str, name: str) -> None:
         """Delete an object; its dependents are deleted in the background. Raises NotFound."""
         resource, client = await self._find(kind)
-        await client.delete_raw(resource, name, self._place(resource), propagation="Background")
+        await client.delete_raw(
+            resource, name, self._namespace_for(resource), propagation="Background"
+        )
 
     async def wait(self, kind: Any, name: str, until: Any, timeout_s: float) -> Any:
         """Wait until an object meets a condition, and return it. Raises AssertionError."""
         resource, client = await self._find(kind)
         if isinstance(until, str):
-            test, described = waiting.test_of(until), until.removeprefix("condition=")
+            test, described = waiting.predicate_for(until), until.removeprefix("condition=")
         else:
             described = "in the expected state"
 
@@ -127,7 +131,14 @@ class Namespace:
 
         diagnose = partial(self._diagnose, resource, name)
         found = await waiting.wait(
-            client, resource, name, self._place(resource), test, described, timeout_s, diagnose
+            client,
+            resource,
+            name,
+            self._namespace_for(resource),
+            test,
+            described,
+            timeout_s,
+            diagnose,
         )
         return _view(kind, found)
 
@@ -160,8 +171,8 @@ class Namespace:
         """
         access = await self.cluster.access()
         query = {"container": container, "previous": str(previous).lower()}
-        said = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
-        return said.decode(errors="replace")
+        body = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
+        return body.decode(errors="replace")
 
     async def exec(
         self, pod: str, *command: str, container: str = "", stdin: str | None = None
@@ -175,15 +186,15 @@ class Namespace:
         query = [("command", word) for word in command]
         query += [("stdout", "true"), ("stderr", "true"), ("container", container)]
         query += [("stdin", "true")] if stdin is not None else []
-        given = None if stdin is None else stdin.encode()
+        stdin_bytes = None if stdin is None else stdin.encode()
         path = f"/api/v1/namespaces/{self.name}/pods/{pod}/exec"
-        done = await access.execute(path, query, given)
-        stdout, stderr = (each.decode(errors="replace") for each in (done.stdout, done.stderr))
-        if done.status.get("status") != "Success":
-            causes = done.status.get("details", {}).get("causes", ())
+        result = await access.execute(path, query, stdin_bytes)
+        stdout, stderr = (each.decode(errors="replace") for each in (result.stdout, result.stderr))
+        if result.status.get("status") != "Success":
+            causes = result.status.get("details", {}).get("causes", ())
             codes = [int(each["message"]) for each in causes if each.get("reason") == "ExitCode"]
-            said = stderr or str(done.status.get("message"))
-            raise CommandError(" ".join(command), codes[0] if codes else -1, stdout, said)
+            message = stderr or str(result.status.get("message"))
+            raise CommandError(" ".join(command), codes[0] if codes else -1, stdout, message)
         return stdout
 
     async def kubectl(self, *arguments: str, stdin: str = "") -> str:
@@ -193,7 +204,7 @@ class Namespace:
         """
         if shutil.which("kubectl") is None:
             pytest.skip("kubectl is not on the PATH; the other methods of pyb do not need it")
-        done = await asyncio.to_thread(
+        result = await asyncio.to_thread(
             subprocess.run,
             ("kubectl", *arguments),
             input=stdin,
@@ -203,10 +214,10 @@ class Namespace:
             timeout=KUBECTL_S,
             check=False,
         )
-        if done.returncode != 0:
+        if result.returncode != 0:
             command = " ".join(("kubectl", *arguments))
-            raise CommandError(command, done.returncode, done.stdout, done.stderr)
-        return done.stdout
+            raise CommandError(command, result.returncode, result.stdout, result.stderr)
+        return result.stdout
 
     async def address(self, service: str, port: str | int = "") -> str:
         """Return the `host:port` of a Service, once an endpoint is ready.
@@ -231,10 +242,14 @@ class Namespace:
         host, number = spec["clusterIP"], ports[0]["port"]
         if container:
             return self._listeners.enter_context(in_docker.forwarding(container, host, number))
-        shape = self.cluster.spec
-        if shape and shape.has_rootless_network and not rootless_network.failure(shape.run):
+        cluster_spec = self.cluster.spec
+        if (
+            cluster_spec
+            and cluster_spec.has_rootless_network
+            and not rootless_network.failure(cluster_spec.run)
+        ):
             return f"{host}:{rootless_network.port_on_host(number)}"
-        if number < PORTS_OF_ROOT and not await _listens(host, number):
+        if number < FIRST_UNPRIVILEGED_PORT and not await _is_listening(host, number):
             subset = next(each for each in endpoints["subsets"] if each.get("addresses"))
             name = ports[0].get("name")
             number = next(each["port"] for each in subset["ports"] if each.get("name") == name)
@@ -266,7 +281,7 @@ class Namespace:
         """Delete the namespace and the objects that `apply` created outside it, without waiting."""
         await asyncio.to_thread(self._listeners.close)
         resource, client = await self._find("namespaces")
-        for each, name, namespace in (*reversed(self._strays), (resource, self.name, "")):
+        for each, name, namespace in (*reversed(self._external_objects), (resource, self.name, "")):
             with suppress(errors.NotFound):  # already deleted by the test
                 await client.delete_raw(each, name, namespace, propagation="Background")
 
@@ -275,7 +290,7 @@ class Namespace:
         found = await access.resource(kind) if isinstance(kind, str) else kind.resource
         return found, access.client
 
-    def _place(self, resource: Resource, namespace: str = "") -> str:
+    def _namespace_for(self, resource: Resource, namespace: str = "") -> str:
         return (namespace or self.name) if resource.namespaced else ""
 
 
@@ -284,7 +299,7 @@ def _view(kind: Any, tree: Json) -> Any:
     return tree if isinstance(kind, str) else msgspec.json.decode(orjson.dumps(tree), type=kind)
 
 
-async def _listens(host: str, port: int) -> bool:
+async def _is_listening(host: str, port: int) -> bool:
     try:
         _, connection = await asyncio.open_connection(host, port)
     except OSError:

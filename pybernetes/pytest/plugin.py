@@ -26,13 +26,20 @@ MARKER = (
     ' images="never", simulated_nodes=None, simulated_config=None): configure the `pyb`'
     ' fixture; isolation="cluster" or any other argument gives the test its own cluster'
 )
-SHAPE = ("nodes", "controllers", "runtime", "images", "simulated_nodes", "simulated_config")
+CLUSTER_OPTIONS = (
+    "nodes",
+    "controllers",
+    "runtime",
+    "images",
+    "simulated_nodes",
+    "simulated_config",
+)
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
 _namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
 _failed: WeakSet[pytest.Item] = WeakSet()
-_kept: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
+_kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The kubeconfigs of the clusters that stay up."""
 
 
@@ -67,7 +74,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the `pybernetes` marker."""
     config.addinivalue_line("markers", MARKER)
-    _kept[config] = []
+    _kept_kubeconfigs[config] = []
 
 
 @pytest.fixture(scope="session")
@@ -97,42 +104,42 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config) -> Cluster:
     worker = getattr(pytestconfig, "workerinput", {}).get("workerid", "")
     name = "-".join(filter(None, ("pytest", worker)))
     cluster = pyb_factory.in_processes(keep=name, rootless_network=network)
-    _kept[pytestconfig].append(str(cluster.kubeconfig))
+    _kept_kubeconfigs[pytestconfig].append(str(cluster.kubeconfig))
     return cluster
 
 
 @pytest.fixture
 def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
-    shape = _shape(request.node.get_closest_marker("pybernetes"))
-    own = None if shape is None else request.getfixturevalue("pyb_factory")(**shape)
-    cluster = own or request.getfixturevalue("pyb_cluster")
+    options = _cluster_options(request.node.get_closest_marker("pybernetes"))
+    dedicated = None if options is None else request.getfixturevalue("pyb_factory")(**options)
+    cluster = dedicated or request.getfixturevalue("pyb_cluster")
     words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
     namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
     _namespaces[request.node] = namespace
     yield namespace
-    if own is not None:
-        own.close()
+    if dedicated is not None:
+        dedicated.close()
     elif not (request.node in _failed and request.config.getoption("--pyb-keep")):
         namespace.close()
 
 
-def _shape(marker: pytest.Mark | None) -> dict[str, Any] | None:
+def _cluster_options(marker: pytest.Mark | None) -> dict[str, Any] | None:
     """Return the marker's arguments for a dedicated cluster, or None for the shared one."""
     if marker is None:
         return None
-    given = dict(marker.kwargs)
-    isolation = given.pop("isolation", "cluster" if given else "namespace")
-    unknown = [name for name in given if name not in SHAPE]
+    kwargs = dict(marker.kwargs)
+    isolation = kwargs.pop("isolation", "cluster" if kwargs else "namespace")
+    unknown = [name for name in kwargs if name not in CLUSTER_OPTIONS]
     if marker.args or unknown:
-        what = ", ".join(unknown) or "positional arguments"
-        raise pytest.UsageError(f"pytest.mark.pybernetes does not take {what}; usage: {MARKER}")
-    if isolation not in ("namespace", "cluster") or (isolation == "namespace" and given):
+        invalid = ", ".join(unknown) or "positional arguments"
+        raise pytest.UsageError(f"pytest.mark.pybernetes does not take {invalid}; usage: {MARKER}")
+    if isolation not in ("namespace", "cluster") or (isolation == "namespace" and kwargs):
         raise pytest.UsageError(
             f"pytest.mark.pybernetes: isolation: Invalid value: {isolation!r}: must be"
             ' "namespace", without any other argument, or "cluster"'
         )
-    return given if isolation == "cluster" else None
+    return kwargs if isolation == "cluster" else None
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -148,13 +155,13 @@ def pytest_runtest_makereport(
         from . import evidence
 
         _failed.add(item)
-        chosen = item.config.getoption("--pyb-failures")
-        parent = Path(chosen) if chosen else namespace.cluster.directory / "failures"
+        configured = item.config.getoption("--pyb-failures")
+        parent = Path(configured) if configured else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
         report.sections.append(
             (
                 "pybernetes",
-                evidence.leave(namespace, directory, str(call.excinfo and call.excinfo.value)),
+                evidence.save(namespace, directory, str(call.excinfo and call.excinfo.value)),
             )
         )
 
@@ -163,18 +170,20 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     """Report an xdist worker's kept clusters to the main process."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
-        output["pybernetes_kept"] = _kept[session.config]
+        output["pybernetes_kept"] = _kept_kubeconfigs[session.config]
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
     """Collect the clusters that an xdist worker keeps."""
-    _kept[node.config].extend(getattr(node, "workeroutput", {}).get("pybernetes_kept", ()))
+    _kept_kubeconfigs[node.config].extend(
+        getattr(node, "workeroutput", {}).get("pybernetes_kept", ())
+    )
 
 
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     """Print the locations of the clusters that were kept."""
-    for kubeconfig in _kept[config]:
+    for kubeconfig in _kept_kubeconfigs[config]:
         terminalreporter.write_line(f"A cluster is still up: export KUBECONFIG={kubeconfig}")

@@ -21,7 +21,7 @@ def _blocking(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]:
     @wraps(method)
     def call(self: "Pyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True
-        return self.cluster.run(method(self._of, *args, **kwargs))
+        return self.cluster.run(method(self._operations, *args, **kwargs))
 
     return call
 
@@ -30,7 +30,7 @@ def _awaited(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], Await
     @wraps(method)
     async def call(self: "AsyncPyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True
-        return await self.cluster.arun(method(self._of, *args, **kwargs))
+        return await self.cluster.arun(method(self._operations, *args, **kwargs))
 
     return call
 
@@ -39,22 +39,22 @@ class _Common:
     """The properties shared by `Pyb` and `AsyncPyb`."""
 
     def __init__(self, of: Namespace) -> None:
-        self._of = of
+        self._operations = of
 
     @property
     def cluster(self) -> Cluster:
         """The cluster that contains the namespace."""
-        return self._of.cluster
+        return self._operations.cluster
 
     @property
     def namespace(self) -> str:
         """The name of the namespace."""
-        return self._of.name
+        return self._operations.name
 
     @property
     def kubeconfig(self) -> Path:
         """The path of an administrator kubeconfig that defaults to this namespace."""
-        return self._of.kubeconfig
+        return self._operations.kubeconfig
 
 
 class AsyncPyb(_Common):
@@ -67,7 +67,7 @@ class AsyncPyb(_Common):
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object, like `Pyb.get`."""
         __tracebackhide__ = True
-        return await self.cluster.arun(self._of.get(kind, name))
+        return await self.cluster.arun(self._operations.get(kind, name))
 
     @overload
     async def list(self, kind: type[T], selector: str = "") -> Sequence[T]: ...
@@ -76,7 +76,7 @@ class AsyncPyb(_Common):
     async def list(self, kind: Any, selector: str = "") -> Any:
         """Return the objects of a kind, like `Pyb.list`."""
         __tracebackhide__ = True
-        return await self.cluster.arun(self._of.list(kind, selector))
+        return await self.cluster.arun(self._operations.list(kind, selector))
 
     @overload
     async def wait(
@@ -94,7 +94,7 @@ class AsyncPyb(_Common):
     async def wait(self, kind: Any, name: str, until: Any, *, timeout_s: float = WAIT_S) -> Any:
         """Wait until an object meets a condition and return it, like `Pyb.wait`."""
         __tracebackhide__ = True
-        return await self.cluster.arun(self._of.wait(kind, name, until, timeout_s))
+        return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
 
     apply = _awaited(Namespace.apply)
     delete = _awaited(Namespace.delete)
@@ -115,7 +115,7 @@ class Pyb(_Common):
     @property
     def aio(self) -> AsyncPyb:
         """The async API, for tests that have an event loop: `await pyb.aio.get(…)`."""
-        return AsyncPyb(self._of)
+        return AsyncPyb(self._operations)
 
     @overload
     def get(self, kind: type[T], name: str) -> T: ...
@@ -128,7 +128,7 @@ class Pyb(_Common):
         kubectl accepts (`"deployment"`, `"deploy"`), the result is a plain dict.
         """
         __tracebackhide__ = True
-        return self.cluster.run(self._of.get(kind, name))
+        return self.cluster.run(self._operations.get(kind, name))
 
     @overload
     def list(self, kind: type[T], selector: str = "") -> Sequence[T]: ...
@@ -137,7 +137,7 @@ class Pyb(_Common):
     def list(self, kind: Any, selector: str = "") -> Any:
         """Return all objects of a kind, or those whose labels match a selector."""
         __tracebackhide__ = True
-        return self.cluster.run(self._of.list(kind, selector))
+        return self.cluster.run(self._operations.list(kind, selector))
 
     @overload
     def wait(
@@ -159,7 +159,7 @@ class Pyb(_Common):
         predicate on the object. Raises AssertionError with the last state seen and the events.
         """
         __tracebackhide__ = True
-        return self.cluster.run(self._of.wait(kind, name, until, timeout_s))
+        return self.cluster.run(self._operations.wait(kind, name, until, timeout_s))
 
     apply = _blocking(Namespace.apply)
     delete = _blocking(Namespace.delete)

@@ -14,11 +14,11 @@ EVENTS_SHOWN = 20
 EXPLAIN_S = 10.0
 """How long the diagnosis and the events of a failed wait may take."""
 
-Test = Callable[[Json | None], bool]
+Predicate = Callable[[Json | None], bool]
 """A predicate on an object, which is None if the object does not exist."""
 
 
-def test_of(until: str) -> Test:
+def predicate_for(until: str) -> Predicate:
     """Return the predicate for a `kubectl wait --for` value; a bare word is a condition."""
     wanted = until.removeprefix("condition=")
     if until == "delete":
@@ -26,16 +26,20 @@ def test_of(until: str) -> Test:
     if until == "create":
         return lambda found: found is not None
     name, _, status = wanted.partition("=")
-    return lambda found: found is not None and _has(found, name, status or "True")
+    return lambda found: found is not None and _has_condition(found, name, status or "True")
 
 
-def _has(found: Json, name: str, status: str) -> bool:
+def _has_condition(found: Json, name: str, status: str) -> bool:
     """Return whether a condition has the status and reflects the current generation."""
-    told = found.get("status", {})
-    for condition in told.get("conditions", ()):
+    object_status = found.get("status", {})
+    for condition in object_status.get("conditions", ()):
         if condition["type"].lower() == name.lower():
-            seen = condition.get("observedGeneration", told.get("observedGeneration"))
-            if seen is not None and seen < found["metadata"].get("generation", 0):
+            observed_generation = condition.get(
+                "observedGeneration", object_status.get("observedGeneration")
+            )
+            if observed_generation is not None and observed_generation < found["metadata"].get(
+                "generation", 0
+            ):
                 return False
             return str(condition["status"]).lower() == status.lower()
     return False
@@ -46,7 +50,7 @@ async def wait(
     resource: Resource,
     name: str,
     namespace: str,
-    test: Test,
+    test: Predicate,
     described: str,
     timeout_s: float,
     diagnose: Callable[[], Awaitable[str]] | None = None,
@@ -57,7 +61,7 @@ async def wait(
     """
     selector = f"metadata.name={name}"
     last: Json | None = None
-    gone: Json = {}
+    final_state: Json = {}
     try:
         async with asyncio.timeout(timeout_s):
             while True:
@@ -66,7 +70,7 @@ async def wait(
                 )
                 last = items[0] if items else None
                 if test(last):
-                    return last or gone
+                    return last or final_state
                 events = client.watch_raw(
                     resource, namespace, resource_version=since, field_selector=selector
                 )
@@ -75,7 +79,7 @@ async def wait(
                         async for event in events:
                             if event.type == "BOOKMARK":
                                 continue
-                            gone = event.object
+                            final_state = event.object
                             last = None if event.type == "DELETED" else event.object
                             if test(last):
                                 return event.object
@@ -90,7 +94,7 @@ async def wait(
     parts = (
         f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s",
         diagnosis,
-        _seen(last),
+        _describe_last(last),
         f"Events in its namespace:\n{events_read.result()}",
     )
     raise AssertionError("\n\n".join(filter(None, parts)))
@@ -107,7 +111,7 @@ async def _bounded(text: Awaitable[str], otherwise: str) -> str:
         return f"{otherwise}: {type(error).__name__}: {error}"
 
 
-def _seen(last: Json | None) -> str:
+def _describe_last(last: Json | None) -> str:
     if last is None:
         return "The object does not exist."
     shown = {"status": last["status"]} if last.get("status") else last

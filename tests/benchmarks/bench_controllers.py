@@ -81,7 +81,7 @@ def is_complete(found: Job) -> bool:
 async def run_job(env: Place, start: Start) -> tuple[float, float]:
     """Run a Job of many short pods, after a warm-up Job shows that the controller is up."""
     with running(env, start, "job-controller") as (pid, _):
-        async with played_node(env, ends=True):
+        async with played_node(env, completes=True):
             await create_and_wait(env, Job, job("first"), is_complete)
             before_s = cpu_s(pid)
             tree = job("many", completions=PODS, parallelism=PARALLELISM)
@@ -101,7 +101,7 @@ def statefulset(name: str, replicas: int) -> Json:
 async def run_statefulset(env: Place, start: Start) -> tuple[float, float]:
     """Start the pods of an OrderedReady StatefulSet."""
     with running(env, start, "statefulset-controller") as (pid, _):
-        async with played_node(env, ends=False):
+        async with played_node(env, completes=False):
             await create_and_wait(
                 env, StatefulSet, statefulset("first", 1), lambda obj: has_ready(obj, 1)
             )

@@ -96,14 +96,14 @@ def pybernetes_controller_with_many_workers(
 def kube_controller_manager(program: str) -> Start:
     """Return a launcher for kube-controller-manager, without its default limit of 20 QPS."""
 
-    def start(place: BenchEnv, controllers: str) -> tuple[list[str], int]:
-        port, kubeconfig = free_port(), place.server.environment()["KUBECONFIG"]
+    def start(env: BenchEnv, controllers: str) -> tuple[list[str], int]:
+        port, kubeconfig = free_port(), env.server.environment()["KUBECONFIG"]
         return [
             program,
             *(f"--kubeconfig={kubeconfig}", "--leader-elect=false", f"--controllers={controllers}"),
             *("--kube-api-qps=100000", "--kube-api-burst=100000"),
             *("--bind-address=127.0.0.1", f"--secure-port={port}"),
-            f"--cert-dir={place.directory / 'certificates'}",
+            f"--cert-dir={env.directory / 'certificates'}",
         ], port
 
     return start
@@ -131,21 +131,21 @@ async def settled(env: BenchEnv, port: int) -> None:
 
 
 @asynccontextmanager
-async def fake_node(env: BenchEnv, *, ends: bool) -> AsyncIterator[None]:
+async def fake_node(env: BenchEnv, *, completes: bool) -> AsyncIterator[None]:
     """Mark pods Running immediately (Succeeded with `completes`), and finish their deletion."""
     since = (await env.client.list(Pod, NAMESPACE)).resource_version
-    container = {"name": "main", "ready": not ends, "image": "none", "imageID": "none"}
+    container = {"name": "main", "ready": not completes, "image": "none", "imageID": "none"}
     state: Json = {"startedAt": FIXED_TIME}
-    if ends:
+    if completes:
         state = {"terminated": state | {"exitCode": 0, "finishedAt": FIXED_TIME}}
     else:
         state = {"running": state}
     status = {
-        "phase": "Succeeded" if ends else "Running",
+        "phase": "Succeeded" if completes else "Running",
         "startTime": FIXED_TIME,
         "containerStatuses": [container | {"state": state, "restartCount": 0}],
         "conditions": [
-            {"type": "Ready", "status": str(not ends), "lastTransitionTime": FIXED_TIME}
+            {"type": "Ready", "status": str(not completes), "lastTransitionTime": FIXED_TIME}
         ],
     }
 

@@ -56,7 +56,7 @@ class Servers:
 
 
 @dataclass(frozen=True, slots=True)
-class Figure:
+class Measurement:
     """The result of one measurement."""
 
     rate: float
@@ -84,7 +84,8 @@ def _pss_mib(pid: int) -> float:
 def _channels(stack: AsyncExitStack, servers: Servers, count: int) -> list[Channel]:
     addresses = servers.addresses
     found = [
-        Channel(addresses[at % len(addresses)], receive_max=MESSAGE_BYTES) for at in range(count)
+        Channel(addresses[index % len(addresses)], receive_max=MESSAGE_BYTES)
+        for index in range(count)
     ]
     for channel in found:
         stack.push_async_callback(channel.close)
@@ -125,9 +126,11 @@ def _within(seconds: float) -> Callable[[], bool]:
     return lambda: time.perf_counter() >= end
 
 
-def _figure(latencies: list[float], elapsed_s: float, cpu_s: float, mib: float = 0.0) -> Figure:
+def _measurement(
+    latencies: list[float], elapsed_s: float, cpu_s: float, mib: float = 0.0
+) -> Measurement:
     latencies.sort()
-    return Figure(
+    return Measurement(
         len(latencies) / elapsed_s,
         statistics.median(latencies) * 1_000,
         latencies[int(len(latencies) * 0.99)] * 1_000,
@@ -136,7 +139,7 @@ def _figure(latencies: list[float], elapsed_s: float, cpu_s: float, mib: float =
     )
 
 
-async def _leads(address: str) -> bool:
+async def _is_leader(address: str) -> bool:
     channel = Channel(address)
     status = await pb_grpc.MaintenanceStub(channel).Status(pb.StatusRequest(), timeout=CALL_S)
     await channel.close()
@@ -145,17 +148,19 @@ async def _leads(address: str) -> bool:
 
 async def _throughput(
     servers: Servers, operation: Operation, clients: int, quick: bool, *, at_leader: bool = True
-) -> Figure:
+) -> Measurement:
     """Measure an operation. Members are ordered by role, so the election result cannot matter."""
-    leads = {address: await _leads(address) for address in servers.addresses}
-    servers = replace(servers, addresses=sorted(leads, key=leads.__getitem__, reverse=at_leader))
+    is_leader = {address: await _is_leader(address) for address in servers.addresses}
+    servers = replace(
+        servers, addresses=sorted(is_leader, key=is_leader.__getitem__, reverse=at_leader)
+    )
     async with AsyncExitStack() as stack:
         channels = _channels(stack, servers, min(clients, max(CHANNELS, len(servers.addresses))))
         stubs = [pb_grpc.KVStub(channel) for channel in channels]
         await _phase(stubs, operation, clients, _within(WARM_UP_S))
         before, cpu_s = time.perf_counter(), servers.cpu_s()
         latencies = await _phase(stubs, operation, clients, _within(PHASE_S / (2 if quick else 1)))
-        return _figure(latencies, time.perf_counter() - before, servers.cpu_s() - cpu_s)
+        return _measurement(latencies, time.perf_counter() - before, servers.cpu_s() - cpu_s)
 
 
 def _key(client: int, number: int) -> bytes:
@@ -183,27 +188,27 @@ def _serializable(kv: pb_grpc.KVStub, client: int, number: int) -> Awaitable[obj
     return kv.Range(request, timeout=CALL_S)
 
 
-async def puts(servers: Servers, clients: int, quick: bool) -> Figure:
+async def puts(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure puts."""
     return await _throughput(servers, _put, clients, quick)
 
 
-async def forwarded_puts(servers: Servers, clients: int, quick: bool) -> Figure:
+async def forwarded_puts(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure puts sent to a follower."""
     return await _throughput(servers, _put, clients, quick, at_leader=False)
 
 
-async def txns(servers: Servers, clients: int, quick: bool) -> Figure:
+async def txns(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure compare-and-put transactions."""
     return await _throughput(servers, _txn, clients, quick)
 
 
-async def ranges(servers: Servers, clients: int, quick: bool) -> Figure:
+async def ranges(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure linearizable reads."""
     return await _throughput(servers, _range, clients, quick)
 
 
-async def serializable_ranges(servers: Servers, clients: int, quick: bool) -> Figure:
+async def serializable_ranges(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure serializable reads."""
     return await _throughput(servers, _serializable, clients, quick)
 
@@ -220,11 +225,11 @@ async def _fill(servers: Servers, prefix: bytes, keys: int, clients: int) -> Non
                 await kv.Put(request, timeout=CALL_S)
 
         async with asyncio.TaskGroup() as tasks:
-            for at in range(clients):
-                tasks.create_task(client(stubs[at % len(stubs)]))
+            for index in range(clients):
+                tasks.create_task(client(stubs[index % len(stubs)]))
 
 
-async def lists(servers: Servers, clients: int, quick: bool) -> Figure:
+async def lists(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure ranges of 10,000 keys of 2.5 KB; decoding is skipped, as it would dominate."""
     await _fill(servers, b"list/", LISTED, 64)
     async with AsyncExitStack() as stack:
@@ -235,10 +240,10 @@ async def lists(servers: Servers, clients: int, quick: bool) -> Figure:
         before, cpu_s = time.perf_counter(), servers.cpu_s()
         for _ in range(10 if quick else 30):
             start = time.perf_counter()
-            answer = await call(request, timeout=CALL_S)
+            response = await call(request, timeout=CALL_S)
             latencies.append(time.perf_counter() - start)
-            assert len(answer) > LISTED * LARGE
-        return _figure(latencies, time.perf_counter() - before, servers.cpu_s() - cpu_s)
+            assert len(response) > LISTED * LARGE
+        return _measurement(latencies, time.perf_counter() - before, servers.cpu_s() - cpu_s)
 
 
 class _Watchers(asyncio.Protocol):
@@ -248,11 +253,11 @@ class _Watchers(asyncio.Protocol):
     of them on the same machine would measure the client.
     """
 
-    def __init__(self, key: bytes, streams: int, seen: Callable[[bytes], None]) -> None:
+    def __init__(self, key: bytes, streams: int, on_event: Callable[[bytes], None]) -> None:
         self._http2 = ngh2.Connection(ngh2.Role.CLIENT, ngh2.Configuration(max_settings=64))
         self._key = key
         self._streams = streams
-        self._seen = seen
+        self._on_event = on_event
         self._created = 0
         self.ready = asyncio.Event()
 
@@ -276,18 +281,18 @@ class _Watchers(asyncio.Protocol):
                     if self._created == self._streams:
                         self.ready.set()
                 else:
-                    self._seen(event.data[-8:])
+                    self._on_event(event.data[-8:])
         self._transport.write(self._http2.data_to_send())
 
 
-async def watches(servers: Servers, clients: int, quick: bool) -> Figure:
+async def watches(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure the latency from sending a put to its delivery to each of many watchers."""
     latencies: list[float] = []
     sent: dict[bytes, float] = {}
     round_over = asyncio.Event()
     key = b"watched/%d" % time.monotonic_ns()
 
-    def seen(value: bytes) -> None:
+    def on_event(value: bytes) -> None:
         latencies.append(time.perf_counter() - sent[value])
         if len(latencies) % clients == 0:
             round_over.set()
@@ -295,10 +300,10 @@ async def watches(servers: Servers, clients: int, quick: bool) -> Figure:
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as stack:
         (channel,) = _channels(stack, servers, 1)
-        for at in range(WATCH_CHANNELS):
-            host, _, port = servers.addresses[at % len(servers.addresses)].rpartition(":")
+        for index in range(WATCH_CHANNELS):
+            host, _, port = servers.addresses[index % len(servers.addresses)].rpartition(":")
             transport, watchers = await loop.create_connection(
-                lambda: _Watchers(key, clients // WATCH_CHANNELS, seen), host, int(port)
+                lambda: _Watchers(key, clients // WATCH_CHANNELS, on_event), host, int(port)
             )
             stack.callback(transport.abort)
             await watchers.ready.wait()
@@ -312,10 +317,10 @@ async def watches(servers: Servers, clients: int, quick: bool) -> Figure:
             await round_over.wait()
             await asyncio.sleep(WATCH_PAUSE_S)
         elapsed_s, cpu_s = time.perf_counter() - before, servers.cpu_s() - cpu_s
-    return _figure(latencies, elapsed_s, cpu_s)
+    return _measurement(latencies, elapsed_s, cpu_s)
 
 
-async def memory(servers: Servers, clients: int, quick: bool) -> Figure:
+async def memory(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure memory use with 100,000 keys of 2.5 KB; the rate is that of the puts."""
     keys = 10_000 if quick else 100_000
     before, cpu_s = time.perf_counter(), servers.cpu_s()
@@ -324,21 +329,25 @@ async def memory(servers: Servers, clients: int, quick: bool) -> Figure:
     used_s = servers.cpu_s() - cpu_s
     latency_s = elapsed_s * clients / keys
     mib = _pss_mib(servers.pid())
-    return Figure(keys / elapsed_s, latency_s * 1_000, latency_s * 1_000, used_s / keys * 1e6, mib)
+    return Measurement(
+        keys / elapsed_s, latency_s * 1_000, latency_s * 1_000, used_s / keys * 1e6, mib
+    )
 
 
-async def restart(servers: Servers, clients: int, quick: bool) -> Figure:
+async def restart(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Kill a store with 1 GB of data and measure the time until it serves again."""
     await _fill(servers, b"restart/", 40_000 if quick else 400_000, clients)
     servers.kill()
     before = time.perf_counter()
     servers.start()
     await wait_serving(servers.addresses)
-    took_s = time.perf_counter() - before
-    return Figure(1 / took_s, took_s * 1_000, took_s * 1_000, 0.0, _pss_mib(servers.pid()))
+    elapsed_s = time.perf_counter() - before
+    return Measurement(
+        1 / elapsed_s, elapsed_s * 1_000, elapsed_s * 1_000, 0.0, _pss_mib(servers.pid())
+    )
 
 
-async def snapshot(servers: Servers) -> dict[str, Figure]:
+async def snapshot(servers: Servers) -> dict[str, Measurement]:
     """Measure puts before and during a 1 GB snapshot."""
     await _fill(servers, b"snapshot/", 400_000, 64)
     async with AsyncExitStack() as stack:
@@ -357,7 +366,7 @@ async def snapshot(servers: Servers) -> dict[str, Figure]:
             running = asyncio.ensure_future(_finish(begin()))
             before = time.perf_counter()
             latencies = await _phase(stubs, _paced_put, 16, running.done)
-            figures[title] = _figure(latencies, time.perf_counter() - before, 0.0)
+            figures[title] = _measurement(latencies, time.perf_counter() - before, 0.0)
         return figures
 
 

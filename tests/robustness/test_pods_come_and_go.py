@@ -13,7 +13,7 @@ from tests.support.pod_churn import Churn
 @pytest.mark.any_runtime
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("runtime", ["process", pytest.param("docker", marks=pytest.mark.docker)])
-def test_nothing_is_left_of_pods_that_came_and_went_while_agents_died(
+def test_pod_churn_with_agent_crashes_leaks_nothing(
     runtime: str, kubectl: None, tmp_path: Path
 ) -> None:
     churn = Churn(pods=24, at_once=12, kill_every_s=1.0)

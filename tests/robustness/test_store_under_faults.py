@@ -17,7 +17,7 @@ from pybernetes.testing.robustness.wires import Wires, WiresUnavailable
 
 SECONDS = 6.0
 
-ANSWERS = 10
+SUCCESSES_MIN = 10
 """The minimum for a meaningful run; a single member that is killed repeatedly serves few more."""
 
 pytestmark = [
@@ -27,7 +27,7 @@ pytestmark = [
 
 
 @pytest.fixture(scope="module")
-def possible() -> tuple[str, ...]:
+def available_faults() -> tuple[str, ...]:
     """Return the fault kinds that this machine and user can inject."""
     if os.geteuid() != 0:
         return tuple(kind for kind in FAULTS if kind not in NETWORK | DISK | CLOCK)
@@ -38,12 +38,12 @@ def possible() -> tuple[str, ...]:
     return tuple(FAULTS)
 
 
-async def judge(plan: Plan, directory: Path) -> Report:
+async def run_and_check(plan: Plan, directory: Path) -> Report:
     report = await run(plan, directory)
     if report.violations:
         report.history.save(directory / "history.jsonl")
         pytest.fail(f"seed {plan.seed}, kept in {directory}:\n" + "\n".join(report.violations[:5]))
-    assert report.history.outcomes()["ok"] > ANSWERS
+    assert report.history.outcomes()["ok"] > SUCCESSES_MIN
     assert report.injected.total() > 0
     return report
 
@@ -52,23 +52,27 @@ async def judge(plan: Plan, directory: Path) -> Report:
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(each, marks=pytest.mark.long) for each in (2, 3))]
 )
-async def test_our_store_keeps_every_promise(
-    seed: int, tmp_path: Path, possible: tuple[str, ...]
+async def test_store_upholds_its_guarantees_under_faults(
+    seed: int, tmp_path: Path, available_faults: tuple[str, ...]
 ) -> None:
-    await judge(Plan(seed=seed, seconds=SECONDS, faults=possible), tmp_path)
+    await run_and_check(Plan(seed=seed, seconds=SECONDS, faults=available_faults), tmp_path)
 
 
 @pytest.mark.timeout(150)
-async def test_a_single_member_keeps_every_promise(tmp_path: Path) -> None:
+async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path) -> None:
     seconds = 2 * SECONDS  # where processes start slowly, it is down most of the time
-    await judge(Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path)
+    await run_and_check(
+        Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path
+    )
 
 
 @pytest.mark.long
 @pytest.mark.needs("etcd")
 @pytest.mark.timeout(150)
-async def test_etcd_keeps_every_promise_that_we_expect_of_it(
-    tmp_path: Path, possible: tuple[str, ...]
+async def test_etcd_upholds_the_expected_guarantees(
+    tmp_path: Path, available_faults: tuple[str, ...]
 ) -> None:
-    plan = Plan(kind=Kind.ETCD, seconds=SECONDS, faults=possible, promises=PROMISES[Kind.ETCD])
-    await judge(plan, tmp_path)
+    plan = Plan(
+        kind=Kind.ETCD, seconds=SECONDS, faults=available_faults, promises=PROMISES[Kind.ETCD]
+    )
+    await run_and_check(plan, tmp_path)

@@ -16,7 +16,7 @@ pytestmark = [
 SEEDS = 8
 """The maximum number of runs; one is nearly always enough."""
 
-READS_WITHOUT_ASKING = """
+SKIPS_READ_BARRIER = """
 import asyncio
 from pybernetes.services.store.raft.node import Node
 on_commit = Node.on_commit
@@ -39,7 +39,7 @@ async def twice(self, command, **how):
 Node.propose = twice
 """
 
-FORGETS_THE_END_OF_ITS_LOG = """
+TRUNCATES_WAL = """
 import os, pathlib
 directory = next(one.split("=")[1] for one in sys.argv if one.startswith("--data-dir="))
 for path in sorted(pathlib.Path(directory, "wal").glob("*"))[-1:]:
@@ -48,22 +48,22 @@ for path in sorted(pathlib.Path(directory, "wal").glob("*"))[-1:]:
 
 
 @pytest.mark.parametrize(
-    ("sabotage", "members", "faults", "what"),
+    ("sabotage", "members", "faults", "pattern"),
     [
-        (READS_WITHOUT_ASKING, 3, ("pause", "kill"), "out of order"),
+        (SKIPS_READ_BARRIER, 3, ("pause", "kill"), "out of order"),
         (WRITES_TWICE, 3, ("pause",), "written twice"),
-        (FORGETS_THE_END_OF_ITS_LOG, 1, ("kill",), "disagree|impossible|ended at|not what was"),
+        (TRUNCATES_WAL, 1, ("kill",), "disagree|impossible|ended at|not what was"),
     ],
     ids=["stale reads", "doubled writes", "lost writes"],
 )
-async def test_it_finds(
-    sabotage: str, members: int, faults: tuple[str, ...], what: str, tmp_path: Path
+async def test_suite_detects_injected_bug(
+    sabotage: str, members: int, faults: tuple[str, ...], pattern: str, tmp_path: Path
 ) -> None:
-    seen: list[str] = []
+    violations: list[str] = []
     for seed in range(1, SEEDS + 1):
         (directory := tmp_path / str(seed)).mkdir()
         plan = Plan(members=members, seed=seed, seconds=5, faults=faults, sabotage=sabotage)
-        seen += (await run(plan, directory)).violations
-        if any(re.search(what, one) for one in seen):
+        violations += (await run(plan, directory)).violations
+        if any(re.search(pattern, each) for each in violations):
             return
-    raise AssertionError(f"not found in {SEEDS} runs; only {seen[:5]}")
+    raise AssertionError(f"not found in {SEEDS} runs; only {violations[:5]}")

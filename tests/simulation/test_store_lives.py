@@ -24,20 +24,20 @@ def seeds() -> range:
 
 
 @pytest.mark.parametrize("seed", seeds())
-def test_a_cluster_survives_what_its_seed_brings(seed: int) -> None:
+def test_cluster_survives_seeded_faults(seed: int) -> None:
     outcome = run(seed)
     assert outcome.written > 100
     assert outcome.read > 100
 
 
 @pytest.mark.parametrize("seed", seeds())
-def test_a_cluster_survives_while_its_members_change(seed: int) -> None:
+def test_cluster_survives_seeded_faults_during_membership_changes(seed: int) -> None:
     outcome = run(seed, has_operator=True)
     assert outcome.written > 100
     assert outcome.read > 100
 
 
-def test_equal_seeds_have_equal_stories_whatever_the_order_of_sets() -> None:
+def test_simulation_is_deterministic_across_hash_seeds() -> None:
     program = "from tests.support.simulated_store.run import run\nprint(run(7, faults_s=10))"
     outputs = [
         subprocess.run(
@@ -54,5 +54,5 @@ def test_equal_seeds_have_equal_stories_whatever_the_order_of_sets() -> None:
     assert "traffic=" in outputs[0]
 
 
-def test_other_seeds_have_other_stories() -> None:
+def test_different_seeds_produce_different_runs() -> None:
     assert run(7, faults_s=5) != run(8, faults_s=5)

@@ -20,10 +20,10 @@ SEEDS = range(60)
 FOUND_BY = {
     "votes_for_shorter_logs": 36,
     "votes_twice": 5,
-    "reads_before_it_knows_what_is_committed": 1,
-    "reads_before_it_has_applied": 1,
-    "renames_a_snapshot_before_it_is_durable": 1,
-    "lets_leases_end_by_another_clock": 3,
+    "reads_before_committing_in_its_term": 1,
+    "reads_before_applying_the_read_index": 1,
+    "renames_a_snapshot_before_fsync": 1,
+    "keeps_lease_deadlines_after_election": 3,
 }
 """Seeds known to expose a rare bug. They run first; the other seeds are a fallback."""
 
@@ -36,7 +36,7 @@ def mangled(name: str) -> str:
     return f"_SyncObj__{name}"
 
 
-def acknowledges_before_it_is_durable(patch: Patch) -> None:
+def acknowledges_before_fsync(patch: Patch) -> None:
     def release_ack(self: Any) -> None:
         if self._held is not None:
             (leader, ack), self._held = self._held, None
@@ -45,7 +45,7 @@ def acknowledges_before_it_is_durable(patch: Patch) -> None:
     patch.setattr(Engine, "_release_ack", release_ack)
 
 
-def counts_itself_before_it_is_durable(patch: Patch) -> None:
+def counts_leader_in_quorum_before_fsync(patch: Patch) -> None:
     add = journal.Journal.add
 
     def early(self: Any, command: bytes, index: int, term: int) -> None:
@@ -59,7 +59,7 @@ def never_syncs_its_log(patch: Patch) -> None:
     patch.setattr(disk.SimFile, "sync", lambda self: None)
 
 
-def votes_before_the_vote_is_durable(patch: Patch) -> None:
+def votes_before_fsync(patch: Patch) -> None:
     def set_term(self: Any, term: int, vote: str | None) -> None:
         self._term, self._vote = term, vote or ""
         self._record(wal.Record(wal.Kind.VOTE, 0, term, self._vote.encode()))
@@ -83,7 +83,7 @@ def votes_for_shorter_logs(patch: Patch) -> None:
     patch.setattr(Engine, "_on_request_vote", on_request_vote)
 
 
-def commits_what_it_does_not_know_to_match(patch: Patch) -> None:
+def commits_unmatched_entries(patch: Patch) -> None:
     original = Engine._on_append
 
     def on_append(self: Any, peer: str, append: engine.Append) -> None:
@@ -105,11 +105,11 @@ def votes_twice(patch: Patch) -> None:
     patch.setattr(library, "ELECTION_S", (0.5, 0.51))  # so that several candidates run in one term
 
 
-def reads_before_it_knows_what_is_committed(patch: Patch) -> None:
+def reads_before_committing_in_its_term(patch: Patch) -> None:
     patch.setattr(Engine, "may_read", property(lambda self: self.is_leader))
 
 
-def reads_before_it_has_applied(patch: Patch) -> None:
+def reads_before_applying_the_read_index(patch: Patch) -> None:
     def confirm(self: Any, index: int) -> None:
         original(self, 0)
 
@@ -117,14 +117,14 @@ def reads_before_it_has_applied(patch: Patch) -> None:
     patch.setattr(reads.Reads, "_confirm", confirm)
 
 
-def renames_a_snapshot_before_it_is_durable(patch: Patch) -> None:
+def renames_a_snapshot_before_fsync(patch: Patch) -> None:
     def write(path: Any, file: Any, data: bytes, is_sync: bool) -> None:
         file.write(data)
 
     patch.setattr(snapshots, "_write", write)
 
 
-def tries_again_what_may_have_happened(patch: Patch) -> None:
+def duplicates_proposals(patch: Patch) -> None:
     original = node.Node._on_propose
 
     def on_propose(self: Any, peer: str, proposal: Any) -> None:
@@ -135,7 +135,7 @@ def tries_again_what_may_have_happened(patch: Patch) -> None:
     patch.setattr(node.Node, "_on_propose", on_propose)
 
 
-def loses_an_event_when_it_catches_up(patch: Patch) -> None:
+def drops_a_watch_event_during_catch_up(patch: Patch) -> None:
     original = watch.catch_up
 
     def catch_up(mvcc: Any, watcher: watch.Watcher) -> Any:
@@ -144,7 +144,7 @@ def loses_an_event_when_it_catches_up(patch: Patch) -> None:
     patch.setattr("pybernetes.services.store.watching.catch_up", catch_up)
 
 
-def lets_leases_end_by_another_clock(patch: Patch) -> None:
+def keeps_lease_deadlines_after_election(patch: Patch) -> None:
     async def round_(self: Any) -> None:
         self._lease_restart_term = self._store.node.engine.term
         await original(self)
@@ -177,7 +177,7 @@ def fails(seed: int) -> bool:
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
-def test_the_simulation_finds_a_store_that(mutant: Mutant, monkeypatch: Patch) -> None:
+def test_simulation_detects_mutant(mutant: Mutant, monkeypatch: Patch) -> None:
     mutant(monkeypatch)
     first = FOUND_BY.get(mutant.__name__, 0)
     assert any(fails(seed) for seed in (first, *SEEDS)), f"{len(SEEDS)} seeds noticed nothing"
