@@ -40,7 +40,7 @@ def register(
     candidates: Candidates,
     rng: random.Random,
 ) -> None:
-    """Add all of them to a server."""
+    """Register all services on a server."""
     keys: Any = Guarded(kv.KV, store, tokens)
     kv.KV.register(keys, rpc.server)
     watch.Watch(hub, tokens).register(rpc.server)

@@ -26,11 +26,11 @@ from .disk import DiskFailed
 
 PROGRAM = "pybernetes-store snapshot"
 SAVE_S = 3_600.0
-"""How long saving may take: an hour is much for what fits into memory."""
+"""Timeout for a save; generous for data that fits in memory."""
 
 
 def main(argv: Sequence[str]) -> int:
-    """Do one thing; return the exit code: 0 done, 1 not done, 2 wrong usage."""
+    """Run a subcommand; return 0 on success, 1 on failure, 2 on a usage error."""
     arguments = build_parser().parse_args(argv)
     try:
         text: str = arguments.run(arguments)

@@ -1,7 +1,7 @@
 """Snapshot files: written in slices while the member runs, and read whole at startup.
 
-A file is there whole or not at all: it is renamed into place when it is durable. Only then does
-the log forget what it says. Nothing is forked, copied or stopped meanwhile.
+A snapshot is atomic: it is renamed into place once it is durable, and only then is the log
+compacted. Writing one neither forks, copies nor pauses the state.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from .limits import LOG_LIMITS, LogLimits
 
 SUFFIX = ".snap"
 IDLE_SHARE = 4
-"""After each piece of a snapshot, pause this many times as long as the piece took."""
+"""After each chunk of a snapshot, pause for this multiple of the time that the chunk took."""
 
 PAUSE_MAX_S = 0.25
 """A stalled disk or a frozen process must not be followed by a still longer pause."""
@@ -28,7 +28,7 @@ log = get_logger("snapshots")
 
 
 class BrokenSnapshot(Exception):
-    """A snapshot cannot be read, so the member cannot start. The text says what to do."""
+    """A snapshot is unreadable, so the member cannot start. The message explains the fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +49,8 @@ class SnapshotFiles:
         self.directory = directory
         self._limits = limits
         for scratch in disk.files(directory, ".new"):
-            disk.unlink(scratch)  # a crash while it was written
-        disk.sync_directory(directory)  # a killed process may have left that to us
+            disk.unlink(scratch)  # left by a crash during a write
+        disk.sync_directory(directory)  # a killed process may not have synced it
         self.newest = max(
             (_parse(path) for path in disk.files(directory, SUFFIX)),
             key=lambda file: file.index,
@@ -73,19 +73,19 @@ class SnapshotFiles:
         return head, state
 
     def incoming(self) -> Path:
-        """Return where a snapshot that a leader sends is collected."""
+        """Return the temporary path for a snapshot being received from the leader."""
         return self.directory / "incoming.new"
 
     async def write(
         self, state: State, index: int, term: int, is_urgent: Callable[[], bool] = lambda: False
     ) -> None:
-        """Write the state as it is now, while it goes on to change; durable on return.
+        """Write a snapshot of the current state while writes continue; durable on return.
 
-        There are no pauses while `is_urgent`.
+        Throttling is skipped while `is_urgent` returns true.
         """
         path = self.directory / f"{index}.new"
         pieces = snapshot.encode(state, index, term)
-        first = next(pieces)  # now: before anything else happens
+        first = next(pieces)  # pin the state before the first await
         loop, disk, limits = asyncio.get_running_loop(), self.disk, self._limits
         with writing(path):
             file = disk.create(path)
@@ -111,7 +111,7 @@ class SnapshotFiles:
         await self.adopt(path, index, term)
 
     def discard(self, index: int) -> None:
-        """Delete what a failed `write` has left."""
+        """Delete the temporary file of a failed `write`."""
         path = self.directory / f"{index}.new"
         if path in self.disk.files(self.directory, ".new"):
             self.disk.unlink(path)
@@ -121,11 +121,11 @@ class SnapshotFiles:
         await self.disk.run(self._adopt, path, index, term)
 
     def read(self, path: Path) -> tuple[Head, State]:
-        """Decode a snapshot file; CorruptSnapshot when it is none. Slow for a large one."""
+        """Decode a snapshot file, or raise CorruptSnapshot. Slow for a large file."""
         return snapshot.decode(self.disk.read(path))
 
     def _adopt(self, path: Path, index: int, term: int) -> None:
-        """In a thread."""
+        """Rename the file into place and delete older snapshots; runs in a thread."""
         disk = self.disk
         if self.newest is not None and self.newest.index >= index:
             disk.unlink(path)
@@ -140,7 +140,7 @@ class SnapshotFiles:
 
 
 def _write(path: Path, file: File, data: bytes, is_sync: bool) -> None:
-    """In a thread."""
+    """Write and optionally sync; runs in a thread."""
     with writing(path):
         file.write(data)
         if is_sync:

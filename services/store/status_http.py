@@ -18,11 +18,11 @@ CHECK_S = 5.0
 """A check that takes longer has failed."""
 
 Check = Callable[[], Awaitable[str]]
-"""Says what is wrong; nothing if all is well."""
+"""Returns an error message, or an empty string if the check passes."""
 
 
 class StatusPages:
-    """The pages of one member."""
+    """The HTTP handler for one member's health and metrics endpoints."""
 
     def __init__(self, store: Store, metrics: Metrics) -> None:
         self._store = store
@@ -38,7 +38,7 @@ class StatusPages:
         }
 
     async def serve(self, request: Request, reply: Reply) -> None:
-        """Answer one request."""
+        """Handle one request."""
         kind, _, rest = request.path.strip("/").partition("/")
         if request.method not in ("GET", "HEAD"):
             await _respond(reply, 405, b"Method Not Allowed\n", ("Allow", "GET"))
@@ -61,7 +61,7 @@ class StatusPages:
         return {name: check for name, check in checks.items() if ("exclude", name) not in query}
 
     async def _health(self, request: Request, reply: Reply) -> None:
-        """Answer what load balancers and kube-apiserver ask of an etcd."""
+        """Serve /health, which load balancers and kube-apiserver use to probe etcd."""
         query = request.query
         reason = await self._illness(
             excluded=[value for name, value in query if name == "exclude"],
@@ -103,7 +103,7 @@ class StatusPages:
         return f"alarm activated: {AlarmType.CORRUPT.name}" if raised else ""
 
     async def _read(self, *, is_serializable: bool) -> str:
-        """Read as a client would; return what is wrong."""
+        """Read one key; return the error message, or an empty string."""
         if not is_serializable and not self._store.leader_id():
             return NoLeader.text
         request = Range(b"\0", b"\0", limit=1, keys_only=True)
@@ -111,7 +111,7 @@ class StatusPages:
             async with asyncio.timeout(CHECK_S):
                 await self._store.range(request, is_serializable=is_serializable)
         except UserEmpty:
-            return ""  # there are users: that we know is an answer
+            return ""  # auth is enabled; the rejection shows that the store works
         except StoreError as error:
             return error.text
         except TimeoutError:

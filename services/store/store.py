@@ -42,12 +42,12 @@ from .space import FILE as RESERVE_FILE
 from .space import Space
 
 READY_LAG = 0.1
-"""As etcd: a learner that lacks more than this share of the log cannot be promoted."""
+"""As in etcd, a learner that lags by more than this fraction of the log cannot be promoted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who we are; it never changes, whoever comes and goes."""
+    """A member's identity; membership changes do not affect it."""
 
     cluster_id: int
     member_id: int
@@ -56,7 +56,7 @@ class Identity:
 
 
 class Store:
-    """One member."""
+    """Reads and writes on one member."""
 
     def __init__(
         self,
@@ -81,9 +81,9 @@ class Store:
         self._headers = Headers(identity.cluster_id, identity.member_id)
 
     async def write(self, command: Command, *, only_here: bool = False) -> tuple[Result, int]:
-        """Replicate and apply a command; return its result, and the revision after it.
+        """Replicate and apply a command; return its result and the revision after it.
 
-        Raises the StoreError with which it is refused.
+        Raises a StoreError if the command is rejected.
         """
         wanted = command.command if isinstance(command, As) else command
         if not self.node.engine.is_voter and not isinstance(wanted, MemberPublish):
@@ -113,19 +113,19 @@ class Store:
 
     @property
     def is_learner(self) -> bool:
-        """We are no voter yet, or do not know that we are."""
+        """Whether this member is a learner, or has not yet learned that it is a voter."""
         if self.node.engine.is_voter:
             return False
         ours = self.machine.state.members.get(self.identity.member_id)
         return ours is None or ours.is_learner
 
     def refuse_learner(self) -> None:
-        """Raise NotForLearners if we are one: what we have may be old."""
+        """Raise NotForLearners on a learner, whose data may be stale."""
         if self.is_learner:
             raise NotForLearners
 
     def _judge(self, command: bytes) -> StoreError | None:
-        """As the leader: say why a change of the members must not be taken now."""
+        """On the leader, return the error that blocks a membership change now, or None."""
         change = _plain(command)
         if isinstance(change, MemberPromote):
             learner = self.machine.state.members.get(change.id)
@@ -140,24 +140,24 @@ class Store:
         return isinstance(change, MemberRemove) and change.id == self.identity.member_id
 
     async def _run_out_of_space(self) -> NoReturn:
-        """Tell all members that there is no space left, and refuse."""
+        """Raise the NOSPACE alarm and reject the write."""
         alarm = Alarm(AlarmAction.ACTIVATE, self.identity.member_id, AlarmType.NOSPACE)
         if not self.machine.state.alarms.has(alarm):
             await self.write(alarm)
         raise NoSpace
 
     async def range(self, request: Range, *, is_serializable: bool) -> tuple[RangeResult, int]:
-        """Read keys; unless serializable, everything acknowledged before is in it."""
+        """Read a range; linearizable unless `is_serializable`."""
         if not is_serializable:
             self.refuse_learner()
             await self.node.read_barrier()
             if self.machine.state.auth.is_enabled:
-                raise UserEmpty  # since the call came: nobody asked who calls
+                raise UserEmpty  # auth was enabled after this unauthenticated call began
         state = self.machine.state
         return state.range(request), state.mvcc.revision
 
     async def read_txn(self, txn: Txn) -> tuple[Result, int]:
-        """Carry out a transaction that only reads."""
+        """Run a read-only transaction."""
         await self.node.read_barrier()
         applied = self.machine.state.apply(txn, 0)
         if isinstance(applied.result, StoreError):
@@ -165,12 +165,12 @@ class Store:
         return applied.result, applied.revision
 
     async def leases(self) -> tuple[Lease, ...]:
-        """Return all leases; everything acknowledged before is in them."""
+        """Return all leases, with a linearizable read."""
         await self.node.read_barrier()
         return self.machine.state.leases.all()
 
     def header(self, revision: int | None = None) -> pb.ResponseHeader:
-        """Return the header of an answer, as of a revision or of now."""
+        """Return a response header for a revision (default: the current one)."""
         return pb.ResponseHeader(
             cluster_id=self.identity.cluster_id,
             member_id=self.identity.member_id,
@@ -179,21 +179,21 @@ class Store:
         )
 
     def header_field(self, revision: int) -> bytes:
-        """Return the same as the bytes of field 1: the first of every answer."""
+        """Return the response header, encoded as field 1."""
         return self._headers.field(revision, self.node.engine.term)
 
     def leader_id(self) -> int:
-        """Return the leader's number; 0 if there is none."""
+        """Return the leader's member ID, or 0 if there is none."""
         leader = self.node.engine.leader
         return int(leader, 16) if leader else 0
 
     def disk_bytes(self) -> int:
-        """Return what our files take."""
+        """Return the size of the member's files on disk."""
         files = (path for path in self._directory.rglob("*") if path.name != RESERVE_FILE)
         return sum(path.stat().st_size for path in files if path.is_file())
 
 
 def _plain(command: bytes) -> Command:
-    """Return what is to be done, whoever wants it."""
+    """Decode a command and strip its `As` wrapper."""
     wanted = decode(command)
     return wanted.command if isinstance(wanted, As) else wanted

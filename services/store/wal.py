@@ -1,10 +1,9 @@
 """The write-ahead log (WAL): checksummed records in segment files.
 
-A record is `length, checksum of the head, checksum of the payload | kind, index, term | payload`.
-The newest segment ends in zeros, which wait to be written over. What a crash can leave before them
-(a record cut off, or one with a disk sector that was never written) is cut away: it was never
-acknowledged. Anything else that does not fit is refused: to go on would be to lose what others
-rely on.
+A record is `length, header checksum, payload checksum | kind, index, term | payload`. The newest
+segment ends in preallocated zeros. A torn write before them (a partial record, or one with an
+unwritten disk sector) is truncated, since it was never acknowledged. Any other damage is an error,
+because continuing would lose acknowledged data.
 """
 
 import zlib
@@ -23,37 +22,37 @@ from .limits import LOG_LIMITS
 FORMAT = 1
 SUFFIX = ".wal"
 START_BYTES = 4_096
-"""The first record of a segment is much shorter."""
+"""Bytes read to find a segment's first record, which is much shorter."""
 
 SECTOR_BYTES = 512
-"""What a disk writes whole or not at all."""
+"""The unit that a disk writes atomically."""
 
 FEW_APPENDS = 4
-"""What is reserved must do for more of them: else to fill it with zeros is the greater work."""
+"""Preallocate only if the space lasts for this many appends; otherwise zero-filling costs more."""
 
-_HEAD = Struct("<IIIBQQ")  # payload bytes, crc of the head, crc of the payload, kind, index, term
-_FIELDS = Struct("<IIBQQ")  # what the head's checksum covers
+_HEAD = Struct("<IIIBQQ")  # payload length, header CRC, payload CRC, kind, index, term
+_FIELDS = Struct("<IIBQQ")  # the fields covered by the header checksum
 
 
 class Kind(IntEnum):
-    """What a record says."""
+    """The type of a WAL record."""
 
     SEGMENT = 1
     """A segment begins; the log so far ended at (index, term). Payload: format, segment number."""
     ENTRY = 2
-    """The log goes on with this entry."""
+    """A Raft log entry."""
     TRUNCATE = 3
     """Drop every entry from this index on."""
     VOTE = 4
-    """This term; the payload is the member that has our vote in it, if any."""
+    """The current term; the payload is the member voted for in that term, if any."""
     RESET = 5
-    """Drop everything: the log begins anew after (index, term), from a snapshot."""
+    """Drop all entries: the log restarts after a snapshot at (index, term)."""
     COMMIT = 6
-    """Everything up to this index is committed: said only when nobody else may be left to say."""
+    """The commit index; written only when no other member may be left to report it."""
 
 
 class CorruptLog(Exception):
-    """The log is not what was written. The text says where, and what to do."""
+    """The WAL is damaged. The message gives the location and the fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +65,7 @@ class Record:
     payload: bytes = b""
 
     def encode(self) -> bytes:
-        """Return its bytes on disk."""
+        """Return the on-disk encoding."""
         checksum = zlib.crc32(self.payload)
         fields = (self.kind, self.index, self.term)
         head = zlib.crc32(_FIELDS.pack(len(self.payload), checksum, *fields))
@@ -93,14 +92,14 @@ class Wal:
         self.segment_bytes = 0
 
     def replay(self, visit: Callable[[Record], None]) -> bool:
-        """Visit every record, oldest first; repair the end; say whether there was a log at all.
+        """Visit every record, oldest first, and repair a torn tail; return whether a log existed.
 
         Raises CorruptLog.
         """
         disk = self._disk
         segments = disk.files(self._directory, SUFFIX)
         if segments and not _is_begun(disk.read(segments[-1]), segments[-1]):
-            disk.unlink(segments.pop())  # a crash just as the segment was made
+            disk.unlink(segments.pop())  # a crash while the segment was being created
         numbers = [int(path.stem) for path in segments]
         if numbers and numbers != list(range(numbers[0], numbers[0] + len(numbers))):
             raise CorruptLog(f"{self._directory}: segments are missing: found {numbers}")
@@ -119,15 +118,15 @@ class Wal:
         return bool(segments)
 
     def _make_durable(self) -> None:
-        """What a killed process left can be read, and is yet to be synced."""
+        """Sync the log: a killed process may have left readable but unsynced records."""
         assert self._file is not None
         self._file.sync()
         self._disk.sync_directory(self._directory)
 
     def begin(self, index: int, term: int, vote: Record) -> None:
-        """Start the next segment: the log so far ended at (index, term). Durable on return.
+        """Start the next segment after (index, term). Durable on return.
 
-        Every segment begins with the newest vote: those before it will be deleted.
+        Every segment begins with the latest vote, because older segments will be deleted.
         """
         try:
             if self._file is not None:
@@ -156,7 +155,7 @@ class Wal:
             self._fail(error)
 
     def _fail(self, error: OSError) -> NoReturn:
-        """Write nothing more: what follows on half a record could not be read again."""
+        """Close the log and raise: records written after a partial one would be unreadable."""
         self.close()
         raise DiskFailed(f"{self._directory}: {error.strerror or error}") from error
 
@@ -182,9 +181,9 @@ class Wal:
 
 
 def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record, int]]:
-    """Yield the records of a segment, each with the position after it; stop at a torn end.
+    """Yield a segment's records, each with its end offset; stop at a torn tail.
 
-    Raises CorruptLog for what no crash explains.
+    Raises CorruptLog for damage that a crash cannot explain.
     """
     at = 0
     while at < len(data):
@@ -215,12 +214,12 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
 
 
 def _is_begun(data: bytes, path: Path) -> bool:
-    """Say whether a segment holds at least what every segment begins with."""
+    """Return whether a segment has its two initial records."""
     return len(list(islice(records(data, path, is_last=True), 2))) == 2
 
 
 def _has_unwritten_sector(data: bytes, at: int, until: int) -> bool:
-    """Say whether what is between holds a whole disk sector, or the rest of one, of zeros."""
+    """Return whether a byte range contains a disk sector, or the tail of one, that is all zeros."""
     while at < until:
         end = (at // SECTOR_BYTES + 1) * SECTOR_BYTES
         if not any(data[at:end]):

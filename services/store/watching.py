@@ -1,7 +1,7 @@
 """Delivers writes to watch streams; each event is encoded once and shared by its watchers.
 
-Each stream has a bounded outbox. A watcher whose stream is full is not queued for: it lags, and
-reads the history when there is room again.
+Each stream has a bounded outbox. When it is full, a watcher becomes unsynced instead of queuing
+events, and catches up from the history when there is room again.
 """
 
 import asyncio
@@ -20,22 +20,22 @@ from .servicers import wire
 from .store import Store
 
 OUTBOX_BYTES_MAX = 4 << 20
-"""What waits for one client. A slow one reads the rest from history, at its own pace."""
+"""Maximum queued bytes per stream. A slow client reads the rest from history at its own pace."""
 
 FRAGMENT_BYTES = 1 << 20
-"""Events of one message for clients that ask for small ones."""
+"""Maximum size of the events in one response, for watchers that allow fragments."""
 
 PUBLISH_AT_ONCE = 100
-"""Watchers that are told of a write before others get the loop: half a millisecond of work."""
+"""Watchers notified per event loop iteration: half a millisecond of work."""
 
 SendNow = Callable[[bytes], bool]
 
 PROGRESS_ID = -1
-"""As etcd: progress of the whole stream, not of one watcher."""
+"""As in etcd, the watch ID of a progress response for the whole stream."""
 
 
 class Stream:
-    """One client's watch stream: its watchers, and what waits to be sent."""
+    """One client's watch stream: its watchers and its outbox."""
 
     def __init__(self, hub: "Hub", send_now: SendNow) -> None:
         self._hub = hub
@@ -56,7 +56,7 @@ class Stream:
 
     @property
     def slow_watchers(self) -> int:
-        """How many of them still read history."""
+        """The number of unsynced watchers, which are still reading history."""
         return len(self._lagging)
 
     async def next(self) -> bytes:
@@ -79,10 +79,10 @@ class Stream:
             self._wake.clear()
             await self._wake.wait()
 
-    # What the client asks.
+    # Client requests.
 
     def create(self, request: pb.WatchCreateRequest) -> None:
-        """Begin to watch a range."""
+        """Create a watcher."""
         id = request.watch_id or self._free_id()
         if id in self._watchers:
             reason = "etcdserver: mvcc: duplicate watch ID provided on the WatchStream"
@@ -108,26 +108,26 @@ class Stream:
             self._hub.join(watcher, self)
 
     def refuse(self, reason: str) -> None:
-        """Tell the client that it may not watch what it wants to."""
+        """Reject a create request with a cancel reason."""
         self._put(self._response(-1, created=True, canceled=True, cancel_reason=reason))
 
     def cancel(self, id: int) -> None:
-        """End one watcher; nothing if there is none of this ID."""
+        """Cancel a watcher; an unknown ID is ignored."""
         if id in self._watchers:
             self._drop(self._watchers[id])
             self._put(self._response(id, canceled=True))
 
     def ask_progress(self) -> None:
-        """Say how far the stream is, once it is level."""
+        """Send a progress response once all of the stream's watchers are synced."""
         self._wants_progress = True
         self._wake.set()
 
     def close(self) -> None:
-        """The client is gone."""
+        """Remove all of the stream's watchers."""
         for watcher in list(self._watchers.values()):
             self._drop(watcher)
 
-    # What the hub tells.
+    # Calls from the hub.
 
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "Shared") -> None:
         """Send or queue new writes for a watcher."""
@@ -149,19 +149,19 @@ class Stream:
             self._put_events(watcher, [record for record in records if watcher.wants(record)])
 
     def fall_behind(self, watcher: Watcher, revision: int) -> None:
-        """The state jumped ahead: read what was missed after a revision from its history."""
+        """After a snapshot install, make a watcher read the history after `revision`."""
         watcher.next_revision = max(watcher.next_revision, revision + 1)
         self._lag(watcher)
 
     def notify_progress(self) -> None:
-        """Tell watchers that want it, and got nothing lately, how far they are."""
+        """Send a progress notification to each idle, synced watcher that requested them."""
         for watcher in self._watchers.values():
             is_due = watcher.wants_progress and watcher.id not in self._sent_to
             if is_due and watcher not in self._lagging:
                 self._put(self._response(watcher.id))
         self._sent_to.clear()
 
-    # Inside.
+    # Internals.
 
     def _free_id(self) -> int:
         while self._next_id in self._watchers:
@@ -202,7 +202,7 @@ class Stream:
             del self._lagging[watcher]
             self._hub.join(watcher, self)
         else:
-            self._lagging[watcher] = self._lagging.pop(watcher)  # the others' turn
+            self._lagging[watcher] = self._lagging.pop(watcher)  # round-robin
 
     def _put_events(self, watcher: Watcher, records: list[KeyValue]) -> None:
         if not records:
@@ -226,14 +226,14 @@ class Stream:
             self._put_off(message)
 
     def _put_off(self, message: bytes) -> None:
-        """Leave it to the stream's own task."""
+        """Queue a message for the stream's own task to send."""
         self._outbox.append(message)
         self._bytes += len(message)
         self._wake.set()
 
 
 class Shared:
-    """New writes in a range, encoded once for all who watch it."""
+    """New writes in a range, encoded once for all of its watchers."""
 
     def __init__(self, header: bytes, records: list[KeyValue]) -> None:
         self._header = header
@@ -243,7 +243,9 @@ class Shared:
         self._messages: dict[int, bytes] = {}
 
     def message(self, watch_id: int) -> bytes:
-        """Return the response for watchers of an ID; most streams have one, of the same ID."""
+        """Return the response for a watch ID, cached: most streams have one watcher, with the same
+        ID.
+        """
         message = self._messages.get(watch_id)
         if message is None:
             if self._events is None:
@@ -263,63 +265,64 @@ class Hub:
         self._open: dict[Stream, None] = {}
         self._due: deque[tuple[Iterator[Watcher], list[KeyValue], Shared]] = deque()
         self._is_scheduled = False
-        self.events = 0  # handed to clients
+        self.events = 0  # events sent to clients
         store.machine.on_writes = self.publish
         store.machine.on_replaced = self.restart
 
     @property
     def mvcc(self) -> Mvcc:
-        """The key space as it is now; another object after a snapshot came."""
+        """The current key space; the object is replaced when a snapshot is installed."""
         return self.store.machine.state.mvcc
 
     @property
     def notified_revision(self) -> int:
-        """Everything up to here was published."""
+        """The revision up to which writes have been published."""
         return self.store.machine.notified_revision
 
     @property
     def watchers(self) -> int:
-        """How many watchers there are."""
+        """The number of watchers."""
         return sum(stream.watchers for stream in self._open)
 
     @property
     def slow_watchers(self) -> int:
-        """How many of them still read history."""
+        """The number of unsynced watchers, which are still reading history."""
         return sum(stream.slow_watchers for stream in self._open)
 
     @property
     def streams(self) -> int:
-        """How many streams they share."""
+        """The number of open streams."""
         return len(self._open)
 
     def open(self, send_now: SendNow) -> Stream:
-        """Return a new stream; `close` it in the end.
+        """Open a stream; the caller must `close` it.
 
-        `send_now` takes a message at once, or says that it cannot: then `next` returns it.
+        `send_now` sends a message immediately, or returns False, in which case `next` returns it.
         """
         stream = Stream(self, send_now)
         self._open[stream] = None
         return stream
 
     def close(self, stream: Stream) -> None:
-        """Forget a stream and its watchers."""
+        """Remove a stream and its watchers."""
         stream.close()
         del self._open[stream]
 
     def join(self, watcher: Watcher, stream: Stream) -> None:
-        """Tell a watcher of what comes from now on."""
+        """Subscribe a synced watcher to new writes."""
         self._streams[watcher] = stream
         self._watchers.join(watcher)
 
     def leave(self, watcher: Watcher) -> None:
-        """Tell it no more."""
+        """Unsubscribe a watcher."""
         if self._streams.pop(watcher, None) is not None:
             self._watchers.leave(watcher)
 
     def publish(self, records: list[KeyValue]) -> None:
-        """Tell everybody who watches of new writes.
+        """Deliver new writes to their watchers.
 
-        Of very many, the first at once: while others get the loop, what these are sent goes out.
+        Many watchers are notified in batches, so that responses are flushed and other tasks run
+        between.
         """
         for group, found in self._watchers.match(records):
             self.events += len(found) * len(group.watchers)
@@ -334,18 +337,18 @@ class Hub:
             asyncio.get_running_loop().call_soon(self._publish_some)
 
     def publish_all(self) -> None:
-        """Tell everybody all that is new now: what is said next speaks of it."""
+        """Deliver all pending writes now, so that a following progress response covers them."""
         self._publish(sys.maxsize)
 
     def _publish(self, at_most: int) -> bool:
-        """Tell so many watchers; say whether there are more to be told."""
+        """Notify up to `at_most` watchers; return whether more may remain."""
         streams, left = self._streams, at_most
         while self._due:
             watchers, found, shared = self._due[0]
             for watcher in islice(watchers, left):
                 left -= 1
                 stream = streams.get(watcher)
-                if stream is not None:  # else it has left, or reads this in the history
+                if stream is not None:  # else it was cancelled, or reads this from the history
                     stream.push(watcher, found, shared)
             if not left:
                 return True
@@ -353,17 +356,17 @@ class Hub:
         return False
 
     def restart(self, settled: int) -> None:
-        """The state was replaced: all watchers read what was written after a revision."""
+        """After a snapshot install, make all watchers read the history after a revision."""
         self.publish_all()
         for watcher in self._watchers.drain():
             self._streams.pop(watcher).fall_behind(watcher, settled)
 
     def previous(self, records: Sequence[KeyValue]) -> list[KeyValue | None]:
-        """Return what each write replaced, as far as it is known."""
+        """Return the version that each write replaced, or None if there is none."""
         return [self.mvcc.before(record) for record in records]
 
     def notify_progress(self) -> None:
-        """Tell quiet watchers how far they are."""
+        """Send progress notifications to idle watchers."""
         self.publish_all()
         for stream in self._open:
             stream.notify_progress()

@@ -24,26 +24,26 @@ from ..store import Store
 from .errors import Context, abort, maps_errors
 
 ETCD_VERSION = "3.5.21"
-"""Whose API we serve; clients ask."""
+"""The etcd version whose API is served; clients query it."""
 
 STORAGE_VERSION = "3.5"
 NEVER_COMPACTED = -1
 ADMIN = frozenset({"Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"})
-"""What only root may call, once the store asks who calls."""
+"""Methods that require root when authentication is enabled."""
 
 FREE = frozenset({"Status"})
 T = TypeVar("T")
 
 
 class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
-    """How this member is, and what keeps it well."""
+    """The Maintenance service: status, alarms, hashes, snapshots and leadership transfer."""
 
     def __init__(self, store: Store, transfers: Transfers) -> None:
         self._store = store
         self._transfers = transfers
 
     async def Status(self, request: pb.StatusRequest, context: Context) -> pb.StatusResponse:
-        """Say where this member stands, without asking the others."""
+        """Return this member's local status, without contacting its peers."""
         store, engine = self._store, self._store.node.engine
         state = store.machine.state
         leader = store.leader_id()
@@ -67,7 +67,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
 
     @maps_errors
     async def Alarm(self, request: pb.AlarmRequest, context: Context) -> pb.AlarmResponse:
-        """List, raise or end alarms; what nobody knows is answered with nothing, as etcd does."""
+        """List, activate or deactivate alarms. As in etcd, unknown values get an empty response."""
         try:
             action, alarm = AlarmAction(request.action), AlarmType(request.alarm)
         except ValueError:
@@ -79,7 +79,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         )
 
     async def Hash(self, request: pb.HashRequest, context: Context) -> pb.HashResponse:
-        """Return the checksum of everything at this member's revision."""
+        """Return a hash of the keys, leases and alarms at this member's revision."""
         state = self._store.machine.state
         leases = [(lease.id, lease.ttl_s) for lease in state.leases.all()]
         small = msgspec.msgpack.encode((leases, state.alarms.all()))
@@ -103,7 +103,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     async def Defragment(
         self, request: pb.DefragmentRequest, context: Context
     ) -> pb.DefragmentResponse:
-        """Give back what this member's files need no more: the log that a snapshot covers."""
+        """Free disk space by taking a snapshot and deleting the log that it covers."""
         await self._store.machine.wait_swept()
         await self._transfers.take()
         return pb.DefragmentResponse(header=self._store.header())
@@ -111,7 +111,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     async def Snapshot(
         self, request: pb.SnapshotRequest, context: Context
     ) -> AsyncIterator[pb.SnapshotResponse]:
-        """Send a snapshot of all that this member knows, then its checksum."""
+        """Stream a snapshot of this member's state, followed by its checksum."""
         try:
             snapshot = await self._transfers.take()
         except StoreError as error:
@@ -128,7 +128,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     async def MoveLeader(
         self, request: pb.MoveLeaderRequest, context: Context
     ) -> pb.MoveLeaderResponse:
-        """Let another member lead, as soon as it has all that we have."""
+        """Transfer leadership to another member once it has caught up."""
         store = self._store
         if not store.node.engine.is_leader:
             raise NotLeader
@@ -140,7 +140,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     async def Downgrade(
         self, request: pb.DowngradeRequest, context: Context
     ) -> pb.DowngradeResponse:
-        """Not here: the data has one format, which no other version reads."""
+        """Fail with UNIMPLEMENTED: the store has only one storage format."""
         await context.abort(
             grpc.StatusCode.UNIMPLEMENTED,
             "downgrade is not supported: this store has only one storage format",
@@ -148,7 +148,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
 
 
 async def _in_slices(work: Generator[None, None, T]) -> T:
-    """Let everybody else have a turn between the slices."""
+    """Run a generator to completion, yielding to the event loop between steps."""
     try:
         while True:
             next(work)

@@ -17,15 +17,15 @@ from .errors import CODES, Context, abort
 FULL_NAME = "etcdserverpb.Watch"
 
 _REQUIRE_LEADER = ("hasleader", "true")
-"""Metadata with which clients say: end my stream rather than let me wait for nothing."""
+"""Metadata with which a client requests that its stream fail when there is no leader."""
 
 
 class _LeaderLost(Exception):
-    """The stream is over: its client would wait for nothing."""
+    """Ends a stream that requires a leader."""
 
 
 class Watch:
-    """Streams of events. Its responses are encoded already, so it is registered by hand."""
+    """The Watch service. Its responses are pre-encoded bytes, so it is registered by hand."""
 
     def __init__(self, hub: Hub, tokens: Tokens) -> None:
         self._hub = hub
@@ -68,7 +68,7 @@ class Watch:
     async def _listen(
         self, stream: Stream, requests: AsyncIterator[pb.WatchRequest], context: Context
     ) -> None:
-        """Do what the client asks; when it asks no more, it still watches."""
+        """Handle the client's requests; its watches continue after it half-closes the stream."""
         async for request in requests:
             match request.WhichOneof("request_union"):
                 case "create_request":
@@ -84,7 +84,9 @@ class Watch:
                     stream.ask_progress()
 
     async def _refusal(self, wanted: pb.WatchCreateRequest, context: Context) -> str:
-        """Say why the caller may not watch a range, as etcd does; nothing if it may."""
+        """Return etcd's cancel reason if the caller may not watch the range, else an empty
+        string.
+        """
         if not self._tokens.auth.is_enabled:
             return ""
         try:
@@ -98,5 +100,5 @@ class Watch:
 
 
 def _never(message: bytes) -> bool:
-    """Stand in for a transport that sends nothing at once."""
+    """Fallback for a transport without `write_now`."""
     return False

@@ -15,7 +15,7 @@ _DELETED_EVENT = b"\x08\x01"
 
 
 class Headers:
-    """ResponseHeaders of one member, as field 1 of whatever they head."""
+    """Encodes one member's ResponseHeader as field 1 of a response."""
 
     def __init__(self, cluster_id: int, member_id: int) -> None:
         self._who = b"\x08%b\x10%b\x18" % (varint(cluster_id), varint(member_id))
@@ -58,7 +58,7 @@ def delete_response(header: bytes, result: DeleteResult) -> bytes:
 
 
 def txn_response(header: bytes, result: TxnResult, revision: int) -> bytes:
-    """Return a TxnResponse; the headers within say nothing but the revision."""
+    """Return a TxnResponse; its nested headers contain only the revision."""
     inner = b"\x18" + varint(revision)
     inner = b"\n%b%b" % (varint(len(inner)), inner)
     parts = [header, _SUCCEEDED] if result.succeeded else [header]

@@ -67,7 +67,7 @@ def guarded() -> State:
 
 
 def answer(state: State, command: Plain, user: str | None = None) -> Any:
-    """Return the result for somebody, or for nobody, or the type of the refusal."""
+    """Apply a command as a user, or anonymously; return the result or the error type."""
     if user is not None:
         wanted = As(user, state.auth.revision, command)
         result = state.apply(decode(encode(wanted)), 0).result

@@ -1,4 +1,4 @@
-"""Whose a data directory is."""
+"""Creating and locking the data directory."""
 
 from pathlib import Path
 

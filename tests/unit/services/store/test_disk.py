@@ -1,4 +1,4 @@
-"""What the store relies on, on the real disk and on the simulated one."""
+"""The `Disk` contract, tested on the real and the simulated disk."""
 
 import asyncio
 import random
@@ -20,7 +20,7 @@ def disk(request: pytest.FixtureRequest) -> Disk:
 @pytest.fixture
 def directory(disk: Disk, tmp_path: Path) -> Path:
     disk.make_directory(tmp_path / "data")
-    disk.make_directory(tmp_path / "data")  # it may be there
+    disk.make_directory(tmp_path / "data")  # idempotent
     return tmp_path / "data"
 
 

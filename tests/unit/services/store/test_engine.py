@@ -1,4 +1,4 @@
-"""Three or five engines, whatever fails and whoever comes and goes: what is committed stays."""
+"""Randomized Raft safety tests: committed entries survive faults and membership changes."""
 
 import pytest
 
@@ -24,7 +24,7 @@ CHANGES = {"change": 12.0, "move": 0.2}
 
 
 def step(world: World, kinds: dict[str, float]) -> None:
-    """Let one thing happen."""
+    """Perform one random event."""
     rng, names = world.rng, world.names
     one, other = rng.sample(names, 2) if len(names) > 1 else (names[0], names[0])
     member = world.members[one]
@@ -62,7 +62,7 @@ def step(world: World, kinds: dict[str, float]) -> None:
 
 
 def lead(world: World, leader: Member, kind: str, other: str) -> None:
-    """Let a leader do something."""
+    """Perform an action on a leader."""
     match kind:
         case "propose":
             world.commands += 1
@@ -138,7 +138,7 @@ def test_nothing_is_committed_before_a_majority_has_it_on_disk() -> None:
     (leader,) = world.leading()
     index = leader.engine.append(b"\0x")
     world.deliver_all()
-    assert leader.engine.commit_index < index  # nobody's disk has it
+    assert leader.engine.commit_index < index  # not synced on any member
     world.sync(leader)
     world.deliver_all()
     assert leader.engine.commit_index < index  # only the leader's
@@ -162,7 +162,7 @@ def test_a_leader_that_hears_nobody_steps_down_and_returns_without_disturbing() 
         leader.engine.tick()
     assert world.now_s - alone_since_s < 0.7
     term = leader.engine.term
-    for _ in range(100):  # it asks for trial votes in vain: its term does not move
+    for _ in range(100):  # its PreVotes fail, so its term does not change
         world.now_s += 0.05
         leader.engine.tick()
     assert leader.engine.term == term

@@ -1,4 +1,4 @@
-"""Raft's rules one by one: each test ends a way in which a member could go wrong."""
+"""Raft's safety and liveness rules, one per test, on a single engine."""
 
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, ELECTION_MIN_S
 from pybernetes.services.store.raft.messages import (
@@ -11,7 +11,7 @@ from pybernetes.services.store.raft.messages import (
 )
 from tests.support.simulated_store.one_engine import One, following
 
-# What is committed.
+# Commitment.
 
 
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
@@ -91,7 +91,7 @@ def test_when_a_voter_goes_the_rest_may_be_majority_enough() -> None:
     assert one.engine.commit_index == 2
 
 
-# What a follower does to its log.
+# The follower's log.
 
 
 def test_an_old_append_does_not_cut_what_it_does_not_contradict() -> None:
@@ -240,7 +240,7 @@ def test_votes_of_those_who_were_let_go_meanwhile_do_not_count() -> None:
     assert one.engine.term == 1
 
 
-# Leading.
+# The leader.
 
 
 def test_a_read_round_needs_a_majority_of_those_who_count() -> None:
