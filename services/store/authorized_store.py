@@ -97,14 +97,14 @@ class AuthorizedStore(Store):
         self._store = store
         self._auth_info = auth_info
 
-    async def write(self, command: Command, *, only_here: bool = False) -> tuple[Result, int]:
+    async def write(self, command: Command, *, leader_only: bool = False) -> tuple[Result, int]:
         """Replicate a command as the caller; retry if the auth revision has changed."""
         assert not isinstance(command, As)
         while True:
             revision = self._revision()
             try:
                 return await self._store.write(
-                    As(self._auth_info.user, revision, command), only_here=only_here
+                    As(self._auth_info.user, revision, command), leader_only=leader_only
                 )
             except AuthOldRevision:
                 await self.node.read_barrier()  # catch up with the auth change

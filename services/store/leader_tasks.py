@@ -38,12 +38,12 @@ class LeaderTasks:
         node, state = self._store.node, self._store.machine.state
         term = node.engine.term
         if self._lease_restart_term != term:
-            await self._store.write(LeaseRestart(), only_here=True)
+            await self._store.write(LeaseRestart(), leader_only=True)
             self._lease_restart_term = term
             return
         ids = state.leases.due(node.now_ms(), EXPIRE_MAX)
         if ids:
-            await self._store.write(LeaseExpire(ids), only_here=True)
+            await self._store.write(LeaseExpire(ids), leader_only=True)
         revision = self._compaction.due(node.now_ms() / 1_000)
         if revision > state.mvcc.compact_revision:
             await self._store.write(Compact(revision))

@@ -64,7 +64,7 @@ def register(
         store,
         tokens,
         admin=maintenance.ADMIN,
-        unauthenticated=maintenance.FREE,
+        unauthenticated=maintenance.UNAUTHENTICATED,
     )
     rpc_pb2_grpc.add_MaintenanceServicer_to_server(servicer, rpc.server)
     servicer = Guarded(

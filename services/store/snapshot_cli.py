@@ -54,12 +54,12 @@ def build_parser() -> argparse.ArgumentParser:
     save.add_argument(
         "--endpoint", default="127.0.0.1:2379", help="address of the member (default %(default)s)"
     )
-    for name, what in (
+    for name, description in (
         ("ca", "CA certificate"),
         ("cert", "client certificate"),
         ("key", "private key"),
     ):
-        save.add_argument(f"--tls-{name}", type=Path, metavar="PATH", help=f"{what} (PEM)")
+        save.add_argument(f"--tls-{name}", type=Path, metavar="PATH", help=f"{description} (PEM)")
     status = commands.add_parser(
         "status", help="Verify a snapshot; print hash, revision, keys and size."
     )
@@ -87,17 +87,17 @@ def _save(arguments: argparse.Namespace) -> str:
     tls = tls_files(arguments.tls_ca, arguments.tls_cert, arguments.tls_key)
     scratch = arguments.file.with_name(arguments.file.name + ".part")
     asyncio.run(_download(arguments.endpoint, tls, scratch))
-    found = backups.status(scratch)
+    status = backups.status(scratch)
     scratch.replace(arguments.file)
-    return f"saved revision {found.revision}, {found.keys} keys, {found.bytes} bytes"
+    return f"saved revision {status.revision}, {status.keys} keys, {status.bytes} bytes"
 
 
 async def _download(endpoint: str, tls: TlsFiles | None, path: Path) -> None:
     async with dial(endpoint, tls) as channel:
         stub = rpc_pb2_grpc.MaintenanceStub(channel)
         with _private_file(path) as file:
-            async for piece in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_S):
-                file.write(piece.blob)
+            async for response in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_S):
+                file.write(response.blob)
             file.flush()
             os.fsync(file.fileno())
 
@@ -109,29 +109,29 @@ def _private_file(path: Path) -> BinaryIO:
 
 
 def _status(arguments: argparse.Namespace) -> str:
-    found = backups.status(arguments.file)
+    status = backups.status(arguments.file)
     if arguments.json:
         return json.dumps(
             {
-                "hash": found.hash,
-                "revision": found.revision,
-                "totalKey": found.keys,
-                "totalSize": found.bytes,
+                "hash": status.hash,
+                "revision": status.revision,
+                "totalKey": status.keys,
+                "totalSize": status.bytes,
             }
         )
-    return f"{found.hash:08x}, {found.revision}, {found.keys}, {found.bytes} B"
+    return f"{status.hash:08x}, {status.revision}, {status.keys}, {status.bytes} B"
 
 
 def _restore(arguments: argparse.Namespace) -> str:
-    known = members(arguments.initial_cluster.split(","))
-    if arguments.name not in known:
+    addresses = members(arguments.initial_cluster.split(","))
+    if arguments.name not in addresses:
         raise ValueError(f"--name: {arguments.name!r} is not in --initial-cluster")
     cluster = asyncio.run(
         backups.restore(
             arguments.file,
             Restore(
                 name=arguments.name,
-                members=known,
+                members=addresses,
                 data_dir=arguments.data_dir,
                 is_tls=arguments.tls,
                 token=arguments.initial_cluster_token,

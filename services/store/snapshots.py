@@ -84,29 +84,29 @@ class SnapshotFiles:
         Throttling is skipped while `is_urgent` returns true.
         """
         path = self.directory / f"{index}.new"
-        pieces = snapshot.encode(state, index, term)
-        first = next(pieces)  # pin the state before the first await
+        chunks = snapshot.encode(state, index, term)
+        first = next(chunks)  # pin the state before the first await
         loop, disk, limits = asyncio.get_running_loop(), self.disk, self._limits
         with writing(path):
             file = disk.create(path)
         try:
             buffer, size, unsynced = [first], 0, 0
-            began_s = loop.time()
-            for piece in pieces:
-                buffer.append(piece)
-                size += len(piece)
+            started_s = loop.time()
+            for chunk in chunks:
+                buffer.append(chunk)
+                size += len(chunk)
                 if size >= limits.write_bytes:
                     unsynced += size
                     is_sync = unsynced >= limits.sync_bytes
                     await disk.run(_write, path, file, b"".join(buffer), is_sync)
                     buffer, size = [], 0
                     unsynced = 0 if is_sync else unsynced
-                pause_s = min((loop.time() - began_s) * IDLE_SHARE, PAUSE_MAX_S)
+                pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
                 await asyncio.sleep(0 if is_urgent() else pause_s)
-                began_s = loop.time()
+                started_s = loop.time()
             await disk.run(_write, path, file, b"".join(buffer), True)
         finally:
-            pieces.close()
+            chunks.close()
             file.close()
         await self.adopt(path, index, term)
 

@@ -50,11 +50,13 @@ class StatusPages:
         elif kind == "health" and not rest:
             await self._health(request, reply)
         elif kind in self._checks and (not rest or rest in self._checks[kind]):
-            await self._probe(request, reply, self._wanted(kind, rest, request.query))
+            await self._probe(request, reply, self._selected_checks(kind, rest, request.query))
         else:
             await _respond(reply, 404, b"404 page not found\n")
 
-    def _wanted(self, kind: str, only: str, query: list[tuple[str, str]]) -> dict[str, Check]:
+    def _selected_checks(
+        self, kind: str, only: str, query: list[tuple[str, str]]
+    ) -> dict[str, Check]:
         checks = self._checks[kind]
         if only:
             return {only: checks[only]}
@@ -63,14 +65,14 @@ class StatusPages:
     async def _health(self, request: Request, reply: Reply) -> None:
         """Serve /health, which load balancers and kube-apiserver use to probe etcd."""
         query = request.query
-        reason = await self._illness(
+        reason = await self._unhealthy_reason(
             excluded=[value for name, value in query if name == "exclude"],
             is_serializable=("serializable", "true") in query,
         )
         health = {"health": "false" if reason else "true", "reason": reason}
         await _respond_json(reply, 503 if reason else 200, health)
 
-    async def _illness(self, excluded: list[str], *, is_serializable: bool) -> str:
+    async def _unhealthy_reason(self, excluded: list[str], *, is_serializable: bool) -> str:
         for raised in self._store.machine.state.alarms.all():
             if raised.alarm.name not in excluded:
                 return f"ALARM {raised.alarm.name}"
@@ -82,15 +84,15 @@ class StatusPages:
         return f"QGET ERROR:{error}" if error else ""
 
     async def _probe(self, request: Request, reply: Reply, checks: dict[str, Check]) -> None:
-        lines, is_well = [], True
+        lines, is_healthy = [], True
         for name, check in checks.items():
             error = await check()
-            is_well = is_well and not error
+            is_healthy = is_healthy and not error
             lines.append(f"[-]{name} failed: {error}" if error else f"[+]{name} ok")
         is_verbose = any(name == "verbose" for name, _ in request.query)
-        if is_well:
+        if is_healthy:
             lines = [*(lines if is_verbose else ()), "ok"]
-        await _respond(reply, 200 if is_well else 503, "\n".join((*lines, "")).encode())
+        await _respond(reply, 200 if is_healthy else 503, "\n".join((*lines, "")).encode())
 
     async def _serializable_read(self) -> str:
         return await self._read(is_serializable=True)

@@ -74,34 +74,34 @@ class Store:
         self.space = space or Space()
         self.proposals_failed = 0
         self._proposed_bytes = 0
-        node.judge = self._judge
-        node.is_self_removal = self._removes_us
+        node.validate_change = self._validate_change
+        node.is_self_removal = self._is_self_removal
         self._directory = directory
         self._stored_bytes_max = limits.stored_bytes_max
         self._headers = Headers(identity.cluster_id, identity.member_id)
 
-    async def write(self, command: Command, *, only_here: bool = False) -> tuple[Result, int]:
+    async def write(self, command: Command, *, leader_only: bool = False) -> tuple[Result, int]:
         """Replicate and apply a command; return its result and the revision after it.
 
         Raises a StoreError if the command is rejected.
         """
-        wanted = command.command if isinstance(command, As) else command
-        if not self.node.engine.is_voter and not isinstance(wanted, MemberPublish):
-            self.refuse_learner()
+        plain = command.command if isinstance(command, As) else command
+        if not self.node.engine.is_voter and not isinstance(plain, MemberPublish):
+            self.reject_if_learner()
         encoded = encode(command)
         size = len(encoded)
         if size > self.limits.request_bytes:
             raise RequestTooLarge
         if self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max and grows(command):
-            await self._run_out_of_space()
+            await self._raise_no_space()
         if (self.space.is_full and grows(command)) or not self.space.admits(
             self._proposed_bytes + size
         ):
             raise DiskFull
-        is_change = isinstance(wanted, MembershipChange)
+        is_change = isinstance(plain, MembershipChange)
         self._proposed_bytes += size
         try:
-            applied = await self.node.propose(encoded, leader_only=only_here, is_change=is_change)
+            applied = await self.node.propose(encoded, leader_only=leader_only, is_change=is_change)
         except StoreError:
             self.proposals_failed += 1
             raise
@@ -116,17 +116,17 @@ class Store:
         """Whether this member is a learner, or has not yet learned that it is a voter."""
         if self.node.engine.is_voter:
             return False
-        ours = self.machine.state.members.get(self.identity.member_id)
-        return ours is None or ours.is_learner
+        local_member = self.machine.state.members.get(self.identity.member_id)
+        return local_member is None or local_member.is_learner
 
-    def refuse_learner(self) -> None:
+    def reject_if_learner(self) -> None:
         """Raise NotForLearners on a learner, whose data may be stale."""
         if self.is_learner:
             raise NotForLearners
 
-    def _judge(self, command: bytes) -> StoreError | None:
+    def _validate_change(self, command: bytes) -> StoreError | None:
         """On the leader, return the error that blocks a membership change now, or None."""
-        change = _plain(command)
+        change = _decode_plain(command)
         if isinstance(change, MemberPromote):
             learner = self.machine.state.members.get(change.id)
             if learner is not None and learner.is_learner:
@@ -135,11 +135,11 @@ class Store:
                     return LearnerNotReady()
         return None
 
-    def _removes_us(self, command: bytes) -> bool:
-        change = _plain(command)
+    def _is_self_removal(self, command: bytes) -> bool:
+        change = _decode_plain(command)
         return isinstance(change, MemberRemove) and change.id == self.identity.member_id
 
-    async def _run_out_of_space(self) -> NoReturn:
+    async def _raise_no_space(self) -> NoReturn:
         """Raise the NOSPACE alarm and reject the write."""
         alarm = Alarm(AlarmAction.ACTIVATE, self.identity.member_id, AlarmType.NOSPACE)
         if not self.machine.state.alarms.has(alarm):
@@ -149,7 +149,7 @@ class Store:
     async def range(self, request: Range, *, is_serializable: bool) -> tuple[RangeResult, int]:
         """Read a range; linearizable unless `is_serializable`."""
         if not is_serializable:
-            self.refuse_learner()
+            self.reject_if_learner()
             await self.node.read_barrier()
             if self.machine.state.auth.is_enabled:
                 raise UserEmpty  # auth was enabled after this unauthenticated call began
@@ -193,7 +193,7 @@ class Store:
         return sum(path.stat().st_size for path in files if path.is_file())
 
 
-def _plain(command: bytes) -> Command:
+def _decode_plain(command: bytes) -> Command:
     """Decode a command and strip its `As` wrapper."""
-    wanted = decode(command)
-    return wanted.command if isinstance(wanted, As) else wanted
+    plain = decode(command)
+    return plain.command if isinstance(plain, As) else plain

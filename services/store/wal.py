@@ -27,7 +27,7 @@ START_BYTES = 4_096
 SECTOR_BYTES = 512
 """The unit that a disk writes atomically."""
 
-FEW_APPENDS = 4
+RESERVE_APPENDS_MIN = 4
 """Preallocate only if the space lasts for this many appends; otherwise zero-filling costs more."""
 
 _HEAD = Struct("<IIIBQQ")  # payload length, header CRC, payload CRC, kind, index, term
@@ -98,7 +98,7 @@ class Wal:
         """
         disk = self._disk
         segments = disk.files(self._directory, SUFFIX)
-        if segments and not _is_begun(disk.read(segments[-1]), segments[-1]):
+        if segments and not _is_initialized(disk.read(segments[-1]), segments[-1]):
             disk.unlink(segments.pop())  # a crash while the segment was being created
         numbers = [int(path.stem) for path in segments]
         if numbers and numbers != list(range(numbers[0], numbers[0] + len(numbers))):
@@ -147,7 +147,7 @@ class Wal:
             self._file.write(data)
             self.segment_bytes += len(data)
             is_beyond = self.segment_bytes > self._reserved_until
-            if is_beyond and len(data) <= self._reserve_bytes // FEW_APPENDS:
+            if is_beyond and len(data) <= self._reserve_bytes // RESERVE_APPENDS_MIN:
                 self._file.reserve(self._reserve_bytes)
                 self._reserved_until = self.segment_bytes + self._reserve_bytes
             self._file.sync()
@@ -213,7 +213,7 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
         raise _corrupt(path, at, "a record is truncated, and later segments exist")
 
 
-def _is_begun(data: bytes, path: Path) -> bool:
+def _is_initialized(data: bytes, path: Path) -> bool:
     """Return whether a segment has its two initial records."""
     return len(list(islice(records(data, path, is_last=True), 2))) == 2
 
@@ -238,5 +238,5 @@ def _check_start(record: Record, path: Path, number: int) -> None:
         raise _corrupt(path, 0, f"the file name does not match segment {found}")
 
 
-def _corrupt(path: Path, at: int, what: str) -> CorruptLog:
-    return CorruptLog(f"{path}: byte {at}: {what}. The log is corrupt. {DAMAGE_ADVICE}")
+def _corrupt(path: Path, at: int, problem: str) -> CorruptLog:
+    return CorruptLog(f"{path}: byte {at}: {problem}. The log is corrupt. {DAMAGE_ADVICE}")

@@ -25,7 +25,7 @@ OUTBOX_BYTES_MAX = 4 << 20
 FRAGMENT_BYTES = 1 << 20
 """Maximum size of the events in one response, for watchers that allow fragments."""
 
-PUBLISH_AT_ONCE = 100
+PUBLISH_BATCH = 100
 """Watchers notified per event loop iteration: half a millisecond of work."""
 
 SendNow = Callable[[bytes], bool]
@@ -103,7 +103,7 @@ class Stream:
         self._watchers[id] = watcher
         self._put(self._response(id, created=True))
         if watcher.next_revision <= revision:
-            self._lag(watcher)
+            self._mark_unsynced(watcher)
         else:
             self._hub.join(watcher, self)
 
@@ -117,7 +117,7 @@ class Stream:
             self._drop(self._watchers[id])
             self._put(self._response(id, canceled=True))
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Send a progress response once all of the stream's watchers are synced."""
         self._wants_progress = True
         self._wake.set()
@@ -131,27 +131,27 @@ class Stream:
 
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "Shared") -> None:
         """Send or queue new writes for a watcher."""
-        is_usual = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
+        can_share = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
-            is_usual = False
-        if is_usual and not self._outbox:
+            can_share = False
+        if can_share and not self._outbox:
             self._sent_to.add(watcher.id)
             message = shared.message(watcher.id)
             if not self._send_now(message):
-                self._put_off(message)
+                self._enqueue(message)
         elif self._bytes > OUTBOX_BYTES_MAX:
             watcher.next_revision = max(watcher.next_revision, records[0].mod_revision)
-            self._lag(watcher)
-        elif is_usual:
+            self._mark_unsynced(watcher)
+        elif can_share:
             self._sent_to.add(watcher.id)
-            self._put_off(shared.message(watcher.id))
+            self._enqueue(shared.message(watcher.id))
         else:
             self._put_events(watcher, [record for record in records if watcher.wants(record)])
 
     def fall_behind(self, watcher: Watcher, revision: int) -> None:
         """After a snapshot install, make a watcher read the history after `revision`."""
         watcher.next_revision = max(watcher.next_revision, revision + 1)
-        self._lag(watcher)
+        self._mark_unsynced(watcher)
 
     def notify_progress(self) -> None:
         """Send a progress notification to each idle, synced watcher that requested them."""
@@ -170,7 +170,7 @@ class Stream:
         self._next_id += 1
         return id
 
-    def _lag(self, watcher: Watcher) -> None:
+    def _mark_unsynced(self, watcher: Watcher) -> None:
         self._hub.leave(watcher)
         self._lagging[watcher] = None
         self._wake.set()
@@ -213,8 +213,8 @@ class Stream:
         if watcher.may_fragment and len(parts[0]) > FRAGMENT_BYTES:
             parts = _fragments(records, previous)
         for at, part in enumerate(parts):
-            is_part = at < len(parts) - 1
-            self._put(self._response(watcher.id, fragment=is_part) + part)
+            is_fragment = at < len(parts) - 1
+            self._put(self._response(watcher.id, fragment=is_fragment) + part)
 
     def _response(self, id: int, **fields: object) -> bytes:
         header = self._hub.store.header_field(self._hub.notified_revision)
@@ -223,16 +223,16 @@ class Stream:
 
     def _put(self, message: bytes) -> None:
         if self._outbox or not self._send_now(message):
-            self._put_off(message)
+            self._enqueue(message)
 
-    def _put_off(self, message: bytes) -> None:
+    def _enqueue(self, message: bytes) -> None:
         """Queue a message for the stream's own task to send."""
         self._outbox.append(message)
         self._bytes += len(message)
         self._wake.set()
 
 
-class Shared:
+class SharedEvents:
     """New writes in a range, encoded once for all of its watchers."""
 
     def __init__(self, header: bytes, records: list[KeyValue]) -> None:
@@ -263,7 +263,7 @@ class Hub:
         self._watchers = Watchers()
         self._streams: dict[Watcher, Stream] = {}
         self._open: dict[Stream, None] = {}
-        self._due: deque[tuple[Iterator[Watcher], list[KeyValue], Shared]] = deque()
+        self._due: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
         self._is_scheduled = False
         self.events = 0  # events sent to clients
         store.machine.on_writes = self.publish
@@ -324,17 +324,17 @@ class Hub:
         Many watchers are notified in batches, so that responses are flushed and other tasks run
         between.
         """
-        for group, found in self._watchers.match(records):
-            self.events += len(found) * len(group.watchers)
-            shared = Shared(self.store.header_field(self.notified_revision), found)
-            self._due.append((iter(list(group.watchers)), found, shared))
+        for group, matched in self._watchers.match(records):
+            self.events += len(matched) * len(group.watchers)
+            shared = SharedEvents(self.store.header_field(self.notified_revision), matched)
+            self._due.append((iter(list(group.watchers)), matched, shared))
         if self._due and not self._is_scheduled:
-            self._publish_some()
+            self._publish_batch()
 
-    def _publish_some(self) -> None:
-        self._is_scheduled = self._publish(PUBLISH_AT_ONCE)
+    def _publish_batch(self) -> None:
+        self._is_scheduled = self._publish(PUBLISH_BATCH)
         if self._is_scheduled:
-            asyncio.get_running_loop().call_soon(self._publish_some)
+            asyncio.get_running_loop().call_soon(self._publish_batch)
 
     def publish_all(self) -> None:
         """Deliver all pending writes now, so that a following progress response covers them."""
@@ -342,24 +342,24 @@ class Hub:
 
     def _publish(self, at_most: int) -> bool:
         """Notify up to `at_most` watchers; return whether more may remain."""
-        streams, left = self._streams, at_most
+        streams, remaining = self._streams, at_most
         while self._due:
-            watchers, found, shared = self._due[0]
-            for watcher in islice(watchers, left):
-                left -= 1
+            watchers, matched, shared = self._due[0]
+            for watcher in islice(watchers, remaining):
+                remaining -= 1
                 stream = streams.get(watcher)
                 if stream is not None:  # else it was cancelled, or reads this from the history
-                    stream.push(watcher, found, shared)
-            if not left:
+                    stream.push(watcher, matched, shared)
+            if not remaining:
                 return True
             self._due.popleft()
         return False
 
-    def restart(self, settled: int) -> None:
+    def restart(self, revision: int) -> None:
         """After a snapshot install, make all watchers read the history after a revision."""
         self.publish_all()
         for watcher in self._watchers.drain():
-            self._streams.pop(watcher).fall_behind(watcher, settled)
+            self._streams.pop(watcher).fall_behind(watcher, revision)
 
     def previous(self, records: Sequence[KeyValue]) -> list[KeyValue | None]:
         """Return the version that each write replaced, or None if there is none."""

@@ -38,8 +38,8 @@ def mangled(name: str) -> str:
 
 def acknowledges_before_fsync(patch: Patch) -> None:
     def release_ack(self: Any) -> None:
-        if self._held is not None:
-            (leader, ack), self._held = self._held, None
+        if self._pending_ack is not None:
+            (leader, ack), self._pending_ack = self._pending_ack, None
             self._send(leader, ack)
 
     patch.setattr(Engine, "_release_ack", release_ack)

@@ -101,7 +101,7 @@ class Node(Generic[Outcome]):
         )
         self.snapshots: Snapshots  # set before anything runs
         self.membership = Membership(self.engine, machine.members)
-        self.judge: Callable[[bytes], StoreError | None] = lambda command: None
+        self.validate_change: Callable[[bytes], StoreError | None] = lambda command: None
         self.is_self_removal: Callable[[bytes], bool] = lambda command: False
         self.removed = asyncio.Event()
         self.removal_confirmed = asyncio.Event()
@@ -263,7 +263,7 @@ class Node(Generic[Outcome]):
             self._queue.append((origin, sequence, command))
             self._work.set()
             return
-        refusal = self.judge(command)
+        refusal = self.validate_change(command)
         if self.is_self_removal(command) and self._start_handover():
             if origin == self.name:
                 self._reject(sequence)

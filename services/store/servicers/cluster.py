@@ -32,7 +32,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     ) -> pb.MemberListResponse:
         """List the members."""
         if request.linearizable:
-            self._store.refuse_learner()
+            self._store.reject_if_learner()
             await self._store.node.read_barrier()
         return pb.MemberListResponse(header=self._header(), members=self._members())
 
@@ -89,7 +89,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         return self._store.header(NO_REVISION)
 
     async def _change(self, change: MembershipChange) -> None:
-        self._store.refuse_learner()
+        self._store.reject_if_learner()
         await self._store.write(change)
 
     async def _remove_self(self) -> None:

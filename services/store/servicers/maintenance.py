@@ -31,7 +31,7 @@ NEVER_COMPACTED = -1
 ADMIN = frozenset({"Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"})
 """Methods that require root when authentication is enabled."""
 
-FREE = frozenset({"Status"})
+UNAUTHENTICATED = frozenset({"Status"})
 T = TypeVar("T")
 
 
@@ -82,9 +82,11 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         """Return a hash of the keys, leases and alarms at this member's revision."""
         state = self._store.machine.state
         leases = [(lease.id, lease.ttl_s) for lease in state.leases.all()]
-        small = msgspec.msgpack.encode((leases, state.alarms.all()))
+        metadata = msgspec.msgpack.encode((leases, state.alarms.all()))
         value, _, revision = await _in_slices(hash_kv(state.mvcc))
-        return pb.HashResponse(header=self._store.header(revision), hash=zlib.crc32(small, value))
+        return pb.HashResponse(
+            header=self._store.header(revision), hash=zlib.crc32(metadata, value)
+        )
 
     @maps_errors
     async def HashKV(self, request: pb.HashKVRequest, context: Context) -> pb.HashKVResponse:

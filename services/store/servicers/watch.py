@@ -45,60 +45,60 @@ class Watch:
 
     async def watch(self, requests: AsyncIterator[pb.WatchRequest], context: Context) -> None:
         """Serve one client until it ends the stream."""
-        stream = self._hub.open(getattr(context, "write_now", _never))
-        is_led = True
+        stream = self._hub.open(getattr(context, "write_now", _no_write_now))
+        has_leader = True
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._listen(stream, requests, context))
+                tasks.create_task(self._handle_requests(stream, requests, context))
                 if _REQUIRE_LEADER in (context.invocation_metadata() or ()):
                     tasks.create_task(self._end_without_leader())
                 while True:
                     await context.write(await stream.next())
         except* _LeaderLost:
-            is_led = False
+            has_leader = False
         finally:
             self._hub.close(stream)
-        if not is_led:
+        if not has_leader:
             await abort(context, NoLeader())
 
     async def _end_without_leader(self) -> None:
         await self._hub.store.node.wait_for_leader_loss()
         raise _LeaderLost
 
-    async def _listen(
+    async def _handle_requests(
         self, stream: Stream, requests: AsyncIterator[pb.WatchRequest], context: Context
     ) -> None:
         """Handle the client's requests; its watches continue after it half-closes the stream."""
         async for request in requests:
             match request.WhichOneof("request_union"):
                 case "create_request":
-                    wanted = request.create_request
-                    refused = await self._refusal(wanted, context)
-                    if refused:
-                        stream.refuse(refused)
+                    create = request.create_request
+                    reason = await self._denial_reason(create, context)
+                    if reason:
+                        stream.refuse(reason)
                     else:
-                        stream.create(wanted)
+                        stream.create(create)
                 case "cancel_request":
                     stream.cancel(request.cancel_request.watch_id)
                 case "progress_request":
-                    stream.ask_progress()
+                    stream.request_progress()
 
-    async def _refusal(self, wanted: pb.WatchCreateRequest, context: Context) -> str:
+    async def _denial_reason(self, create: pb.WatchCreateRequest, context: Context) -> str:
         """Return etcd's cancel reason if the caller may not watch the range, else an empty
         string.
         """
         if not self._tokens.auth.is_enabled:
             return ""
         try:
-            who = await self._tokens.identify(context)
-            key = wanted.key or b"\0"
-            AuthorizedStore(self._hub.store, who).check(Range(key, wanted.range_end))
+            auth_info = await self._tokens.identify(context)
+            key = create.key or b"\0"
+            AuthorizedStore(self._hub.store, auth_info).check(Range(key, create.range_end))
         except StoreError as error:
             code = CODES[type(error)].name.title().replace("_", "")
             return f"rpc error: code = {code} desc = {error.text}"
         return ""
 
 
-def _never(message: bytes) -> bool:
+def _no_write_now(message: bytes) -> bool:
     """Fallback for a transport without `write_now`."""
     return False

@@ -18,7 +18,7 @@ class Headers:
     """Encodes one member's ResponseHeader as field 1 of a response."""
 
     def __init__(self, cluster_id: int, member_id: int) -> None:
-        self._who = b"\x08%b\x10%b\x18" % (varint(cluster_id), varint(member_id))
+        self._ids = b"\x08%b\x10%b\x18" % (varint(cluster_id), varint(member_id))
         self._term = -1
         self._heads: list[bytes] = []
         self._tail = b""
@@ -28,8 +28,8 @@ class Headers:
         if term != self._term:
             self._term = term
             self._tail = b"\x20" + varint(term)
-            size = len(self._who) + len(self._tail)
-            self._heads = [b"\n%b%b" % (varint(size + digits), self._who) for digits in range(11)]
+            size = len(self._ids) + len(self._tail)
+            self._heads = [b"\n%b%b" % (varint(size + digits), self._ids) for digits in range(11)]
         digits = varint(revision)
         return b"%b%b%b" % (self._heads[len(digits)], digits, self._tail)
 

@@ -84,7 +84,7 @@ class WatchingClient:
                 arrived.put_nowait(message)
                 is_writing = False
                 if self._rng.random() < SLOW_SHARE:
-                    stream.ask_progress()
+                    stream.request_progress()
         finally:
             life.hub.close(stream)
 

@@ -40,41 +40,41 @@ def with_alarm(alarm: AlarmType) -> State:
     return state
 
 
-def refused(state: State, *commands: Command) -> set[object]:
+def result_types(state: State, *commands: Command) -> set[object]:
     return {type(state.apply(command, 0).result) for command in commands}
 
 
-def test_without_space_only_what_grows_is_refused() -> None:
+def test_nospace_alarm_rejects_only_writes_that_add_data() -> None:
     state = with_alarm(AlarmType.NOSPACE)
     in_either_branch = Txn((), (READ,), (Txn((), (PUT,), ()),))
-    assert refused(state, PUT, LeaseGrant(3, 60), in_either_branch) == {NoSpace}
+    assert result_types(state, PUT, LeaseGrant(3, 60), in_either_branch) == {NoSpace}
     state.apply(Txn((), (DeleteRange(b"k"),), ()), 0)
     assert state.mvcc.get(b"k") is None
     allowed = (Compact(2), LeaseRenew(1), LeaseRevoke(1), LeaseExpire((2,)), DeleteRange(b"k"))
-    assert NoSpace not in refused(state, *allowed)
+    assert NoSpace not in result_types(state, *allowed)
 
 
-def test_in_a_corrupt_cluster_keys_are_not_touched() -> None:
+def test_corrupt_alarm_rejects_all_key_writes() -> None:
     state = with_alarm(AlarmType.CORRUPT)
-    refusals = refused(
+    errors = result_types(
         state,
         *(PUT, DeleteRange(b"k"), Txn((), (PUT,), ()), Compact(2), LeaseGrant(3, 60)),
         LeaseRevoke(1),
     )
-    assert refusals == {CorruptCluster}
-    assert CorruptCluster not in refused(state, Txn((), (READ,), ()), LeaseRenew(1))
+    assert errors == {CorruptCluster}
+    assert CorruptCluster not in result_types(state, Txn((), (READ,), ()), LeaseRenew(1))
 
 
-def test_everything_is_allowed_again_when_the_last_alarm_ends() -> None:
+def test_writes_resume_when_the_last_alarm_is_disarmed() -> None:
     state = with_alarm(AlarmType.NOSPACE)
     change(state, AlarmAction.ACTIVATE, AlarmType.NOSPACE, member=8)
     change(state, AlarmAction.DEACTIVATE, AlarmType.NOSPACE)
-    assert refused(state, PUT) == {NoSpace}
+    assert result_types(state, PUT) == {NoSpace}
     change(state, AlarmAction.DEACTIVATE, AlarmType.NOSPACE, member=8)
-    assert NoSpace not in refused(state, PUT)
+    assert NoSpace not in result_types(state, PUT)
 
 
-def test_alarms_are_listed_by_type_and_changes_name_what_they_changed() -> None:
+def test_alarm_commands_list_by_type_and_return_the_changed_alarms() -> None:
     state = State()
     space, corrupt = RaisedAlarm(7, AlarmType.NOSPACE), RaisedAlarm(7, AlarmType.CORRUPT)
     assert change(state, AlarmAction.ACTIVATE, AlarmType.CORRUPT) == (corrupt,)
@@ -91,7 +91,7 @@ def test_alarms_are_part_of_a_snapshot() -> None:
     state = with_alarm(AlarmType.NOSPACE)
     _, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
     assert restored.alarms.all() == state.alarms.all() != ()
-    assert refused(restored, PUT) == {NoSpace}
+    assert result_types(restored, PUT) == {NoSpace}
 
 
 @pytest.mark.parametrize("command", [PUT, LeaseGrant(1, 60), Txn((), (), (PUT,))])
@@ -100,5 +100,5 @@ def test_puts_and_leases_need_space(command: Command) -> None:
 
 
 @pytest.mark.parametrize("command", [READ, DeleteRange(b"k"), Txn((), (READ,), ()), Compact(1)])
-def test_reading_and_forgetting_need_no_space(command: Command) -> None:
+def test_reads_deletes_and_compaction_need_no_space(command: Command) -> None:
     assert not grows(command)

@@ -55,22 +55,22 @@ ANN: tuple[AuthCommand, ...] = (
 )
 
 
-def done(state: State, *commands: Plain) -> State:
+def apply_all(state: State, *commands: Plain) -> State:
     for command in commands:
         result = state.apply(command, 0).result
         assert not isinstance(result, errors.StoreError), result
     return state
 
 
-def guarded() -> State:
-    return done(State(), *ROOT, *ANN, AuthEnable())
+def auth_enabled_state() -> State:
+    return apply_all(State(), *ROOT, *ANN, AuthEnable())
 
 
-def answer(state: State, command: Plain, user: str | None = None) -> Any:
+def apply_as(state: State, command: Plain, user: str | None = None) -> Any:
     """Apply a command as a user, or anonymously; return the result or the error type."""
     if user is not None:
-        wanted = As(user, state.auth.revision, command)
-        result = state.apply(decode(encode(wanted)), 0).result
+        wrapped = As(user, state.auth.revision, command)
+        result = state.apply(decode(encode(wrapped)), 0).result
     else:
         result = state.apply(command, 0).result
     return type(result) if isinstance(result, errors.StoreError) else result
@@ -79,18 +79,18 @@ def answer(state: State, command: Plain, user: str | None = None) -> Any:
 # Users and roles
 
 
-def test_users_are_asked_only_when_root_can_manage_them() -> None:
+def test_enabling_auth_requires_a_root_user_with_the_root_role() -> None:
     state = State()
-    assert answer(state, AuthEnable()) is errors.RootUserNotExist
-    done(state, ROOT[0])
-    assert answer(state, AuthEnable()) is errors.RootRoleNotExist
-    done(state, ROOT[1], AuthEnable())
-    assert answer(state, AuthEnable(), "root") is None
+    assert apply_as(state, AuthEnable()) is errors.RootUserNotExist
+    apply_all(state, ROOT[0])
+    assert apply_as(state, AuthEnable()) is errors.RootRoleNotExist
+    apply_all(state, ROOT[1], AuthEnable())
+    assert apply_as(state, AuthEnable(), "root") is None
     assert state.auth.is_enabled
 
 
 @pytest.mark.parametrize(
-    ("command", "refusal"),
+    ("command", "error"),
     [
         (UserAdd("", b"", False), errors.UserEmpty),
         (UserAdd("ann", b"", False), errors.UserAlreadyExists),
@@ -112,67 +112,67 @@ def test_users_are_asked_only_when_root_can_manage_them() -> None:
         (RoleDelete("root"), errors.InvalidAuthMgmt),
     ],
 )
-def test_changes_that_make_no_sense_are_refused(
+def test_invalid_user_and_role_changes_are_rejected(
     command: AuthCommand, refusal: type[errors.StoreError]
 ) -> None:
-    state = guarded()
+    state = auth_enabled_state()
     before = state.auth.data()
-    assert answer(state, command, "root") is refusal
+    assert apply_as(state, command, "root") is refusal
     assert state.auth.data() == before
 
 
-def test_every_change_is_a_new_revision() -> None:
+def test_every_change_increments_the_auth_revision() -> None:
     state = State()
     assert state.auth.revision == 1
-    done(state, *ROOT)
+    apply_all(state, *ROOT)
     assert state.auth.revision == 3
-    done(state, UserGrantRole("root", "root"), AuthEnable())
+    apply_all(state, UserGrantRole("root", "root"), AuthEnable())
     assert state.auth.revision == 3
-    assert answer(state, AuthDisable(), "root") is None
+    assert apply_as(state, AuthDisable(), "root") is None
     assert state.auth.revision == 4
 
 
-def test_a_role_that_is_deleted_is_taken_from_everybody() -> None:
-    state = guarded()
-    assert answer(state, RoleDelete("reader"), "root") is None
+def test_deleted_role_is_revoked_from_all_users() -> None:
+    state = auth_enabled_state()
+    assert apply_as(state, RoleDelete("reader"), "root") is None
     assert state.auth.user("ann").roles == ()
 
 
 def test_users_and_roles_are_part_of_a_snapshot() -> None:
-    state = guarded()
-    done(state, Authenticate("ann", "token"))
+    state = auth_enabled_state()
+    apply_all(state, Authenticate("ann", "token"))
     _, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
     assert restored.auth.data() == state.auth.data()
     assert restored.auth.tokens == {}
-    assert answer(restored, Put(b"k", b"v")) is errors.UserEmpty
+    assert apply_as(restored, Put(b"k", b"v")) is errors.UserEmpty
 
 
 # Tokens
 
 
-def test_tokens_end_with_the_password_or_the_user_or_when_nobody_asks() -> None:
-    state = guarded()
+def test_password_change_user_deletion_and_auth_disable_revoke_tokens() -> None:
+    state = auth_enabled_state()
     for token in ("1", "2"):
-        done(state, Authenticate("ann", token))
-    done(state, Authenticate("root", "3"))
-    answer(state, UserChangePassword("ann", b"new"), "root")
+        apply_all(state, Authenticate("ann", token))
+    apply_all(state, Authenticate("root", "3"))
+    apply_as(state, UserChangePassword("ann", b"new"), "root")
     assert state.auth.tokens == {"3": "root"}
-    done(state, Authenticate("ann", "4"))
-    answer(state, UserDelete("ann"), "root")
+    apply_all(state, Authenticate("ann", "4"))
+    apply_as(state, UserDelete("ann"), "root")
     assert state.auth.tokens == {"3": "root"}
-    answer(state, AuthDisable(), "root")
+    apply_as(state, AuthDisable(), "root")
     assert state.auth.tokens == {}
 
 
-def test_nobody_gets_a_token_without_a_password() -> None:
+def test_unknown_and_passwordless_users_cannot_authenticate() -> None:
     state = State()
-    assert answer(state, Authenticate("ann", "1")) is errors.AuthNotEnabled
-    state = guarded()
-    answer(state, UserAdd("cert", b"", True), "root")
+    assert apply_as(state, Authenticate("ann", "1")) is errors.AuthNotEnabled
+    state = auth_enabled_state()
+    apply_as(state, UserAdd("cert", b"", True), "root")
     for user in ("bob", "cert"):
-        assert answer(state, Authenticate(user, "1")) is errors.AuthFailed
-    for user, refusal in (("bob", errors.AuthFailed), ("cert", errors.NoPasswordUser)):
-        with pytest.raises(refusal):
+        assert apply_as(state, Authenticate(user, "1")) is errors.AuthFailed
+    for user, error in (("bob", errors.AuthFailed), ("cert", errors.NoPasswordUser)):
+        with pytest.raises(error):
             state.auth.password(user)
     with pytest.raises(errors.AuthNotEnabled):
         Auth().password("ann")
@@ -206,64 +206,64 @@ def test_nobody_gets_a_token_without_a_password() -> None:
         (Compact(1), True),
     ],
 )
-def test_users_may_do_what_their_roles_allow(command: Plain, *, is_allowed: bool) -> None:
-    state = done(State(), Put(b"b", b"v"), *ROOT, *ANN, AuthEnable())
-    assert (answer(state, command, "ann") is not errors.PermissionDenied) == is_allowed
-    assert answer(state, command, "root") is not errors.PermissionDenied
-    assert answer(state, command, "bob") is not None
+def test_commands_are_authorized_by_role_permissions(command: Plain, *, is_allowed: bool) -> None:
+    state = apply_all(State(), Put(b"b", b"v"), *ROOT, *ANN, AuthEnable())
+    assert (apply_as(state, command, "ann") is not errors.PermissionDenied) == is_allowed
+    assert apply_as(state, command, "root") is not errors.PermissionDenied
+    assert apply_as(state, command, "bob") is not None
 
 
-def test_previous_values_must_be_readable() -> None:
-    state = guarded()
+def test_prev_kv_requires_read_permission() -> None:
+    state = auth_enabled_state()
     for command in (
         RoleAdd("writer"),
         RoleGrantPermission("writer", WRITE, b"w", b""),
         UserAdd("will", b"", False),
         UserGrantRole("will", "writer"),
     ):
-        assert answer(state, command, "root") is None
-    assert answer(state, Put(b"w", b"v"), "will") is not errors.PermissionDenied
+        assert apply_as(state, command, "root") is None
+    assert apply_as(state, Put(b"w", b"v"), "will") is not errors.PermissionDenied
     for secret in (Put(b"w", b"v", prev_kv=True), DeleteRange(b"w", prev_kv=True)):
-        assert answer(state, secret, "will") is errors.PermissionDenied
-        assert answer(state, Txn((), (secret,), ()), "will") is errors.PermissionDenied
+        assert apply_as(state, secret, "will") is errors.PermissionDenied
+        assert apply_as(state, Txn((), (secret,), ()), "will") is errors.PermissionDenied
 
 
-def test_leases_are_as_well_guarded_as_their_keys() -> None:
-    state = done(State(), LeaseGrant(1, 60), LeaseGrant(2, 60), Put(b"x", b"v", lease=1))
-    done(state, Put(b"b", b"v", lease=2), *ROOT, *ANN, AuthEnable())
-    assert answer(state, LeaseRevoke(1), "ann") is errors.PermissionDenied
-    assert answer(state, LeaseRevoke(2), "ann") is errors.PermissionDenied
-    assert answer(state, Put(b"c", b"v", lease=1), "ann") is errors.PermissionDenied
-    assert answer(state, LeaseTimeToLive(1, keys=True), "ann") is errors.PermissionDenied
-    assert answer(state, LeaseTimeToLive(2, keys=True), "ann").keys == (b"b",)
-    assert answer(state, LeaseTimeToLive(1), "ann").id == 1
-    assert answer(state, LeaseRevoke(1), "root") is None
+def test_lease_operations_require_permission_on_attached_keys() -> None:
+    state = apply_all(State(), LeaseGrant(1, 60), LeaseGrant(2, 60), Put(b"x", b"v", lease=1))
+    apply_all(state, Put(b"b", b"v", lease=2), *ROOT, *ANN, AuthEnable())
+    assert apply_as(state, LeaseRevoke(1), "ann") is errors.PermissionDenied
+    assert apply_as(state, LeaseRevoke(2), "ann") is errors.PermissionDenied
+    assert apply_as(state, Put(b"c", b"v", lease=1), "ann") is errors.PermissionDenied
+    assert apply_as(state, LeaseTimeToLive(1, keys=True), "ann") is errors.PermissionDenied
+    assert apply_as(state, LeaseTimeToLive(2, keys=True), "ann").keys == (b"b",)
+    assert apply_as(state, LeaseTimeToLive(1), "ann").id == 1
+    assert apply_as(state, LeaseRevoke(1), "root") is None
 
 
-def test_who_does_not_say_who_it_is_may_do_little() -> None:
-    state = guarded()
+def test_anonymous_callers_may_only_use_leases() -> None:
+    state = auth_enabled_state()
     for command in (Put(b"c", b"v"), Range(b"c"), DeleteRange(b"c"), Txn((), (Range(b"c"),), ())):
-        assert answer(state, command) is errors.UserEmpty
-    assert answer(state, UserAdd("eve", b"", False)) is errors.UserEmpty
-    assert answer(state, AuthDisable()) is errors.UserEmpty
+        assert apply_as(state, command) is errors.UserEmpty
+    assert apply_as(state, UserAdd("eve", b"", False)) is errors.UserEmpty
+    assert apply_as(state, AuthDisable()) is errors.UserEmpty
     for allowed in (LeaseGrant(1, 60), LeaseRenew(1), LeaseExpire((1,)), LeaseRevoke(1)):
-        assert answer(state, allowed) is not errors.UserEmpty
+        assert apply_as(state, allowed) is not errors.UserEmpty
 
 
-def test_what_was_looked_at_with_old_permissions_is_looked_at_again() -> None:
-    state = guarded()
+def test_command_with_an_old_auth_revision_is_rejected() -> None:
+    state = auth_enabled_state()
     old = As("ann", state.auth.revision, Put(b"c", b"v"))
-    answer(state, UserRevokeRole("ann", "reader"), "root")
+    apply_as(state, UserRevokeRole("ann", "reader"), "root")
     assert isinstance(state.apply(old, 0).result, errors.AuthOldRevision)
-    assert answer(state, old.command, "ann") is errors.PermissionDenied
+    assert apply_as(state, old.command, "ann") is errors.PermissionDenied
 
 
-def test_alarms_hold_for_everybody() -> None:
-    state = guarded()
-    done(state, Alarm(AlarmAction.ACTIVATE, 1, AlarmType.NOSPACE))
-    assert answer(state, Put(b"c", b"v"), "ann") is errors.NoSpace
-    assert answer(state, Put(b"d", b"v"), "ann") is errors.PermissionDenied
-    assert answer(state, DeleteRange(b"c"), "ann") is not errors.NoSpace
+def test_alarms_apply_to_authenticated_users() -> None:
+    state = auth_enabled_state()
+    apply_all(state, Alarm(AlarmAction.ACTIVATE, 1, AlarmType.NOSPACE))
+    assert apply_as(state, Put(b"c", b"v"), "ann") is errors.NoSpace
+    assert apply_as(state, Put(b"d", b"v"), "ann") is errors.PermissionDenied
+    assert apply_as(state, DeleteRange(b"c"), "ann") is not errors.NoSpace
 
 
 @pytest.mark.parametrize(
@@ -281,7 +281,7 @@ def test_alarms_hold_for_everybody() -> None:
         (b"w", ALL_FROM, False),
     ],
 )
-def test_ranges_cover_what_lies_within_one_of_them(
+def test_ranges_cover_only_contained_key_ranges(
     key: bytes, end: bytes, *, is_covered: bool
 ) -> None:
     ranges = Ranges(

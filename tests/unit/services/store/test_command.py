@@ -43,11 +43,11 @@ COMPARES = (
         LeaseTimeToLive(1, keys=True),
     ],
 )
-def test_every_command_is_read_back_as_it_was_written(command: Command) -> None:
+def test_every_command_round_trips(command: Command) -> None:
     assert decode(encode(command)) == command
 
 
 @pytest.mark.parametrize("data", [b"", b"\x02\x90", b"\x80\x04."])
-def test_bytes_of_another_version_are_refused_by_name(data: bytes) -> None:
+def test_unknown_format_version_is_rejected(data: bytes) -> None:
     with pytest.raises(UnknownFormat, match="this version of the store reads 1"):
         decode(data)

@@ -11,7 +11,7 @@ from pybernetes.services.store.core.compaction import (
 from pybernetes.services.store.core.durations import parse_duration
 
 
-def test_by_revisions_the_newest_ones_are_kept() -> None:
+def test_revision_mode_retains_the_newest_revisions() -> None:
     policy = KeepRevisions(1_000)
     policy.observe(0, 5_000)
     assert policy.due(1) == 0
@@ -22,7 +22,7 @@ def test_by_revisions_the_newest_ones_are_kept() -> None:
     assert policy.due(REVISION_INTERVAL_S * 2) == 5_500
 
 
-def test_a_young_store_has_nothing_to_forget() -> None:
+def test_revision_mode_does_not_compact_below_the_retention() -> None:
     policy = KeepRevisions(1_000)
     policy.observe(0, 1)
     policy.observe(REVISION_INTERVAL_S, 500)
@@ -30,23 +30,23 @@ def test_a_young_store_has_nothing_to_forget() -> None:
 
 
 @pytest.mark.parametrize("keep_s", [100.0, HOUR_S, 5 * HOUR_S])
-def test_by_time_whatever_was_written_within_it_is_kept(keep_s: float) -> None:
+def test_periodic_mode_retains_the_retention_period(keep_s: float) -> None:
     policy = KeepTime(keep_s)
-    forgotten: list[tuple[float, int]] = []
+    compactions: list[tuple[float, int]] = []
     step_s = keep_s / 200
     for step in range(1_000):
         now_s = step * step_s
         policy.observe(now_s, int(now_s))  # the revision is the second in which it was written
         if revision := policy.due(now_s):
-            forgotten.append((now_s, revision))
-    assert len(forgotten) >= 3
-    every_s = min(keep_s, HOUR_S)
-    for now_s, revision in forgotten:
-        assert keep_s - 1 <= now_s - revision <= keep_s + 2 * every_s
-    assert forgotten[0][0] >= keep_s
+            compactions.append((now_s, revision))
+    assert len(compactions) >= 3
+    interval_s = min(keep_s, HOUR_S)
+    for now_s, revision in compactions:
+        assert keep_s - 1 <= now_s - revision <= keep_s + 2 * interval_s
+    assert compactions[0][0] >= keep_s
 
 
-def test_a_follower_that_comes_to_lead_forgets_at_once() -> None:
+def test_new_leader_compacts_from_samples_taken_as_follower() -> None:
     policy = KeepTime(100)
     for now_s in range(0, 301, 5):
         policy.observe(now_s, now_s + 1)
@@ -64,11 +64,11 @@ def test_a_follower_that_comes_to_lead_forgets_at_once() -> None:
         ("revision", "0", KeepAll),
     ],
 )
-def test_the_flags_are_those_of_etcd(mode: str, retention: str, kind: type) -> None:
+def test_etcd_flags_select_the_policy(mode: str, retention: str, kind: type) -> None:
     assert type(compaction(mode, retention)) is kind
 
 
-def test_a_plain_number_is_hours() -> None:
+def test_bare_periodic_retention_is_in_hours() -> None:
     policy = compaction("periodic", "1")
     policy.observe(0, 7)
     for now_s in range(360, int(HOUR_S) + 1, 360):
@@ -86,7 +86,7 @@ def test_a_plain_number_is_hours() -> None:
         ("revision", "1h"),
     ],
 )
-def test_flags_that_make_no_sense_are_refused(mode: str, retention: str) -> None:
+def test_invalid_compaction_flags_are_rejected(mode: str, retention: str) -> None:
     with pytest.raises(ValueError, match="--auto-compaction"):
         compaction(mode, retention)
 
@@ -94,5 +94,5 @@ def test_flags_that_make_no_sense_are_refused(mode: str, retention: str) -> None
 @pytest.mark.parametrize(
     ("text", "seconds"), [("300ms", 0.3), ("10s", 10), ("1h30m", 5_400), ("1.5h", 5_400)]
 )
-def test_durations_are_go_s(text: str, seconds: float) -> None:
+def test_go_durations_are_parsed(text: str, seconds: float) -> None:
     assert parse_duration(text) == pytest.approx(seconds)

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.services.store.directory import WrongDirectory, locked_directory
 
 
-def test_a_directory_is_made_and_had_by_one_at_a_time(tmp_path: Path) -> None:
+def test_data_directory_is_created_and_locked_exclusively(tmp_path: Path) -> None:
     with (
         locked_directory(tmp_path / "a" / "b") as directory,
         pytest.raises(WrongDirectory, match="in use by another process"),
@@ -18,7 +18,7 @@ def test_a_directory_is_made_and_had_by_one_at_a_time(tmp_path: Path) -> None:
         assert directory.is_dir()
 
 
-def test_the_directory_of_an_etcd_is_refused_and_left_as_it_is(tmp_path: Path) -> None:
+def test_etcd_data_directory_is_rejected_and_left_untouched(tmp_path: Path) -> None:
     (tmp_path / "member" / "wal").mkdir(parents=True)
     with (
         pytest.raises(WrongDirectory, match="holds the data of etcd"),

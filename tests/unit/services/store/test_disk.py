@@ -10,11 +10,11 @@ from pybernetes.services.store.disk import Disk, NoFsyncDisk, SystemDisk
 from tests.support.disk import Medium
 
 
-@pytest.fixture(params=["system", "hasty", "simulated"])
+@pytest.fixture(params=["system", "no-fsync", "simulated"])
 def disk(request: pytest.FixtureRequest) -> Disk:
     if request.param == "simulated":
         return Medium(random.Random(1)).mount()
-    return NoFsyncDisk() if request.param == "hasty" else SystemDisk()
+    return NoFsyncDisk() if request.param == "no-fsync" else SystemDisk()
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def directory(disk: Disk, tmp_path: Path) -> Path:
     return tmp_path / "data"
 
 
-def test_what_is_written_can_be_read_at_once(disk: Disk, directory: Path) -> None:
+def test_written_data_is_readable_before_sync(disk: Disk, directory: Path) -> None:
     path = directory / "a.wal"
     file = disk.create(path)
     file.write(b"one")
@@ -38,7 +38,7 @@ def test_what_is_written_can_be_read_at_once(disk: Disk, directory: Path) -> Non
     assert disk.read(path, 0, 3) == b"one"
 
 
-def test_a_file_is_begun_anew_or_extended_from_where_one_says(disk: Disk, directory: Path) -> None:
+def test_create_truncates_and_extend_appends_at_an_offset(disk: Disk, directory: Path) -> None:
     path = directory / "a.wal"
     for data in (b"a longer text", b"first"):
         file = disk.create(path)
@@ -54,7 +54,7 @@ def test_a_file_is_begun_anew_or_extended_from_where_one_says(disk: Disk, direct
     assert disk.size(directory / "new.wal") == 0
 
 
-def test_what_is_reserved_reads_as_zeros_until_it_is_written_over_or_cut_off(
+def test_preallocated_space_reads_as_zeros_until_written_or_truncated(
     disk: Disk, directory: Path
 ) -> None:
     path = directory / "a.wal"
@@ -82,7 +82,7 @@ def test_files_are_listed_by_suffix_and_in_order(disk: Disk, directory: Path) ->
     assert disk.files(directory, ".wal") == [directory / "1.wal"]
 
 
-def test_what_is_not_there_is_reported_as_everywhere(disk: Disk, directory: Path) -> None:
+def test_missing_file_raises_file_not_found(disk: Disk, directory: Path) -> None:
     for attempt in (disk.read, disk.size, disk.unlink, disk.sync):
         with pytest.raises(FileNotFoundError):
             attempt(directory / "absent")
@@ -90,7 +90,7 @@ def test_what_is_not_there_is_reported_as_everywhere(disk: Disk, directory: Path
         disk.replace(directory / "absent", directory / "final")
 
 
-async def test_a_thread_works_in_order_and_one_may_wait_for_it(disk: Disk) -> None:
+async def test_worker_thread_runs_jobs_in_order(disk: Disk) -> None:
     done: list[int] = []
     thread = disk.thread("worker")
     first = thread.run(done.append, 1)

@@ -78,17 +78,17 @@ def lead(world: World, leader: Member, kind: str, other: str) -> None:
 
 def change(world: World, leader: Member) -> None:
     """Add, promote or remove a member."""
-    rng, known = world.rng, leader.state.all()
+    rng, members = world.rng, leader.state.all()
     kind = rng.choice(("add", "learn", "promote", "remove", "remove"))
     if kind in ("add", "learn"):
-        if len(known) < MEMBERS_MAX:
+        if len(members) < MEMBERS_MAX:
             leader.change(Change(kind, len(world.members) + 1))
     elif kind == "promote":
-        learners = [member.id for member in known if member.is_learner]
+        learners = [member.id for member in members if member.is_learner]
         if learners and leader.engine.lag_of(f"{learners[0]:x}") < 10:
             leader.change(Change(kind, learners[0]))
     elif len(leader.state.voters()) > 2:
-        leader.change(Change(kind, rng.choice(known).id))
+        leader.change(Change(kind, rng.choice(members).id))
 
 
 def followers_of(world: World, leader: Member) -> list[Member]:
@@ -99,7 +99,7 @@ def followers_of(world: World, leader: Member) -> list[Member]:
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 12))]
 )
-def test_what_is_committed_stays_whatever_fails(seed: int, members: int) -> None:
+def test_committed_entries_survive_faults(seed: int, members: int) -> None:
     world = World(seed, members)
     for _ in range(STEPS):
         step(world, FAULTS)
@@ -109,7 +109,7 @@ def test_what_is_committed_stays_whatever_fails(seed: int, members: int) -> None
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])
-def test_what_is_committed_stays_whoever_comes_and_goes(members: int) -> None:
+def test_committed_entries_survive_membership_changes(members: int) -> None:
     changes = 0
     for seed in range(12):
         world = World(seed, members)
@@ -121,7 +121,7 @@ def test_what_is_committed_stays_whoever_comes_and_goes(members: int) -> None:
     assert changes > 10
 
 
-def test_a_seed_repeats_itself() -> None:
+def test_same_seed_gives_the_same_history() -> None:
     histories = []
     for _ in range(2):
         world = World(7, 3)
@@ -132,7 +132,7 @@ def test_a_seed_repeats_itself() -> None:
     assert histories[0] == histories[1]
 
 
-def test_nothing_is_committed_before_a_majority_has_it_on_disk() -> None:
+def test_entry_commits_only_when_a_quorum_has_synced_it() -> None:
     world = World(1, 3)
     world.recover()
     (leader,) = world.leading()
@@ -148,7 +148,7 @@ def test_nothing_is_committed_before_a_majority_has_it_on_disk() -> None:
     assert leader.engine.commit_index == index
 
 
-def test_a_leader_that_hears_nobody_steps_down_and_returns_without_disturbing() -> None:
+def test_partitioned_leader_steps_down_without_raising_its_term() -> None:
     world = World(2, 3)
     world.recover()
     (leader,) = world.leading()
@@ -168,7 +168,7 @@ def test_a_leader_that_hears_nobody_steps_down_and_returns_without_disturbing() 
     assert leader.engine.term == term
 
 
-def test_a_late_answer_of_an_earlier_term_changes_nothing() -> None:
+def test_append_from_an_earlier_term_is_ignored() -> None:
     world = World(3, 3)
     world.recover()
     (leader,) = world.leading()

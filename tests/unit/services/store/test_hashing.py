@@ -12,7 +12,7 @@ from pybernetes.services.store.core.state import State
 KEYS = SLICE_RECORDS + 500
 
 
-def written() -> State:
+def populated_state() -> State:
     state = State()
     for number in range(KEYS):
         state.apply(Put(b"%05d" % number, b"first"), 0)
@@ -23,11 +23,11 @@ def written() -> State:
     return state
 
 
-def hashed(mvcc: Mvcc, revision: int = 0) -> tuple[int, int, int]:
-    return finished(hash_kv(mvcc, revision))
+def compute_hash(mvcc: Mvcc, revision: int = 0) -> tuple[int, int, int]:
+    return run_to_end(hash_kv(mvcc, revision))
 
 
-def finished(steps: Generator[None, None, tuple[int, int, int]]) -> tuple[int, int, int]:
+def run_to_end(steps: Generator[None, None, tuple[int, int, int]]) -> tuple[int, int, int]:
     while True:
         try:
             next(steps)
@@ -36,57 +36,59 @@ def finished(steps: Generator[None, None, tuple[int, int, int]]) -> tuple[int, i
             return result
 
 
-def swept(state: State) -> State:
+def sweep_all(state: State) -> State:
     while state.mvcc.sweep(10_000):
         pass
     return state
 
 
 @pytest.mark.parametrize("compacted", [0, 700, KEYS + 100, KEYS + 700])
-def test_the_hash_is_that_of_a_member_that_forgot_later_or_restarted(compacted: int) -> None:
-    early, late = written(), written()
+def test_hash_is_independent_of_sweep_progress_and_restore(compacted: int) -> None:
+    early, late = populated_state(), populated_state()
     if compacted:
         early.apply(Compact(compacted), 0)
         late.apply(Compact(compacted), 0)
-    swept(early)
+    sweep_all(early)
     late.mvcc.sweep(300)
     _, restored = snapshot.decode(b"".join(snapshot.encode(late, 9, 4)))
     for revision in (0, early.mvcc.revision - 5, max(compacted, 900)):
-        expected = hashed(early.mvcc, revision)
-        assert hashed(late.mvcc, revision) == hashed(restored.mvcc, revision) == expected
+        expected = compute_hash(early.mvcc, revision)
+        assert (
+            compute_hash(late.mvcc, revision) == compute_hash(restored.mvcc, revision) == expected
+        )
         assert expected[1:] == (compacted, revision or early.mvcc.revision)
 
 
-def test_the_hash_of_a_revision_stays_while_the_store_moves_on() -> None:
-    state = written()
+def test_hash_of_a_revision_is_unaffected_by_concurrent_writes() -> None:
+    state = populated_state()
     state.apply(Compact(600), 0)
     revision = state.mvcc.revision
-    expected = hashed(state.mvcc)
+    expected = compute_hash(state.mvcc)
     steps = hash_kv(state.mvcc, revision)
     next(steps)
     for number in range(KEYS * 2):
         state.apply(Put(b"%05d" % number, b"third"), 0)
     state.apply(Compact(state.mvcc.revision), 0)
     assert state.mvcc.sweep(10_000) is False
-    assert finished(steps) == expected
+    assert run_to_end(steps) == expected
     assert state.mvcc.sweep(10) is True
 
 
-def test_one_different_byte_in_the_history_is_another_hash() -> None:
-    state, other = written(), written()
+def test_one_changed_byte_in_the_history_changes_the_hash() -> None:
+    state, other = populated_state(), populated_state()
     state.apply(Put(b"x", b"1"), 0)
     other.apply(Put(b"x", b"2"), 0)
     for each in (state, other):
         each.apply(Put(b"x", b"3"), 0)
-    assert hashed(state.mvcc)[0] != hashed(other.mvcc)[0]
+    assert compute_hash(state.mvcc)[0] != compute_hash(other.mvcc)[0]
 
 
-def test_what_cannot_be_read_cannot_be_hashed() -> None:
-    state = written()
+def test_compacted_and_future_revisions_cannot_be_hashed() -> None:
+    state = populated_state()
     state.apply(Compact(600), 0)
     with pytest.raises(Compacted):
-        hashed(state.mvcc, 599)
+        compute_hash(state.mvcc, 599)
     with pytest.raises(FutureRevision):
-        hashed(state.mvcc, state.mvcc.revision + 1)
+        compute_hash(state.mvcc, state.mvcc.revision + 1)
     state.mvcc.sweep(10)
     assert state.mvcc.has_garbage
