@@ -1,4 +1,4 @@
-"""Callers of a component: what the API server said of them is remembered for a while."""
+"""Delegated authentication and authorization, and the caching of review results."""
 
 from typing import Any, cast
 
@@ -26,7 +26,7 @@ READ = Access("get", resource="nodes", subresource="metrics", name="node-1")
 
 
 class Server:
-    """Knows one token and one user, and counts how often it is asked."""
+    """A fake API server with one valid token and one allowed user; counts requests."""
 
     def __init__(self) -> None:
         self.asked = 0

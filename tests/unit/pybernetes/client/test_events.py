@@ -1,4 +1,4 @@
-"""Events are written, counted, delayed and dropped as promised."""
+"""The event recorder: writing, deduplication, retries and rate limits."""
 
 import asyncio
 

@@ -13,7 +13,7 @@ from tests.support.objects import FakeObjects
 
 
 class Log:
-    """The changes that an informer told, and a way to wait for them."""
+    """A handler that records an informer's changes, and lets a test wait for them."""
 
     def __init__(self) -> None:
         self.changes: list[tuple[str, str]] = []

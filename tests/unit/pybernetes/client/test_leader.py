@@ -1,4 +1,4 @@
-"""At most one leads; leaders stop in time and come back."""
+"""Leader election: at most one leader, which steps down in time and can be reelected."""
 
 import asyncio
 import time
@@ -20,7 +20,7 @@ from tests.support.objects import FakeObjects
 
 
 class Replica:
-    """A candidate that tells when it leads and when it stopped."""
+    """A candidate that signals when it starts and stops leading."""
 
     def __init__(self, client: ObjectsClient, identity: str) -> None:
         self.elected = Elected(
@@ -73,7 +73,7 @@ async def test_one_leads_and_the_other_follows_when_it_stops(
         async with running(two):
             await asyncio.sleep(0.3)
             assert not two.leads.is_set()
-            first.cancel()  # a leader that stops hands its lease back
+            first.cancel()  # a stopping leader releases its Lease
             await two.leads.wait()
             assert one.stopped.is_set()
             lease = fake.get(Lease, "test", "kube-system")
@@ -151,7 +151,7 @@ async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: Objec
     one = Replica(client, "one")
     async with running(one):
         await one.leads.wait()
-        time.sleep(0.6)  # the whole process stands still
+        time.sleep(0.6)  # freezes the whole process
         with pytest.raises(errors.Unavailable, match="does not hold the leader election Lease"):
             await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
 

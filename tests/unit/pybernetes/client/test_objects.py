@@ -1,4 +1,4 @@
-"""Typed calls: answers, errors, retries, preconditions, watches."""
+"""The typed client: responses, errors, retries, preconditions and watches."""
 
 import asyncio
 from contextlib import aclosing

@@ -1,4 +1,4 @@
-"""The mirror as a state machine: what it asks, which changes it tells."""
+"""The Reflector state machine: its next request and the changes that it reports."""
 
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.api.meta_v1 import ObjectMeta

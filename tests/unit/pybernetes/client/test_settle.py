@@ -13,7 +13,7 @@ from tests.support.objects import FakeObjects
 
 @dataclass(eq=False)
 class Component:
-    """A component whose queue a test fills, and who may write whenever it is asked."""
+    """A fake component with a queue; optionally it writes on every progress check."""
 
     keys: list[str] = field(default_factory=list)
     progress: Progress = field(default_factory=Progress)

@@ -1,4 +1,4 @@
-"""What caches decode is what everybody decodes, and equal parts of it are there once."""
+"""The cache decoder matches the plain decoder, and shares equal parts between objects."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""The queue's contract: fair, stingy, one worker a key, delays."""
+"""WorkQueue: FIFO order, deduplication, one worker per key, and delays."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Pythons that were built for old systems lack some calls of the kernel: we make them ourselves."""
+"""Raw syscall fallbacks for Python builds that lack os.pidfd_open and os.memfd_create."""
 
 import os
 import select

@@ -7,7 +7,7 @@ from pybernetes.component.progress import LISTED_MAX, Progress
 
 @dataclass(eq=False)
 class Loop:
-    """A part that has these keys to work on."""
+    """A fake part whose pending work is `keys`."""
 
     name: str
     keys: list[str] = field(default_factory=list)
@@ -18,7 +18,7 @@ class Loop:
 
 @dataclass(eq=False)
 class Pods:
-    """A cache."""
+    """A fake cache."""
 
     revision: int
     name: str = "cache of pods"

@@ -1,4 +1,4 @@
-"""Servers outside of the cluster: answers come whole, whatever their size."""
+"""The JSON client for external servers."""
 
 import pytest
 from aiohttp import web

@@ -18,7 +18,7 @@ from pybernetes.rpc.objects import v1_pb2, v1_pb2_grpc
 
 
 class Objects(v1_pb2_grpc.ObjectsServicer):
-    """Answers who asks; knows no object."""
+    """A fake servicer that returns the client's identity, or raises."""
 
     async def Get(self, request, context):
         if request.ref.name == "me":
@@ -34,7 +34,7 @@ PAIRS = [(server, client) for server in Pair for client in Pair]
 
 @pytest.fixture(params=PAIRS, ids=lambda pairs: f"{pairs[1]} to {pairs[0]}")
 def pairs(request: pytest.FixtureRequest) -> tuple[Pair, Pair]:
-    """Whose server, and whose channel."""
+    """The gRPC implementations of the server and of the client."""
     return request.param
 
 

@@ -1,4 +1,4 @@
-"""What a VerticalPodAutoscaler gives a container."""
+"""The resources that a VPA recommendation gives a container."""
 
 from typing import Any
 

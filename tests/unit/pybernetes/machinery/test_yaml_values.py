@@ -1,4 +1,4 @@
-"""YAML is another spelling of JSON, and never more than a text's worth of work."""
+"""YAML is parsed into JSON values, with bounded work."""
 
 import json
 import re
@@ -28,7 +28,7 @@ def test_json_is_yaml(value: Any) -> None:
 
 
 class Writer(yaml.SafeDumper):
-    """PyYAML takes `1e3` for a text, unlike Go and us, and would write it without quotes."""
+    """Quotes strings such as `1e3`: PyYAML reads them as text, but Go and `load` as numbers."""
 
 
 def quoted(writer: Writer, text: str) -> yaml.ScalarNode:

@@ -1,4 +1,4 @@
-"""Bytes are standard base64, and what is not is refused where Go refuses it."""
+"""Byte fields are standard base64; invalid input fails at the same offset as in Go."""
 
 import re
 

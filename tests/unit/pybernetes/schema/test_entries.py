@@ -1,4 +1,4 @@
-"""managedFields: entries that are read, written, and made fewer."""
+"""Reading, writing and capping of managedFields entries."""
 
 import json
 from typing import Any

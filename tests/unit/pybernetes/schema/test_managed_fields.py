@@ -1,4 +1,4 @@
-"""Who owns which field: the laws of sets, and applies beside a model."""
+"""Field ownership: the algebra of field sets, and server-side apply against a model."""
 
 import json
 from typing import Any
@@ -299,7 +299,7 @@ def test_fields_are_told_in_the_order_of_their_values() -> None:
 
 def test_what_is_equal_is_not_looked_into() -> None:
     shape = of_type(DEPLOYMENT)
-    nameless: Tree = {"conditions": [None]}  # it has no key
+    nameless: Tree = {"conditions": [None]}  # an item without a key
     old: Tree = {"status": {**nameless, "replicas": 1}}
     found = apply.compare(shape, old, {"status": {**nameless, "replicas": 2}})
     assert (found.changed, found.removed) == ({"f:status": {"f:replicas": {}}}, {})

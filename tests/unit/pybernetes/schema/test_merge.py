@@ -1,4 +1,4 @@
-"""Strategic merge: lists that are sets of things with names, and the directives."""
+"""Strategic merge patch: merge keys and directives."""
 
 import contextlib
 import copy
