@@ -57,8 +57,8 @@ class _Observation:
 
 
 class _Outcome(Enum):
-    OURS = "we hold the lease"
-    THEIRS = "another holds it"
+    HELD = "we hold the lease"
+    HELD_BY_OTHER = "another holds it"
     UNKNOWN = "no answer, or a lost race"
 
 
@@ -123,8 +123,8 @@ class Elected:
             started_s = _now_s()
             outcome = await self._try_acquire_or_renew()
             if outcome is not _Outcome.UNKNOWN:
-                self._client.progress.stand_by(stands_by=outcome is _Outcome.THEIRS)
-            if outcome is _Outcome.OURS:
+                self._client.progress.stand_by(stands_by=outcome is _Outcome.HELD_BY_OTHER)
+            if outcome is _Outcome.HELD:
                 return started_s + self._renew_s
             await asyncio.sleep(self._retry_s * (1 + JITTER * self._rng.random()))
 
@@ -147,10 +147,10 @@ class Elected:
             outcome = await self._try_acquire_or_renew()
             if term.expired():
                 return
-            if outcome is _Outcome.OURS:
+            if outcome is _Outcome.HELD:
                 term.reschedule(started_s + self._renew_s)
                 self._allow_writes(started_s + self._renew_s)
-            elif outcome is _Outcome.THEIRS:
+            elif outcome is _Outcome.HELD_BY_OTHER:
                 term.reschedule(_now_s())
 
     def _allow_writes(self, deadline_s: float) -> None:
@@ -176,11 +176,11 @@ class Elected:
             metadata = {"name": self._lease, "namespace": self._namespace}
             tree = {"metadata": metadata, "spec": self._spec(None)}
             await self._client.create(Lease, tree, self._namespace)
-            return _Outcome.OURS
+            return _Outcome.HELD
         if self._is_held_by_another(lease):
-            return _Outcome.THEIRS
+            return _Outcome.HELD_BY_OTHER
         await self._write(lease, self._spec(lease))
-        return _Outcome.OURS
+        return _Outcome.HELD
 
     def _is_held_by_another(self, lease: Lease) -> bool:
         holder = lease.spec.holder_identity or ""

@@ -59,15 +59,15 @@ class Reflector(Generic[T]):
         """Return the next request to make."""
         return Watch(self._resume) if self._resume else List()
 
-    def listed(self, answer: Listed[T]) -> list[Change[T]]:
+    def listed(self, response: Listed[T]) -> list[Change[T]]:
         """Process a full list; cached objects that it lacks have been deleted."""
         self.failures = 0
-        found = {key_of(item): item for item in answer.items}
+        found = {key_of(item): item for item in response.items}
         deleted = [key for key in self.items if key not in found]
         changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in deleted]
         for item in found.values():
             changes.extend(self._put(item))
-        self._advance(answer.resource_version)
+        self._advance(response.resource_version)
         return changes
 
     def event(self, event: Event[T]) -> Sequence[Change[T]]:

@@ -29,12 +29,12 @@ class Server:
     """A fake API server with one valid token and one allowed user; counts requests."""
 
     def __init__(self) -> None:
-        self.asked = 0
-        self.is_away = False
+        self.requests = 0
+        self.is_down = False
 
     async def create(self, kind: type, tree: dict[str, Any]) -> Any:
-        self.asked += 1
-        if self.is_away:
+        self.requests += 1
+        if self.is_down:
             raise Unavailable("nobody is there")
         if kind is SubjectAccessReview:
             allowed = tree["spec"]["user"] == "jane"
@@ -73,41 +73,43 @@ def request(authorization: str) -> Request:
     )
 
 
-async def test_a_token_is_asked_about_once_in_a_while(
+async def test_token_review_is_cached_until_its_ttl(
     callers: Callers, server: Server, clock: FakeClock
 ) -> None:
     for _ in range(3):
         user = await callers.identify(request("Bearer good"))
         assert user == User("jane", ("g", AUTHENTICATED))
-    assert server.asked == 1
+    assert server.requests == 1
     clock.advance(KNOWN_S)
     await callers.identify(request("bearer good"))
-    assert server.asked == 2
+    assert server.requests == 2
 
 
-@pytest.mark.parametrize("shown", ["", "Basic good", "Bearer", "Bearer bad"])
-async def test_who_shows_nothing_good_is_nobody(callers: Callers, shown: str) -> None:
+@pytest.mark.parametrize("authorization", ["", "Basic good", "Bearer", "Bearer bad"])
+async def test_missing_or_invalid_token_is_unauthorized(
+    callers: Callers, authorization: str
+) -> None:
     with pytest.raises(Unauthorized):
-        await callers.identify(request(shown))
+        await callers.identify(request(authorization))
 
 
-async def test_rights_are_remembered_longer_than_refusals(
+async def test_allow_decisions_are_cached_longer_than_denials(
     callers: Callers, server: Server, clock: FakeClock
 ) -> None:
     jane, joe = User("jane"), User("joe")
     assert (await callers.may(jane, READ), await callers.may(joe, READ)) == (True, False)
     clock.advance(REFUSED_S)
     assert (await callers.may(jane, READ), await callers.may(joe, READ)) == (True, False)
-    assert server.asked == 3
+    assert server.requests == 3
     clock.advance(ALLOWED_S)
     assert await callers.may(jane, READ)
-    assert server.asked == 4
+    assert server.requests == 4
 
 
-async def test_without_an_api_server_administrators_may_go_on(
+async def test_administrators_are_authorized_while_the_api_server_is_down(
     callers: Callers, server: Server
 ) -> None:
-    server.is_away = True
+    server.is_down = True
     assert await callers.may(User("admin", (ADMINISTRATORS,)), READ)
     with pytest.raises(Unavailable):
         await callers.may(User("jane"), READ)

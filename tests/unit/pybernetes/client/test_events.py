@@ -29,7 +29,7 @@ async def flush(recorder: EventRecorder) -> None:
         sender.cancel()
 
 
-async def test_an_event_says_who_saw_what_about_which_object(
+async def test_event_has_source_reason_and_involved_object(
     recorder: EventRecorder, fake: FakeObjects
 ) -> None:
     recorder.event(POD, "Normal", "Scheduled", "assigned")
@@ -47,7 +47,7 @@ async def test_an_event_says_who_saw_what_about_which_object(
     assert event.first_timestamp == event.last_timestamp is not None
 
 
-async def test_events_are_left_to_do_until_they_are_sent(
+async def test_unsent_events_count_as_pending_work(
     recorder: EventRecorder, client: ObjectsClient
 ) -> None:
     recorder.event(POD, "Normal", "Scheduled", "assigned")
@@ -79,7 +79,7 @@ async def test_events_of_cluster_scoped_objects_live_in_default(
     assert len(fake.list(Event, "default")) == 1
 
 
-async def test_an_absent_server_delays_events_and_a_refusal_drops_them(
+async def test_unavailable_is_retried_and_forbidden_drops_the_event(
     recorder: EventRecorder, fake: FakeObjects
 ) -> None:
     fake.fail("Create", errors.Unavailable("away"), errors.Forbidden("no"))
@@ -99,7 +99,7 @@ async def test_a_full_queue_drops_the_oldest(
     assert recorder.dropped == 1
 
 
-async def test_events_that_differ_only_in_their_message_become_one(
+async def test_events_that_differ_only_in_their_message_are_aggregated(
     recorder: EventRecorder, fake: FakeObjects
 ) -> None:
     for number in range(14):
@@ -110,7 +110,7 @@ async def test_events_that_differ_only_in_their_message_become_one(
     assert found[-1].message == "(combined from similar events): took 13 ms"
 
 
-async def test_an_object_has_only_so_many_events(client: ObjectsClient, fake: FakeObjects) -> None:
+async def test_events_are_rate_limited_per_object(client: ObjectsClient, fake: FakeObjects) -> None:
     clock = FakeClock()
     recorder = EventRecorder(client, component="c", clock=clock, ids=SequentialIds())
     for _ in range(100):

@@ -17,20 +17,20 @@ class Log:
 
     def __init__(self) -> None:
         self.changes: list[tuple[str, str]] = []
-        self._told = asyncio.Event()
+        self._changed = asyncio.Event()
 
     def __call__(self, old: Pod | None, new: Pod | None) -> None:
-        either = new or old
-        assert either is not None
-        word = "added" if old is None else "deleted" if new is None else "changed"
-        self.changes.append((word, either.metadata.name))
-        self._told.set()
+        obj = new or old
+        assert obj is not None
+        action = "added" if old is None else "deleted" if new is None else "changed"
+        self.changes.append((action, obj.metadata.name))
+        self._changed.set()
 
-    async def until(self, holds: Callable[[list[tuple[str, str]]], bool]) -> None:
+    async def until(self, condition: Callable[[list[tuple[str, str]]], bool]) -> None:
         async with asyncio.timeout(10):
-            while not holds(self.changes):
-                self._told.clear()
-                await self._told.wait()
+            while not condition(self.changes):
+                self._changed.clear()
+                await self._changed.wait()
 
 
 class _End(Exception):
@@ -38,7 +38,7 @@ class _End(Exception):
 
 
 @asynccontextmanager
-async def following(client: ObjectsClient) -> AsyncIterator[tuple[Informer[Pod], Log]]:
+async def running_informer(client: ObjectsClient) -> AsyncIterator[tuple[Informer[Pod], Log]]:
     log = Log()
     try:
         async with asyncio.TaskGroup() as tasks:
@@ -63,7 +63,7 @@ async def test_the_cache_and_its_indexes_follow_the_server(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, pod("a"))
-    async with following(client) as (pods, log):
+    async with running_informer(client) as (pods, log):
         assert log.changes == [("added", "a")]
         fake.put(Pod, pod("a", "node-1"))
         fake.put(Pod, pod("b", "node-1"), "other")
@@ -77,33 +77,33 @@ async def test_the_cache_and_its_indexes_follow_the_server(
         assert len(pods.by_index("node", "node-1")) == 1
 
 
-async def test_a_late_handler_is_told_what_is_there(
+async def test_late_handler_receives_the_cached_objects(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, pod("a"))
-    async with following(client) as (pods, _):
+    async with running_informer(client) as (pods, _):
         late = Log()
         pods.add_handler(late)
         assert late.changes == [("added", "a")]
 
 
-async def test_a_broken_watch_goes_on_where_it_was(
+async def test_broken_watch_resumes_without_a_relist(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, pod("a"))
-    async with following(client) as (_, log):
+    async with running_informer(client) as (_, log):
         fake.break_watches()
         fake.put(Pod, pod("b"))
         await log.until(lambda changes: ("added", "b") in changes)
         assert [call[0] for call in fake.calls].count("List") == 1
 
 
-async def test_a_restart_with_a_compacted_history_tells_what_vanished(
+async def test_relist_after_compaction_reports_deletions(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, pod("a"))
     fake.put(Pod, pod("b"))
-    async with following(client) as (pods, log):
+    async with running_informer(client) as (pods, log):
         await fake.stop()
         fake.remove(Pod, "a", "default")
         fake.put(Pod, pod("c"))
@@ -118,15 +118,15 @@ async def test_a_restart_with_a_compacted_history_tells_what_vanished(
 async def test_writes_are_settled_once_the_cache_has_seen_them(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
-    async with following(client) as (pods, log):
+    async with running_informer(client) as (pods, log):
         writes = Writes[str]()
-        made = await client.create(Pod, pod("a"), "default")
-        writes.wrote("key", pods, made)
+        created = await client.create(Pod, pod("a"), "default")
+        writes.wrote("key", pods, created)
         assert writes.settled("other")
         assert writes.settled("key") == (pods.get("default", "a") is not None)
         await log.until(lambda changes: bool(changes))
         assert writes.settled("key")
-        writes.deleted("key", pods, made)
+        writes.deleted("key", pods, created)
         assert not writes.settled("key")
         await client.delete(Pod, "a", "default")
         await log.until(lambda changes: ("deleted", "a") in changes)

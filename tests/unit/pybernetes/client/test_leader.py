@@ -64,7 +64,7 @@ async def running(*replicas: Replica) -> AsyncIterator[list[asyncio.Task[None]]]
         pass
 
 
-async def test_one_leads_and_the_other_follows_when_it_stops(
+async def test_standby_takes_over_when_the_leader_stops(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     one, two = Replica(client, "one"), Replica(client, "two")
@@ -81,7 +81,7 @@ async def test_one_leads_and_the_other_follows_when_it_stops(
             assert lease.spec.lease_transitions == 1
 
 
-async def test_a_restarted_process_with_the_same_identity_goes_on_at_once(
+async def test_restarted_leader_with_the_same_identity_resumes_at_once(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     spec = {"holderIdentity": "one", "leaseDurationSeconds": 3600}
@@ -92,17 +92,17 @@ async def test_a_restarted_process_with_the_same_identity_goes_on_at_once(
             await one.leads.wait()
 
 
-async def test_a_leader_that_cannot_renew_stops_before_its_lease_ends_and_leads_again(
+async def test_leader_that_cannot_renew_stops_in_time_and_is_reelected(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     one = Replica(client, "one")
     async with running(one):
         await one.leads.wait()
         loop = asyncio.get_running_loop()
-        cut_s = loop.time()
+        stopped_s = loop.time()
         await fake.stop()
         await one.stopped.wait()
-        assert loop.time() - cut_s < 0.9
+        assert loop.time() - stopped_s < 0.9
         await fake.start()
         await one.leads.wait()
         assert one.terms == 2
@@ -119,18 +119,14 @@ async def test_a_leader_whose_lease_was_taken_stops_at_once(
             await one.stopped.wait()
 
 
-async def test_a_lost_race_for_the_lease_is_tried_again(
-    client: ObjectsClient, fake: FakeObjects
-) -> None:
+async def test_lost_race_for_the_lease_is_retried(client: ObjectsClient, fake: FakeObjects) -> None:
     fake.fail("Create", errors.AlreadyExists("somebody was quicker"))
     one = Replica(client, "one")
     async with running(one):
         await one.leads.wait()
 
 
-async def test_who_does_not_lead_has_nothing_left_to_do(
-    client: ObjectsClient, fake: FakeObjects
-) -> None:
+async def test_standby_has_no_pending_work(client: ObjectsClient, fake: FakeObjects) -> None:
     async with dial(fake.target, None) as channel:
         other = ObjectsClient(channel, field_manager="other")
         recorders = [
@@ -156,7 +152,7 @@ async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: Objec
             await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
 
 
-async def test_a_write_is_not_repeated_after_the_term(
+async def test_write_is_not_retried_past_the_fence(
     fake: FakeObjects, client: ObjectsClient
 ) -> None:
     fake.fail("Create", *[errors.Unavailable(errors.NO_QUORUM)] * 5)  # at least 0.7 s of retries

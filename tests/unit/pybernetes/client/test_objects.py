@@ -14,9 +14,9 @@ from tests.support.objects import FakeObjects
 POD = {"metadata": {"name": "web", "labels": {"app": "web"}}, "spec": {"containers": []}}
 
 
-async def test_what_is_created_from_a_struct_or_a_tree_is_read_back(client: ObjectsClient) -> None:
-    made = await client.create(ConfigMap, ConfigMap(metadata=ObjectMeta(name="a")), "default")
-    assert (made.kind, made.metadata.namespace) == ("ConfigMap", "default")
+async def test_object_created_from_a_struct_or_dict_is_read_back(client: ObjectsClient) -> None:
+    created = await client.create(ConfigMap, ConfigMap(metadata=ObjectMeta(name="a")), "default")
+    assert (created.kind, created.metadata.namespace) == ("ConfigMap", "default")
     await client.create(Pod, POD, "default")
     pod = await client.get(Pod, "web", "default")
     assert pod.metadata.uid
@@ -47,9 +47,7 @@ async def test_a_read_is_retried_and_a_write_is_not(
         await client.patch(Pod, "web", {}, "default")
 
 
-async def test_a_write_rides_out_a_restart_of_the_server(
-    client: ObjectsClient, fake: FakeObjects
-) -> None:
+async def test_write_waits_for_a_server_restart(client: ObjectsClient, fake: FakeObjects) -> None:
     await client.create(Pod, POD, "default")
     await fake.stop()
     async with asyncio.TaskGroup() as tasks:
@@ -89,7 +87,7 @@ async def test_a_status_is_patched_by_its_subresource(
     assert [condition.type for condition in pod.status.conditions] == ["PodScheduled"]
 
 
-async def test_a_binding_is_accepted_though_its_answer_is_a_bare_status(
+async def test_binding_accepts_a_bare_status_response(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, POD)
@@ -99,7 +97,7 @@ async def test_a_binding_is_accepted_though_its_answer_is_a_bare_status(
     assert fake.get(Pod, "web", "default").spec.node_name == "node-1"
 
 
-async def test_a_watch_tells_changes_after_its_revision_and_bookmarks(
+async def test_watch_yields_changes_after_its_resource_version(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, POD)
@@ -107,16 +105,16 @@ async def test_a_watch_tells_changes_after_its_revision_and_bookmarks(
     fake.put(Node, {"metadata": {"name": "node-1"}})
     fake.put(Pod, POD | {"metadata": {"name": "db"}})
     fake.remove(Pod, "web", "default")
-    seen = []
+    received = []
     async with aclosing(client.watch(Pod, resource_version=start.resource_version)) as events:
         async for event in events:
-            seen.append((event.type, event.object.metadata.name))
-            if len(seen) == 2:
+            received.append((event.type, event.object.metadata.name))
+            if len(received) == 2:
                 break
-    assert seen == [("ADDED", "db"), ("DELETED", "web")]
+    assert received == [("ADDED", "db"), ("DELETED", "web")]
 
 
-async def test_a_watch_of_a_compacted_revision_is_gone(
+async def test_watch_of_a_compacted_revision_raises_gone(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, POD)
@@ -126,7 +124,7 @@ async def test_a_watch_of_a_compacted_revision_is_gone(
             pass
 
 
-async def test_a_list_longer_than_a_page_is_whole(
+async def test_list_returns_all_pages(
     client: ObjectsClient, fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pybernetes.client.calls.LIST_PAGE", 2)

@@ -15,51 +15,54 @@ def config(name: str, version: int, uid: str = "") -> ConfigMap:
 
 
 def test_a_list_comes_first_then_a_watch_from_its_revision() -> None:
-    mirror = Reflector[ConfigMap]()
-    assert mirror.next_request() == List()
+    reflector = Reflector[ConfigMap]()
+    assert reflector.next_request() == List()
     a = config("a", 3)
-    assert mirror.listed(Listed([a], "7")) == [Change(None, a)]
-    assert mirror.next_request() == Watch("7")
+    assert reflector.listed(Listed([a], "7")) == [Change(None, a)]
+    assert reflector.next_request() == Watch("7")
     changed = config("a", 9)
-    assert mirror.event(Event("MODIFIED", changed)) == [Change(a, changed)]
-    assert mirror.next_request() == Watch("9")
+    assert reflector.event(Event("MODIFIED", changed)) == [Change(a, changed)]
+    assert reflector.next_request() == Watch("9")
 
 
-def test_a_second_list_tells_what_vanished_meanwhile_and_nothing_that_stayed() -> None:
-    mirror = Reflector[ConfigMap]()
-    gone, kept = config("gone", 1), config("kept", 2)
-    mirror.listed(Listed([gone, kept], "2"))
-    mirror.failed(errors.Gone("compacted"))
-    assert mirror.next_request() == List()
+def test_relist_reports_only_deleted_and_new_objects() -> None:
+    reflector = Reflector[ConfigMap]()
+    deleted, unchanged = config("gone", 1), config("kept", 2)
+    reflector.listed(Listed([deleted, unchanged], "2"))
+    reflector.failed(errors.Gone("compacted"))
+    assert reflector.next_request() == List()
     new = config("new", 5)
-    assert mirror.listed(Listed([kept, new], "5")) == [Change(gone, None), Change(None, new)]
+    assert reflector.listed(Listed([unchanged, new], "5")) == [
+        Change(deleted, None),
+        Change(None, new),
+    ]
 
 
-def test_an_object_made_again_under_its_name_is_a_deletion_and_an_appearance() -> None:
-    mirror = Reflector[ConfigMap]()
+def test_recreated_object_is_a_deletion_and_an_addition() -> None:
+    reflector = Reflector[ConfigMap]()
     first, second = config("a", 1, "uid-1"), config("a", 4, "uid-2")
-    mirror.listed(Listed([first], "1"))
-    assert mirror.listed(Listed([second], "4")) == [Change(first, None), Change(None, second)]
+    reflector.listed(Listed([first], "1"))
+    assert reflector.listed(Listed([second], "4")) == [Change(first, None), Change(None, second)]
 
 
-def test_an_absent_server_does_not_cost_a_list() -> None:
-    mirror = Reflector[ConfigMap]()
-    mirror.listed(Listed([], "4"))
-    mirror.failed(errors.Unavailable("away"))
-    mirror.failed(None)
-    assert (mirror.next_request(), mirror.failures) == (Watch("4"), 2)
-    mirror.failed(errors.Internal("what?"))
-    assert mirror.next_request() == List()
+def test_unavailable_server_does_not_force_a_relist() -> None:
+    reflector = Reflector[ConfigMap]()
+    reflector.listed(Listed([], "4"))
+    reflector.failed(errors.Unavailable("away"))
+    reflector.failed(None)
+    assert (reflector.next_request(), reflector.failures) == (Watch("4"), 2)
+    reflector.failed(errors.Internal("what?"))
+    assert reflector.next_request() == List()
 
 
 def test_a_bookmark_only_moves_the_revision() -> None:
-    mirror = Reflector[ConfigMap]()
-    mirror.listed(Listed([], "4"))
-    assert mirror.event(Event("BOOKMARK", config("", 8))) == []
-    assert (mirror.revision, mirror.next_request()) == (8, Watch("8"))
+    reflector = Reflector[ConfigMap]()
+    reflector.listed(Listed([], "4"))
+    assert reflector.event(Event("BOOKMARK", config("", 8))) == []
+    assert (reflector.revision, reflector.next_request()) == (8, Watch("8"))
 
 
-def test_the_deletion_of_something_unknown_is_no_change() -> None:
-    mirror = Reflector[ConfigMap]()
-    mirror.listed(Listed([], "4"))
-    assert mirror.event(Event("DELETED", config("a", 5))) == []
+def test_deletion_of_an_uncached_object_is_ignored() -> None:
+    reflector = Reflector[ConfigMap]()
+    reflector.listed(Listed([], "4"))
+    assert reflector.event(Event("DELETED", config("a", 5))) == []

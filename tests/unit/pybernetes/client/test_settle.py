@@ -17,13 +17,13 @@ class Component:
 
     keys: list[str] = field(default_factory=list)
     progress: Progress = field(default_factory=Progress)
-    is_restless: bool = False
+    keeps_writing: bool = False
     name: str = "deployment"
-    asked: asyncio.Event = field(default_factory=asyncio.Event)
+    checked: asyncio.Event = field(default_factory=asyncio.Event)
 
     def left(self) -> Iterator[str]:
-        self.asked.set()
-        if self.is_restless:
+        self.checked.set()
+        if self.keeps_writing:
             self.progress.wrote()
         yield from self.keys
 
@@ -41,7 +41,7 @@ async def cluster(fake: FakeObjects, **parts: Component) -> AsyncIterator[Compon
         yield await stack.enter_async_context(components(fake.target, addresses, None))
 
 
-def test_a_round_is_compared_with_the_one_before() -> None:
+def test_round_is_compared_with_the_previous_round() -> None:
     before = Round({"scheduler": 1, "controller": 5})
     assert before.busy_since(Round()) == dict.fromkeys(before.writes, ("keeps writing",))
     assert Round({"scheduler": 1, "controller": 5}).busy_since(before) == {}
@@ -56,7 +56,7 @@ async def test_a_cluster_settles_once_every_component_is_idle(fake: FakeObjects)
     one, other = Component(), Component(["default/web"])
     async with cluster(fake, one=one, other=other) as found, asyncio.timeout(10):
         settling = asyncio.ensure_future(found.settle())
-        await other.asked.wait()
+        await other.checked.wait()
         assert not settling.done()
         one.progress.wrote()
         other.keys.clear()
@@ -64,7 +64,7 @@ async def test_a_cluster_settles_once_every_component_is_idle(fake: FakeObjects)
         await settling
 
 
-async def test_who_is_never_done_is_named_when_the_time_is_over(fake: FakeObjects) -> None:
+async def test_timeout_names_the_component_with_pending_work(fake: FakeObjects) -> None:
     async with cluster(
         fake, one=Component(), other=Component(["default/web (disk full)"])
     ) as found:
@@ -75,14 +75,14 @@ async def test_who_is_never_done_is_named_when_the_time_is_over(fake: FakeObject
     )
 
 
-async def test_who_writes_for_ever_is_named_when_the_time_is_over(fake: FakeObjects) -> None:
-    async with cluster(fake, one=Component(), other=Component(is_restless=True)) as found:
+async def test_timeout_names_the_component_that_keeps_writing(fake: FakeObjects) -> None:
+    async with cluster(fake, one=Component(), other=Component(keeps_writing=True)) as found:
         with pytest.raises(NotSettledError) as caught:
             await found.settle(0.2)
     assert caught.value.left == {"other": ("keeps writing",)}
 
 
-async def test_a_component_that_does_not_answer_is_named(fake: FakeObjects) -> None:
+async def test_timeout_names_an_unreachable_component(fake: FakeObjects) -> None:
     async with components(fake.target, {"gone": "127.0.0.1:1"}, None) as found:
         with pytest.raises(NotSettledError, match="gone: does not respond"):
             await found.settle(0.1)

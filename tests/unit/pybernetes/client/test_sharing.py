@@ -20,7 +20,7 @@ KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, Custom
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @pytest.mark.parametrize("managed_fields", [True, False])
-def test_a_kind_is_decoded_as_ever(kind: type, managed_fields: bool) -> None:
+def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: bool) -> None:
     resource = kind.resource
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
     decode = sharing(kind, managed_fields=managed_fields)
@@ -33,7 +33,7 @@ def test_a_kind_is_decoded_as_ever(kind: type, managed_fields: bool) -> None:
         assert decode(orjson.dumps(tree)) == whole == decode(orjson.dumps(tree))
 
 
-def test_pods_of_a_workload_share_what_is_equal() -> None:
+def test_pods_of_a_workload_share_equal_parts() -> None:
     spec = {"containers": [{"name": "main", "image": "web"}], "tolerations": [{"key": "a"}]}
     decode = CacheDecoder(Pod, managed_fields=False).decode
     pods = [

@@ -13,7 +13,7 @@ async def test_a_key_added_twice_is_handed_out_once_in_order() -> None:
     assert (await queue.get(), await queue.get(), len(queue)) == ("a", "b", 0)
 
 
-async def test_a_key_added_while_it_is_worked_on_comes_again_after_done() -> None:
+async def test_key_added_during_processing_is_requeued_after_done() -> None:
     queue = WorkQueue[str]()
     queue.add("a")
     assert await queue.get() == "a"
@@ -25,7 +25,7 @@ async def test_a_key_added_while_it_is_worked_on_comes_again_after_done() -> Non
     assert len(queue) == 0
 
 
-async def test_the_shortest_of_several_delays_counts() -> None:
+async def test_shortest_of_several_delays_applies() -> None:
     queue = WorkQueue[str]()
     queue.add_after("a", 60)
     queue.add_after("a", 0.01)
@@ -34,7 +34,7 @@ async def test_the_shortest_of_several_delays_counts() -> None:
         assert await queue.get() == "a"
 
 
-async def test_retries_wait_longer_until_they_are_forgotten() -> None:
+async def test_retries_are_counted_until_forget() -> None:
     queue = WorkQueue[str](retry_initial_s=0.001, retry_max_s=0.01, rng=random.Random(1))
     for attempt in range(3):
         assert queue.retries("a") == attempt
@@ -56,7 +56,7 @@ async def test_every_waiting_worker_gets_a_key() -> None:
     assert sorted(worker.result() for worker in workers) == [0, 1, 2]
 
 
-async def test_what_is_left_is_all_but_the_looks_to_come() -> None:
+async def test_pending_work_excludes_rechecks() -> None:
     queue = WorkQueue[str]()
     queue.recheck_after("look", 60)
     assert [*queue.left()] == []
@@ -71,7 +71,7 @@ async def test_what_is_left_is_all_but_the_looks_to_come() -> None:
     assert str(queue.failure("now")) == "broken"
 
 
-async def test_whoever_takes_a_key_has_done_with_its_delay() -> None:
+async def test_get_cancels_the_pending_delay_of_a_key() -> None:
     queue = WorkQueue[str]()
     queue.add_after("a", 0.01)
     queue.add("a")
@@ -82,16 +82,16 @@ async def test_whoever_takes_a_key_has_done_with_its_delay() -> None:
     assert len(queue) == 0
 
 
-async def test_it_is_told_when_there_is_less_to_do() -> None:
-    told: list[list[str]] = []
-    queue = WorkQueue[str](moved=lambda: told.append([*queue.left()]))
+async def test_done_calls_the_moved_callback() -> None:
+    notifications: list[list[str]] = []
+    queue = WorkQueue[str](moved=lambda: notifications.append([*queue.left()]))
     queue.add("a")
     await queue.get()
     queue.done("a")
-    assert told == [[]]
+    assert notifications == [[]]
 
 
-async def test_dropped_timers_leave_only_what_waits() -> None:
+async def test_drop_timers_keeps_only_queued_keys() -> None:
     queue: WorkQueue[str] = WorkQueue()
     queue.add("now")
     queue.add_after("put off", 0.01)
@@ -102,7 +102,7 @@ async def test_dropped_timers_leave_only_what_waits() -> None:
     assert len(queue) == 1
 
 
-async def test_a_key_that_rests_comes_once_for_all_that_was_added_meanwhile() -> None:
+async def test_held_back_key_batches_additions() -> None:
     queue = WorkQueue[str]()
     queue.add("a")
     assert await queue.get() == "a"
@@ -121,7 +121,7 @@ async def test_a_key_that_rests_comes_once_for_all_that_was_added_meanwhile() ->
     assert ([*queue.left()], len(queue)) == ([], 0)
 
 
-async def test_whoever_begins_anew_waits_for_no_rest() -> None:
+async def test_drop_timers_releases_held_back_keys() -> None:
     queue = WorkQueue[str]()
     queue.add("a")
     assert await queue.get() == "a"

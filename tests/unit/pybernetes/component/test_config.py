@@ -27,13 +27,13 @@ def read(*argv: str, **environ: str) -> Config:
     return parse(Config, "pybernetes-test", argv, environ)
 
 
-def test_a_flag_wins_over_the_environment_and_that_over_the_default() -> None:
+def test_flag_overrides_environment_which_overrides_default() -> None:
     assert read("--name=a").count == 3
     assert read("--name=a", PYBERNETES_TEST_COUNT="4").count == 4
     assert read("--name=a", "--count=5", PYBERNETES_TEST_COUNT="4").count == 5
 
 
-def test_every_type_is_read() -> None:
+def test_every_setting_type_is_parsed() -> None:
     config = read(
         "--name=a", "--delay-s=2", "--leader-elect=false", "--tls-ca=/ca", "--members=a, b"
     )
@@ -55,7 +55,7 @@ def test_every_type_is_read() -> None:
         (("--name=a",), {"PYBERNETES_TEST_COUTN": "1"}, "PYBERNETES_TEST_COUTN: unknown setting"),
     ],
 )
-def test_bad_settings_are_named(
+def test_invalid_setting_is_named_in_the_error(
     argv: tuple[str, ...], environ: dict[str, str], message: str
 ) -> None:
     with pytest.raises(ConfigError) as error:
@@ -63,7 +63,7 @@ def test_bad_settings_are_named(
     assert message in str(error.value)
 
 
-def test_a_secret_is_never_described() -> None:
+def test_secret_setting_is_hidden_in_the_description() -> None:
     described = describe(read("--name=a", "--token=hunter2"))
     assert described["token"] == "<hidden>"
     assert described["count"] == "3"

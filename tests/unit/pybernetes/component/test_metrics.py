@@ -15,28 +15,28 @@ from pybernetes.component.metrics import (
 )
 
 
-def test_a_histogram_counts_what_is_not_above_each_limit() -> None:
-    taken = Histogram((0.1, 1.0))
+def test_histogram_buckets_are_cumulative() -> None:
+    latency = Histogram((0.1, 1.0))
     for value in (0.05, 0.1, 0.5, 7.0):
-        taken.observe(value)
-    assert taken.cumulative() == [("0.1", 2), ("1.0", 3), ("+Inf", 4)]
-    assert taken.sum == 7.65
+        latency.observe(value)
+    assert latency.cumulative() == [("0.1", 2), ("1.0", 3), ("+Inf", 4)]
+    assert latency.sum == 7.65
 
 
-def test_metrics_are_what_they_are_when_asked_for() -> None:
+def test_metrics_are_collected_at_scrape_time() -> None:
     writes = 0
-    taken = Histogram((0.5,))
+    latency = Histogram((0.5,))
 
     def collect() -> Iterator[Metric]:
         yield counter("writes_total", "Writes.", writes)
         yield gauge("proposals_total", "A gauge that is called a total.", writes * 2)
         yield labelled("id", "Who.", ("server",), [(("a",), 1)])
-        yield histogram("taken_seconds", "How long.", taken)
+        yield histogram("taken_seconds", "How long.", latency)
 
     metrics = Metrics(collect)
     before = metrics.text().decode().splitlines()
     writes = 7
-    taken.observe(0.25)
+    latency.observe(0.25)
     after = metrics.text().decode().splitlines()
     assert "writes_total 0.0" in before
     assert "# TYPE proposals_total gauge" in after
@@ -50,13 +50,13 @@ def test_metrics_are_what_they_are_when_asked_for() -> None:
 
 
 @pytest.mark.parametrize("labels", [{}, {"verb": 'a"\\\né{}', "code": "", "level": "x", "k": "y"}])
-def test_labelled_histograms_are_written_as_the_library_writes_them(labels: dict[str, str]) -> None:
-    taken = Histogram((0.5, 1, 2.0))
+def test_labelled_histogram_output_matches_prometheus_client(labels: dict[str, str]) -> None:
+    latency = Histogram((0.5, 1, 2.0))
     for value in (0.25, 1.5, 7):
-        taken.observe(value)
-    theirs = HistogramMetricFamily("taken_seconds", "How long.", labels=list(labels))
-    theirs.add_metric(list(labels.values()), taken.cumulative(), taken.sum)
-    ours = labelled_histogram(
-        "taken_seconds", "How long.", [*labels], [([*labels.values()], taken)]
+        latency.observe(value)
+    expected = HistogramMetricFamily("taken_seconds", "How long.", labels=list(labels))
+    expected.add_metric(list(labels.values()), latency.cumulative(), latency.sum)
+    actual = labelled_histogram(
+        "taken_seconds", "How long.", [*labels], [([*labels.values()], latency)]
     )
-    assert exposition([ours]) == exposition([theirs])
+    assert exposition([actual]) == exposition([expected])

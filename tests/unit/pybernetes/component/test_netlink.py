@@ -34,12 +34,12 @@ def test_a_link_is_found_by_its_name(links: Netlink) -> None:
     assert bridge(links) == socket.if_nametoindex("br")
     links.remove_link(bridge_index := socket.if_nametoindex("br"))
     assert links.index("br") is None
-    with pytest.raises(OSError, match="No such device") as refused:
+    with pytest.raises(OSError, match="No such device") as raised:
         links.remove_link(bridge_index)
-    assert refused.value.errno == errno.ENODEV
+    assert raised.value.errno == errno.ENODEV
 
 
-def test_what_is_there_is_not_made_twice(links: Netlink) -> None:
+def test_duplicate_link_or_address_raises_file_exists(links: Netlink) -> None:
     index = bridge(links)
     with pytest.raises(FileExistsError):
         links.add_bridge("br", MAC)
@@ -48,19 +48,19 @@ def test_what_is_there_is_not_made_twice(links: Netlink) -> None:
         links.add_address(index, HOST)
 
 
-def test_a_link_has_the_addresses_that_it_was_given(links: Netlink) -> None:
-    index, more = bridge(links), IPv4Interface("10.0.1.1/16")
+def test_link_addresses_and_mac_can_be_changed(links: Netlink) -> None:
+    index, second_address = bridge(links), IPv4Interface("10.0.1.1/16")
     links.add_address(index, HOST)
-    links.add_address(index, more)
-    assert links.addresses(index) == [HOST, more]
+    links.add_address(index, second_address)
+    assert links.addresses(index) == [HOST, second_address]
     links.remove_address(index, HOST)
-    assert links.addresses(index) == [more]
+    assert links.addresses(index) == [second_address]
     assert links.hardware_address(index) == MAC
     links.set_hardware_address(index, MAC[:5] + b"\x02")
     assert links.hardware_address(index) == MAC[:5] + b"\x02"
 
 
-def test_a_pair_joins_two_networks(links: Netlink) -> None:
+def test_veth_pair_connects_two_network_namespaces(links: Netlink) -> None:
     index = bridge(links)
     links.set_up(index)
     links.add_address(index, HOST)
@@ -87,7 +87,7 @@ def test_a_pair_joins_two_networks(links: Netlink) -> None:
         assert client.getpeername() == ("10.0.0.2", 7000)
 
 
-def test_a_network_is_ours_until_it_is_given_up(links: Netlink) -> None:
+def test_owned_network_is_bindable_until_disowned(links: Netlink) -> None:
     network = IPv4Network("10.9.0.0/24")
     links.own_network(network)
     links.own_network(network)
@@ -100,17 +100,17 @@ def test_a_network_is_ours_until_it_is_given_up(links: Netlink) -> None:
         links.disown_network(network)
 
 
-def test_routes_of_ours_are_told_from_others(links: Netlink) -> None:
+def test_routes_lists_only_routes_from_add_route(links: Netlink) -> None:
     index = bridge(links)
     links.set_up(index)
     links.add_address(index, HOST)
-    there, elsewhere = IPv4Network("10.1.0.0/24"), IPv4Network("10.2.0.0/24")
+    network_a, network_b = IPv4Network("10.1.0.0/24"), IPv4Network("10.2.0.0/24")
     first, second = IPv4Address("10.0.0.2"), IPv4Address("10.0.0.3")
     links.add_default_route(first)
-    for network, gateway in ((there, first), (elsewhere, first), (there, second)):
+    for network, gateway in ((network_a, first), (network_b, first), (network_a, second)):
         links.add_route(network, NextHop(gateway))
-    assert links.routes() == {there: NextHop(second), elsewhere: NextHop(first)}
-    links.remove_route(there)
-    assert links.routes() == {elsewhere: NextHop(first)}
+    assert links.routes() == {network_a: NextHop(second), network_b: NextHop(first)}
+    links.remove_route(network_a)
+    assert links.routes() == {network_b: NextHop(first)}
     with pytest.raises(ProcessLookupError):
-        links.remove_route(there)
+        links.remove_route(network_a)

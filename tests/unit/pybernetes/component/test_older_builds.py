@@ -16,7 +16,7 @@ def older_build(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delattr(os, name, raising=False)
 
 
-def test_a_process_tells_when_it_has_ended() -> None:
+def test_pidfd_becomes_readable_when_the_process_exits() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         descriptor = pids.pidfd_open(process.pid)
         assert select.select([descriptor], [], [], 0)[0] == []
@@ -27,7 +27,7 @@ def test_a_process_tells_when_it_has_ended() -> None:
         pids.pidfd_open(process.pid)
 
 
-def test_a_file_in_memory_has_a_path() -> None:
+def test_memory_file_is_readable_through_proc() -> None:
     descriptor = memory_file("text")
     os.write(descriptor, b"text")
     with open(f"/proc/self/fd/{descriptor}") as file:

@@ -6,7 +6,7 @@ from pybernetes.component.progress import LISTED_MAX, Progress
 
 
 @dataclass(eq=False)
-class Loop:
+class FakePart:
     """A fake part whose pending work is `keys`."""
 
     name: str
@@ -17,16 +17,16 @@ class Loop:
 
 
 @dataclass(eq=False)
-class Pods:
+class FakeCache:
     """A fake cache."""
 
     revision: int
     name: str = "cache of pods"
 
 
-def test_what_is_left_is_named_and_much_of_it_is_counted() -> None:
+def test_pending_work_is_listed_up_to_a_limit_then_counted() -> None:
     progress = Progress()
-    queue, pods = Loop("deployment", ["default/web"]), Pods(3)
+    queue, pods = FakePart("deployment", ["default/web"]), FakeCache(3)
     progress.add(queue)
     progress.follow(pods)
     assert progress.left(3) == ["deployment: default/web"]
@@ -39,17 +39,17 @@ def test_what_is_left_is_named_and_much_of_it_is_counted() -> None:
     assert "deployment: 2 more" in progress.left(3)
 
 
-def test_parts_that_are_gone_have_nothing_left() -> None:
+def test_garbage_collected_part_has_no_pending_work() -> None:
     progress = Progress()
-    part = Loop("deployment", ["default/web"])
+    part = FakePart("deployment", ["default/web"])
     progress.add(part)
     del part
     assert progress.left(0) == []
 
 
-async def test_waiting_ends_when_the_last_part_is_done_and_the_last_cache_has_seen_all() -> None:
+async def test_wait_returns_when_parts_are_idle_and_caches_are_current() -> None:
     progress = Progress()
-    queue, pods = Loop("deployment", ["default/web"]), Pods(3)
+    queue, pods = FakePart("deployment", ["default/web"]), FakeCache(3)
     progress.add(queue)
     progress.follow(pods)
     waiting = asyncio.ensure_future(progress.wait(5, 10))
@@ -62,16 +62,16 @@ async def test_waiting_ends_when_the_last_part_is_done_and_the_last_cache_has_se
         assert await waiting == []
 
 
-async def test_waiting_ends_with_what_is_left_when_its_time_is_over() -> None:
+async def test_wait_returns_the_pending_work_on_timeout() -> None:
     progress = Progress()
-    queue = Loop("deployment", ["default/web"])
+    queue = FakePart("deployment", ["default/web"])
     progress.add(queue)
     assert await progress.wait(0, 0.01) == ["deployment: default/web"]
 
 
-async def test_who_stands_by_has_nothing_to_do() -> None:
+async def test_standby_replica_has_no_pending_work() -> None:
     progress = Progress()
-    queue = Loop("deployment", ["default/web"])
+    queue = FakePart("deployment", ["default/web"])
     progress.add(queue)
     waiting = asyncio.ensure_future(progress.wait(0, 10))
     await asyncio.sleep(0)

@@ -6,14 +6,14 @@ from aiohttp import web
 from pybernetes.component.remote import Remote, RemoteError
 
 
-async def answer(request: web.Request) -> web.Response:
+async def handle(request: web.Request) -> web.Response:
     size = int(request.query["size"])
     return web.json_response({"text": "x" * size}, status=200 if size else 404)
 
 
-async def test_a_large_answer_comes_whole_and_an_error_says_what_it_is() -> None:
+async def test_large_response_is_read_whole_and_http_error_is_reported() -> None:
     app = web.Application()
-    app.router.add_post("/", answer)
+    app.router.add_post("/", handle)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()

@@ -45,22 +45,24 @@ async def serve(tls: TlsFiles | None, pair: Pair) -> tuple[RpcServer, int]:
     return server, await server.start()
 
 
-def asking(name: str) -> v1_pb2.GetRequest:
+def get_request(name: str) -> v1_pb2.GetRequest:
     return v1_pb2.GetRequest(ref=v1_pb2.ResourceRef(name=name))
 
 
-async def test_an_api_error_arrives_whole_and_a_bug_as_internal(pairs: tuple[Pair, Pair]) -> None:
+async def test_api_error_keeps_its_status_and_other_errors_become_internal(
+    pairs: tuple[Pair, Pair],
+) -> None:
     server, port = await serve(None, pairs[0])
     async with dial(f"127.0.0.1:{port}", None, pair=pairs[1]) as channel:
         stub = v1_pb2_grpc.ObjectsStub(channel)
         with pytest.raises(grpc.aio.AioRpcError) as error:
-            await stub.Get(asking("x"), timeout=5)
+            await stub.Get(get_request("x"), timeout=5)
         assert error.value.code() == grpc.StatusCode.NOT_FOUND
         trailing = dict(error.value.trailing_metadata())
         status = json.loads(trailing[STATUS_METADATA_KEY])
         assert (status["kind"], status["reason"], status["code"]) == ("Status", "NotFound", 404)
         with pytest.raises(grpc.aio.AioRpcError) as error:
-            await stub.Get(asking("bug"), timeout=5)
+            await stub.Get(get_request("bug"), timeout=5)
         assert error.value.code() == grpc.StatusCode.INTERNAL
     await server.drain(0)
 
@@ -68,34 +70,34 @@ async def test_an_api_error_arrives_whole_and_a_bug_as_internal(pairs: tuple[Pai
 async def test_a_client_certificate_is_the_callers_identity(
     tmp_path, pairs: tuple[Pair, Pair]
 ) -> None:
-    authority = make_ca(tmp_path)
-    ours = issue(authority, "server", (), ("127.0.0.1",), tmp_path)
-    theirs = issue(authority, "system:node:n1", ("system:nodes",), (), tmp_path)
-    server, port = await serve(ours, pairs[0])
-    async with dial(f"127.0.0.1:{port}", theirs, pair=pairs[1]) as channel:
-        reply = await v1_pb2_grpc.ObjectsStub(channel).Get(asking("me"), timeout=5)
+    ca = make_ca(tmp_path)
+    server_tls = issue(ca, "server", (), ("127.0.0.1",), tmp_path)
+    client_tls = issue(ca, "system:node:n1", ("system:nodes",), (), tmp_path)
+    server, port = await serve(server_tls, pairs[0])
+    async with dial(f"127.0.0.1:{port}", client_tls, pair=pairs[1]) as channel:
+        reply = await v1_pb2_grpc.ObjectsStub(channel).Get(get_request("me"), timeout=5)
     assert json.loads(reply.object) == ["system:node:n1", "system:nodes"]
     async with dial(f"127.0.0.1:{port}", None, pair=pairs[1]) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as error:
-            await v1_pb2_grpc.ObjectsStub(channel).Get(asking("me"), timeout=5)
+            await v1_pb2_grpc.ObjectsStub(channel).Get(get_request("me"), timeout=5)
         assert error.value.code() == grpc.StatusCode.UNAVAILABLE
     await server.drain(0)
 
 
-async def test_a_servers_certificate_is_judged_by_the_name_that_is_asked_for(
+async def test_server_certificate_is_verified_against_server_name(
     tmp_path, pairs: tuple[Pair, Pair]
 ) -> None:
-    authority = make_ca(tmp_path)
-    ours = issue(authority, "server", (), ("store.example",), tmp_path)
-    theirs = issue(authority, "client", (), (), tmp_path)
-    server, port = await serve(ours, pairs[0])
+    ca = make_ca(tmp_path)
+    server_tls = issue(ca, "server", (), ("store.example",), tmp_path)
+    client_tls = issue(ca, "client", (), (), tmp_path)
+    server, port = await serve(server_tls, pairs[0])
     target = f"127.0.0.1:{port}"
-    async with dial(target, theirs, server_name="store.example", pair=pairs[1]) as channel:
-        reply = await v1_pb2_grpc.ObjectsStub(channel).Get(asking("me"), timeout=5)
+    async with dial(target, client_tls, server_name="store.example", pair=pairs[1]) as channel:
+        reply = await v1_pb2_grpc.ObjectsStub(channel).Get(get_request("me"), timeout=5)
     assert json.loads(reply.object) == ["client"]
-    async with dial(target, theirs, server_name="other.example", pair=pairs[1]) as channel:
+    async with dial(target, client_tls, server_name="other.example", pair=pairs[1]) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as error:
-            await v1_pb2_grpc.ObjectsStub(channel).Get(asking("me"), timeout=5)
+            await v1_pb2_grpc.ObjectsStub(channel).Get(get_request("me"), timeout=5)
         assert error.value.code() == grpc.StatusCode.UNAVAILABLE
     await server.drain(0)
 
@@ -105,8 +107,8 @@ async def test_reflection_lists_the_services(pairs: tuple[Pair, Pair]) -> None:
     async with dial(f"127.0.0.1:{port}", None, pair=pairs[1]) as channel:
         stub = reflection_pb2_grpc.ServerReflectionStub(channel)
         request = reflection_pb2.ServerReflectionRequest(list_services="")
-        answers = [answer async for answer in stub.ServerReflectionInfo(iter([request]))]
-    assert {service.name for service in answers[0].list_services_response.service} == {
+        responses = [each async for each in stub.ServerReflectionInfo(iter([request]))]
+    assert {service.name for service in responses[0].list_services_response.service} == {
         "pybernetes.objects.v1.Objects",
         "grpc.health.v1.Health",
         "grpc.reflection.v1.ServerReflection",
@@ -115,7 +117,7 @@ async def test_reflection_lists_the_services(pairs: tuple[Pair, Pair]) -> None:
     await server.drain(0)
 
 
-async def test_health_says_serving_until_the_server_drains(pairs: tuple[Pair, Pair]) -> None:
+async def test_health_watch_reports_status_changes(pairs: tuple[Pair, Pair]) -> None:
     server, port = await serve(None, pairs[0])
     async with dial(f"127.0.0.1:{port},127.0.0.1:1", None, pair=pairs[1]) as channel:
         stub = health_pb2_grpc.HealthStub(channel)
@@ -129,16 +131,16 @@ async def test_health_says_serving_until_the_server_drains(pairs: tuple[Pair, Pa
     await server.drain(0)
 
 
-async def test_a_taken_port_is_named() -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        address = f"127.0.0.1:{taken.getsockname()[1]}"
+async def test_port_in_use_is_named_in_the_error() -> None:
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
         with pytest.raises(OSError, match=f"cannot listen on {address}: Address already in use"):
             await RpcServer(address, None).start()
 
 
-def test_the_environment_chooses_the_pair(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_environment_selects_the_grpc_implementation(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(VARIABLE, raising=False)
     assert chosen_pair() is Pair.H2
     monkeypatch.setenv(VARIABLE, "grpcio")

@@ -8,7 +8,7 @@ def clean_kib() -> int:
     return sum(int(line.split()[1]) for line in lines if "_Clean:" in line)
 
 
-def test_code_is_given_back_and_comes_again_when_it_is_needed() -> None:
+def test_release_drops_clean_file_backed_pages() -> None:
     before = clean_kib()
     unused_memory.release()
     assert clean_kib() < before

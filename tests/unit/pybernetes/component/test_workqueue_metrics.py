@@ -3,7 +3,7 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.component.workqueue_metrics import queue_metrics
 
 
-async def test_a_queue_tells_what_waits_what_is_in_work_and_what_was() -> None:
+async def test_queue_metrics_report_depth_adds_retries_and_durations() -> None:
     queue = WorkQueue[str]()
     for key in ("a", "b", "b", "c"):
         queue.add(key)

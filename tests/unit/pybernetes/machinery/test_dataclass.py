@@ -84,8 +84,8 @@ def test_behavior_matches_the_standard_library_for_all_options(
 
 
 @DECORATORS
-def test_explicitly_defined_methods_are_kept(make: Any) -> None:
-    @make(frozen=True)
+def test_explicitly_defined_methods_are_kept(decorator: Any) -> None:
+    @decorator(frozen=True)
     class Word:
         text: str
 
@@ -107,13 +107,13 @@ def test_explicitly_defined_methods_are_kept(make: Any) -> None:
 
 
 @DECORATORS
-def test_subclass_fields_follow_inherited_fields(make: Any) -> None:
-    @make(slots=True)
+def test_subclass_fields_follow_inherited_fields(decorator: Any) -> None:
+    @decorator(slots=True)
     class Base:
         a: int
         b: int = 2
 
-    @make(slots=True)
+    @decorator(slots=True)
     class More(Base):
         c: int = 3
         later: int = dataclasses.field(init=False)

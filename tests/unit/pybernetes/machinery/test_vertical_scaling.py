@@ -39,15 +39,15 @@ def test_recommendations_are_kept_within_the_policy(
     assert resources_of({"name": "main"}, vpa(policy)) == {"requests": requests}
 
 
-def test_who_is_left_alone_gets_nothing() -> None:
+def test_container_that_is_off_or_has_no_recommendation_is_unchanged() -> None:
     assert resources_of({"name": "main"}, vpa({"containerName": "*", "mode": "Off"})) is None
     assert resources_of({"name": "other"}, vpa()) is None
     assert resources_of({"name": "main"}, {"spec": {}}) is None
 
 
 def test_limits_keep_their_proportion_to_requests() -> None:
-    had = container({"cpu": "100m", "memory": "100Mi"}, {"cpu": "1", "memory": "100Mi"})
-    assert resources_of(had, vpa()) == {
+    current = container({"cpu": "100m", "memory": "100Mi"}, {"cpu": "1", "memory": "100Mi"})
+    assert resources_of(current, vpa()) == {
         "requests": TARGET,
         "limits": {"cpu": "2", "memory": "400Mi"},
     }
@@ -56,20 +56,20 @@ def test_limits_keep_their_proportion_to_requests() -> None:
     assert found == {"requests": TARGET, "limits": {"memory": "400Mi"}}
 
 
-def test_requests_alone_stay_below_their_limits() -> None:
-    had = container({"cpu": "50m"}, {"cpu": "100m"})
+def test_requests_only_mode_caps_requests_at_the_limits() -> None:
+    current = container({"cpu": "50m"}, {"cpu": "100m"})
     policy = {"containerName": "*", "controlledValues": "RequestsOnly"}
-    assert resources_of(had, vpa(policy)) == {
+    assert resources_of(current, vpa(policy)) == {
         "requests": {"cpu": "100m", "memory": "400Mi"},
         "limits": {"cpu": "100m"},
     }
 
 
-def test_a_bound_of_nothing_is_none() -> None:
+def test_max_allowed_of_zero_is_no_bound() -> None:
     assert within(TARGET, {"maxAllowed": {"cpu": "0"}}) == TARGET
 
 
-def test_automatic_means_that_pods_are_made_anew() -> None:
+def test_auto_mode_means_recreate() -> None:
     assert [mode_of(vpa(mode=mode)) for mode in ("Auto", "Off")] == ["Recreate", "Off"]
     assert mode_of({"spec": {}}) == "Recreate"
 
@@ -82,11 +82,11 @@ def test_automatic_means_that_pods_are_made_anew() -> None:
         ({"max": {"cpu": "100m"}}, {"cpu": "100m", "memory": "400Mi"}, "800Mi"),
     ],
 )
-def test_what_a_namespace_would_refuse_is_not_given(
+def test_recommendation_is_clamped_to_the_limit_range(
     bounds: dict[str, Any], requests: dict[str, str], limits: str
 ) -> None:
-    had = container({"memory": "50Mi"}, {"memory": "100Mi"})
-    of_pods = {"type": "Pod", "max": {"cpu": "1m"}}
-    ranges = [{"spec": {"limits": [of_pods, {"type": "Container", **bounds}]}}]
-    found = resources_of(had, vpa(), ranges)
+    current = container({"memory": "50Mi"}, {"memory": "100Mi"})
+    pod_limits = {"type": "Pod", "max": {"cpu": "1m"}}
+    ranges = [{"spec": {"limits": [pod_limits, {"type": "Container", **bounds}]}}]
+    found = resources_of(current, vpa(), ranges)
     assert found == {"requests": requests, "limits": {"memory": limits}}

@@ -41,7 +41,7 @@ Writer.add_representer(str, quoted)
 
 @given(JSON)
 @example("0E0")
-def test_what_yaml_writes_is_read_back(value: Any) -> None:
+def test_pyyaml_output_round_trips(value: Any) -> None:
     assert load(yaml.dump(value, Dumper=Writer, allow_unicode=True).encode()) == value
 
 
@@ -67,7 +67,7 @@ def test_what_yaml_writes_is_read_back(value: Any) -> None:
         ("a: ü".encode("utf-16"), {"a": "ü"}),
     ],
 )
-def test_values_are_as_json_has_them(text: bytes, value: Any) -> None:
+def test_yaml_values_are_converted_to_json_values(text: bytes, value: Any) -> None:
     assert load(text) == value
 
 
@@ -102,12 +102,12 @@ def test_an_alias_is_a_copy() -> None:
         b"a: 1" + b"0" * 5_000,
     ],
 )
-def test_what_is_no_json_or_too_deep_is_refused(text: bytes) -> None:
+def test_non_json_or_too_deep_yaml_is_rejected(text: bytes) -> None:
     with pytest.raises(YamlError):
         load(text)
 
 
-def test_what_aliases_repeat_is_bounded() -> None:
+def test_alias_expansion_is_limited() -> None:
     levels = [b"a0: &a0 [x,x,x,x,x,x,x,x,x]"]
     levels += [
         b"a%d: &a%d [%b]" % (level, level, b",".join([b"*a%d" % (level - 1)] * 9))
@@ -118,7 +118,7 @@ def test_what_aliases_repeat_is_bounded() -> None:
     assert len(load(b"[" + b"x," * (NODES_MAX // 2) + b"]")) == NODES_MAX // 2
 
 
-def test_keys_that_come_twice_are_named_with_their_lines() -> None:
+def test_duplicate_keys_are_reported_with_their_lines() -> None:
     text = b"a: 1\nb:\n  c: [{d: 1, d: 2}]\n  c: 3\na: {a: 1}\n"
     assert duplicates(text) == (
         "yaml: unmarshal errors:\n"
@@ -129,17 +129,17 @@ def test_keys_that_come_twice_are_named_with_their_lines() -> None:
     assert duplicates(b"a: {b: 1}\nb: &x {a: 1}\nc: *x\n") == ""
 
 
-def test_a_fault_is_worded_with_its_line() -> None:
+def test_syntax_error_names_its_line() -> None:
     with pytest.raises(YamlError, match="^yaml: line 2: mapping values are not allowed in this"):
         load(b"a: 1\nb: c: d\n")
 
 
-def test_json_that_is_no_yaml_is_not_searched_for_keys_that_come_twice() -> None:
+def test_json_that_libyaml_rejects_is_not_checked_for_duplicate_keys() -> None:
     assert duplicates(b'{"a": "\\ud83d\\udca9", "a": 1}') == ""
     assert "already set" in duplicates(b'{"a": "b", "a": 1}')
 
 
-def test_text_that_aliases_repeat_is_bounded() -> None:
+def test_aliased_text_size_is_limited() -> None:
     with pytest.raises(YamlError, match="aliasing"):
         load(b"a: &a " + b"x" * 100_000 + b"\nb: [" + b"*a," * 100 + b"]")
 
@@ -152,5 +152,5 @@ def test_directives_are_bounded(encoding: str, newline: str) -> None:
         load(text.encode(encoding))
 
 
-def test_a_hundred_duplicate_keys_are_reported() -> None:
+def test_at_most_100_duplicate_keys_are_reported() -> None:
     assert duplicates(b"a: 1\n" * 1_000).count("already set") == 100

@@ -8,11 +8,11 @@ from pybernetes.schema.scalars import canonical_bytes
 
 
 @pytest.mark.parametrize("text", ["", "YQ==", "YWI=", "YWJj", "YWJjZA=="])
-def test_base64_stays_as_it_is(text: str) -> None:
+def test_valid_base64_is_unchanged(text: str) -> None:
     assert canonical_bytes(text) == text
 
 
-def test_line_breaks_are_taken_out() -> None:
+def test_line_breaks_are_removed() -> None:
     assert canonical_bytes("YW\nJj\r\n") == "YWJj"
 
 
@@ -31,7 +31,7 @@ def test_line_breaks_are_taken_out() -> None:
         ("=", 0),
     ],
 )
-def test_what_is_not_base64_is_refused_at_the_byte_where_it_ends(text: str, byte: int) -> None:
+def test_invalid_base64_error_names_the_byte_offset(text: str, byte: int) -> None:
     message = f"illegal base64 data at input byte {byte}"
     with pytest.raises(ValueError, match=f"^{re.escape(message)}$"):
         canonical_bytes(text)

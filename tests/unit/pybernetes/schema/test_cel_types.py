@@ -22,11 +22,11 @@ def _environment(kind: str) -> Environment:
         "object.spec.strategy.rollingUpdate.maxSurge == '25%'",
     ],
 )
-def test_expressions_can_name_what_kinds_have(expression: str) -> None:
+def test_expressions_on_schema_fields_compile(expression: str) -> None:
     assert _environment("apps.v1.Deployment").compile(expression, BOOL).type == BOOL
 
 
 @pytest.mark.parametrize("expression", ["object.spec.replica > 1", "object.spec.replicas == '1'"])
-def test_expressions_cannot_name_what_they_lack(expression: str) -> None:
+def test_unknown_field_or_wrong_type_is_a_compile_error(expression: str) -> None:
     with pytest.raises(CompileError, match=r"undefined field 'replica'|no matching overload"):
         _environment("apps.v1.Deployment").compile(expression, BOOL)

@@ -13,7 +13,7 @@ FIELDS: Tree = {"fieldsType": "FieldsV1", "fieldsV1": {"f:spec": {}}}
 APPLIED: Tree = {"operation": APPLY, "apiVersion": "v1", **FIELDS}
 
 
-def test_entries_survive_being_written_and_read() -> None:
+def test_entries_round_trip() -> None:
     key = Manager("m", UPDATE, "v1", "status")
     managers = {key: Owned({"f:status": {}}, "2026-01-01T00:00:00Z")}
     (entry,) = entries.write(managers)
@@ -55,33 +55,33 @@ def test_fields_are_written_in_the_order_of_kubernetes() -> None:
         {**APPLIED, "apiVersion": ""},
     ],
 )
-def test_accounts_that_nobody_can_read_are_none(entry: Tree) -> None:
+def test_malformed_entries_are_dropped(entry: Tree) -> None:
     assert entries.read([entry]) == {}
 
 
-def test_the_oldest_of_many_updates_become_one() -> None:
+def test_oldest_update_entries_are_merged_above_the_cap() -> None:
     managers = {
         Manager(f"m{n:02}", UPDATE, "v1"): Owned({f"f:{n}": {}}, f"2026-01-{n + 1:02}")
         for n in range(14)
     }
-    kept = entries.capped(managers)
-    assert len(kept) == UPDATERS_MAX
-    assert kept[Manager(ANCIENT, UPDATE, "v1")].fields == {f"f:{n}": {} for n in range(5)}
+    capped = entries.capped(managers)
+    assert len(capped) == UPDATERS_MAX
+    assert capped[Manager(ANCIENT, UPDATE, "v1")].fields == {f"f:{n}": {} for n in range(5)}
 
 
-def test_only_updates_of_one_version_become_one() -> None:
+def test_update_entries_are_merged_per_api_version() -> None:
     versions = ["v1", "v2", "v1", *["v2"] * 9]
     managers = {
         Manager(f"m{n:02}", UPDATE, version): Owned({f"f:{n}": {}}, f"2026-01-{n + 1:02}")
         for n, version in enumerate(versions)
     }
-    kept = entries.capped(managers)
-    assert len(kept) == UPDATERS_MAX
-    assert kept[Manager(ANCIENT, UPDATE, "v1")].fields == {"f:0": {}, "f:2": {}}
-    assert kept[Manager(ANCIENT, UPDATE, "v2")].fields == {"f:1": {}, "f:3": {}}
+    capped = entries.capped(managers)
+    assert len(capped) == UPDATERS_MAX
+    assert capped[Manager(ANCIENT, UPDATE, "v1")].fields == {"f:0": {}, "f:2": {}}
+    assert capped[Manager(ANCIENT, UPDATE, "v2")].fields == {"f:1": {}, "f:3": {}}
 
 
-def test_who_applies_in_two_versions_is_one() -> None:
+def test_apply_entries_of_one_manager_in_two_versions_are_one() -> None:
     both = [
         {"manager": "a", "operation": APPLY, "apiVersion": version, **FIELDS}
         for version in ("autoscaling/v1", "autoscaling/v2")

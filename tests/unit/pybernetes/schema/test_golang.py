@@ -9,7 +9,7 @@ from pybernetes.schema import golang
 VALUE: dict[str, Any] = {"b": [1, "x", None], "a": {"c": True}, "d": {}}
 
 
-def test_values_of_every_kind_are_printed() -> None:
+def test_values_are_formatted_like_go() -> None:
     assert golang.text(VALUE) == "map[a:map[c:true] b:[1 x <nil>] d:map[]]"
     assert golang.pointer([1.5]) == "&{[1.5]}"
     assert golang.syntax(VALUE) == (
@@ -30,6 +30,6 @@ def test_values_of_every_kind_are_printed() -> None:
         ({"a": "b"}, "map[string]interface {}", "map[a:b]"),
     ],
 )
-def test_types_have_their_names(value: Any, type_: str, string: str) -> None:
+def test_type_names_and_string_verbs_match_go(value: Any, type_: str, string: str) -> None:
     assert golang.type_of(value) == type_
     assert golang.string(value) == string

@@ -34,7 +34,7 @@ def kind(group: str, name: str, version: str = "v1") -> Type:
 MAP, DEPLOYMENT = kind("", "ConfigMap"), kind("apps", "Deployment")
 
 
-def made(found: set[Path]) -> Fields:
+def field_set(found: set[Path]) -> Fields:
     fields: Fields = {}
     for path in found:
         one: Fields = {}
@@ -45,19 +45,19 @@ def made(found: set[Path]) -> Fields:
 
 
 @given(PATHS, PATHS)
-def test_sets_are_sets(a: set[Path], b: set[Path]) -> None:
-    assert set(fieldsets.paths(made(a))) == a
-    assert set(fieldsets.paths(fieldsets.union(made(a), made(b)))) == a | b
-    assert set(fieldsets.paths(fieldsets.difference(made(a), made(b)))) == a - b
-    assert set(fieldsets.paths(fieldsets.intersection(made(a), made(b)))) == a & b
+def test_field_set_operations_match_python_sets(a: set[Path], b: set[Path]) -> None:
+    assert set(fieldsets.paths(field_set(a))) == a
+    assert set(fieldsets.paths(fieldsets.union(field_set(a), field_set(b)))) == a | b
+    assert set(fieldsets.paths(fieldsets.difference(field_set(a), field_set(b)))) == a - b
+    assert set(fieldsets.paths(fieldsets.intersection(field_set(a), field_set(b)))) == a & b
     below = {path for path in a if any(path[: len(above)] == above for above in b)}
-    assert set(fieldsets.paths(fieldsets.without(made(a), made(b)))) == a - below
+    assert set(fieldsets.paths(fieldsets.without(field_set(a), field_set(b)))) == a - below
 
 
 @given(PATHS)
-def test_a_set_has_one_form(a: set[Path]) -> None:
-    assert made(a) == fieldsets.union(made(a), made(a))
-    assert fieldsets.difference(made(a), made(a)) == {}
+def test_field_set_has_a_canonical_form(a: set[Path]) -> None:
+    assert field_set(a) == fieldsets.union(field_set(a), field_set(a))
+    assert fieldsets.difference(field_set(a), field_set(a)) == {}
 
 
 APPLIES = st.lists(
@@ -66,7 +66,7 @@ APPLIES = st.lists(
 
 
 @given(APPLIES, st.dictionaries(KEYS, st.just("0")))
-def test_forced_applies_of_a_map_are_those_of_the_model(
+def test_forced_applies_of_a_map_match_the_model(
     applies: list[tuple[str, dict[str, str]]], first: dict[str, str]
 ) -> None:
     live: Tree = {"data": dict(first)} if first else {}
@@ -103,7 +103,7 @@ def applied(
 
 
 @given(st.dictionaries(KEYS, st.just("1")), st.dictionaries(KEYS, st.sampled_from("12")))
-def test_without_force_either_nothing_is_taken_or_it_is_a_conflict(
+def test_apply_without_force_conflicts_on_changed_fields(
     first: dict[str, str], second: dict[str, str]
 ) -> None:
     live, managers = applied({}, first, {}, "a")
@@ -135,7 +135,7 @@ def test_applied_items_keep_their_order_and_the_others_stay(
     assert [name for name in names if name not in config] == others
 
 
-def test_the_fields_of_a_new_deployment_are_those_that_kubernetes_counts() -> None:
+def test_managed_fields_of_a_new_deployment_match_kubernetes() -> None:
     obj: Tree = {
         "metadata": {"name": "web", "labels": {"app": "web"}},
         "spec": {
@@ -164,7 +164,7 @@ def test_the_fields_of_a_new_deployment_are_those_that_kubernetes_counts() -> No
 MAP_OF_B = Manager("b", UPDATE, "v1")
 
 
-def test_what_is_emptied_stays_with_whoever_owns_it() -> None:
+def test_emptied_map_keeps_its_other_owner() -> None:
     live = {"data": {"a": "1"}}
     managers = {
         Manager("a", APPLY, "v1"): Owned({"f:data": {"f:a": {}}}, "t"),
@@ -175,7 +175,7 @@ def test_what_is_emptied_stays_with_whoever_owns_it() -> None:
     assert managers == {MAP_OF_B: Owned({"f:data": {}}, "t")}
 
 
-def test_null_takes_away_what_is_owned_as_a_whole_only() -> None:
+def test_null_clears_only_atomic_fields() -> None:
     shape = of_type(DEPLOYMENT)
     selector = {"matchLabels": {"a": "b"}}
     live = {"spec": {"replicas": 3, "selector": selector, "template": {"spec": {"x": 1}}}}
@@ -184,7 +184,7 @@ def test_null_takes_away_what_is_owned_as_a_whole_only() -> None:
     assert merged == {"spec": {"replicas": None, "selector": None, "template": {"spec": {"x": 1}}}}
 
 
-def test_an_item_that_stands_twice_is_replaced_and_not_merged() -> None:
+def test_duplicate_list_items_are_replaced_not_merged() -> None:
     def of(*items: Tree) -> Tree:
         return {"spec": {"template": {"spec": {"containers": list(items)}}}}
 
@@ -198,7 +198,7 @@ def test_an_item_that_stands_twice_is_replaced_and_not_merged() -> None:
     }
 
 
-def test_what_an_endpoint_does_not_reach_conflicts_with_nobody() -> None:
+def test_ignored_fields_cause_no_conflict() -> None:
     status = {"f:status": {"f:replicas": {}}}
     managers = {Manager("c", UPDATE, "apps/v1", "status"): Owned(status, "t")}
     live, config = {"status": {"replicas": 1}}, {"status": {"replicas": 2}}
@@ -209,7 +209,7 @@ def test_what_an_endpoint_does_not_reach_conflicts_with_nobody() -> None:
     assert after == managers
 
 
-def test_the_time_of_an_applier_is_that_of_its_last_change() -> None:
+def test_apply_time_changes_only_when_the_object_changes() -> None:
     key = Manager("a", APPLY, "v1")
     live, managers = applied({}, {"a": "1", "b": "1"}, {}, "a")
     managers[key] = Owned(managers[key].fields, "long ago")
@@ -231,7 +231,7 @@ PORTS = st.lists(
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), PORTS), max_size=8))
-def test_forced_applies_of_a_list_are_those_of_the_model(
+def test_forced_applies_of_a_list_match_the_model(
     applies: list[tuple[str, list[Tree]]],
 ) -> None:
     service = kind("", "Service")
@@ -245,28 +245,30 @@ def test_forced_applies_of_a_list_are_those_of_the_model(
             service, live, config, managers, Manager(name, APPLY, "v1"), "t", ignored={}, force=True
         )
         items = {(item["port"], item.get("protocol", "TCP")): item for item in wanted}
-        mine = {(*key, field) for key, item in items.items() for field in (".", *item)}
+        applied_fields = {(*key, field) for key, item in items.items() for field in (".", *item)}
         others = set().union(*(fields for other, fields in owned.items() if other != name))
-        for *key, field in owned[name] - mine - others:
+        for *key, field in owned[name] - applied_fields - others:
             if field == ".":
                 ports.pop((key[0], key[1]), None)
             else:
                 ports.get((key[0], key[1]), {}).pop(field, None)
         for key, item in items.items():
-            was = ports.setdefault(key, {})
-            taken = {(*key, field) for field, value in item.items() if was.get(field) != value}
-            was.update(item)
+            current = ports.setdefault(key, {})
+            changed = {
+                (*key, field) for field, value in item.items() if current.get(field) != value
+            }
+            current.update(item)
             for other in owned:
-                owned[other] -= taken
+                owned[other] -= changed
         owned = {
             other: {path for path in fields if path[:2] in ports} for other, fields in owned.items()
         }
-        owned[name] = mine
+        owned[name] = applied_fields
         found = (live.get("spec") or {}).get("ports") or []
         assert {(item["port"], item.get("protocol", "TCP")): item for item in found} == ports
-        accounts = {key.name: _ports_of(each.fields) for key, each in managers.items()}
-        assert {who: fields for who, fields in accounts.items() if fields} == {
-            who: fields for who, fields in owned.items() if fields
+        ownership = {key.name: _ports_of(each.fields) for key, each in managers.items()}
+        assert {manager: fields for manager, fields in ownership.items() if fields} == {
+            manager: fields for manager, fields in owned.items() if fields
         }
 
 
@@ -279,12 +281,12 @@ def _ports_of(fields: Fields) -> set[tuple[Any, ...]]:
     return found
 
 
-def test_paths_are_spelled_as_messages_have_them() -> None:
+def test_paths_are_formatted_as_in_conflict_messages() -> None:
     path = ("f:spec", "f:ports", 'k:{"port":80,"protocol":"TCP"}', "f:x", 'v:"a"', "k:broken")
     assert fieldsets.path_text(path) == '.spec.ports[port=80,protocol="TCP"].x[="a"][broken]'
 
 
-def test_fields_are_told_in_the_order_of_their_values() -> None:
+def test_paths_are_sorted_by_key_value() -> None:
     ports = {f'k:{{"port":{port}}}': {".": {}, "f:name": {}} for port in (443, 80)}
     fields: Fields = {"f:a": {"f:z": {}}, "f:b": {}, "f:ports": ports}
     assert [fieldsets.path_text(path) for path in fieldsets.paths(fields)] == [
@@ -297,7 +299,7 @@ def test_fields_are_told_in_the_order_of_their_values() -> None:
     ]
 
 
-def test_what_is_equal_is_not_looked_into() -> None:
+def test_compare_skips_equal_subtrees() -> None:
     shape = of_type(DEPLOYMENT)
     nameless: Tree = {"conditions": [None]}  # an item without a key
     old: Tree = {"status": {**nameless, "replicas": 1}}
@@ -316,30 +318,30 @@ def test_what_is_equal_is_not_looked_into() -> None:
         ({"a": "1"}, {"a": "1", "b": "1"}, {"f:data": {".": {}, "f:a": {}, "f:b": {}}}),
     ],
 )
-def test_who_makes_an_object_owns_its_fields_whatever_was_made_before(
+def test_creator_owns_its_fields_regardless_of_earlier_creates(
     first: Tree, second: Tree, fields: Fields
 ) -> None:
     for data in (first, second):
-        made = managed.created(MAP, {"data": data}, MAP_OF_B, "now", {})
-    assert made == {MAP_OF_B: Owned(fields, "now")}
+        created = managed.created(MAP, {"data": data}, MAP_OF_B, "now", {})
+    assert created == {MAP_OF_B: Owned(fields, "now")}
 
 
-def test_a_field_may_be_divided_though_its_type_is_not() -> None:
+def test_field_can_be_granular_though_its_type_is_atomic() -> None:
     claim = {"name": "c", "namespace": "n"}
     fields = apply.fields_of(of_type(kind("", "PersistentVolume")), {"spec": {"claimRef": claim}})
     assert fields == {"f:spec": {"f:claimRef": {"f:name": {}, "f:namespace": {}}}}
 
 
-def test_entries_that_a_new_object_brings_keep_what_it_does_not_have() -> None:
+def test_supplied_entries_keep_fields_that_the_creator_does_not_own() -> None:
     data = {"f:data": {"f:a": {}}}
-    made: Managers = {MAP_OF_B: Owned(data, "now")}
+    created: Managers = {MAP_OF_B: Owned(data, "now")}
     status = {"f:status": {"f:x": {}}}
-    given: Managers = {
+    supplied: Managers = {
         Manager("c", UPDATE, "v1"): Owned(data, "t"),
         Manager("d", UPDATE, "v1", "status"): Owned({**data, **status}, "t"),
         MAP_OF_B: Owned({"f:data": {"f:b": {}}}, "t"),
     }
-    assert managed.inherited(given, made) == {
+    assert managed.inherited(supplied, created) == {
         MAP_OF_B: Owned({"f:data": {"f:a": {}, "f:b": {}}}, "now"),
         Manager("d", UPDATE, "v1", "status"): Owned(status, "t"),
     }

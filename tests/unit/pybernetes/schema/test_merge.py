@@ -48,13 +48,13 @@ def test_null_deletes_and_plain_lists_are_replaced() -> None:
     assert spec == {"containers": [{"name": "a", "args": ["3"]}]}
 
 
-def test_where_nothing_stands_nulls_and_objects_with_directives_are_left_out() -> None:
+def test_nulls_and_directives_are_dropped_from_new_fields() -> None:
     affinity = {"nodeAffinity": None, "podAffinity": {"$patch": "delete"}, "x": [{"y": None}]}
     patch = {"affinity": affinity, "securityContext": {"$patch": "replace", "runAsUser": 1}}
     assert merge_spec({}, patch) == {"affinity": {"x": [{}]}}
 
 
-def test_a_new_item_stays_as_the_patch_has_it() -> None:
+def test_new_list_item_is_added_verbatim() -> None:
     new = {"name": "n", "image": None, "ports": [{"$patch": "delete", "containerPort": 1}]}
     spec = merge_spec({"containers": named("a")}, {"containers": [new]})
     assert spec == {"containers": [new, {"name": "a"}]}
@@ -83,7 +83,7 @@ def test_retain_keys_drops_the_members_it_does_not_name() -> None:
     assert merged == {"spec": {"strategy": {"type": "Recreate"}}}
 
 
-def test_primitive_lists_are_united_and_can_be_reduced() -> None:
+def test_primitive_lists_merge_as_sets_and_support_deletion() -> None:
     current = {"metadata": {"finalizers": ["a", "b"]}}
     patch = {"metadata": {"finalizers": ["c", "b"]}}
     merged = strategic_merge(POD, current, patch)
@@ -98,7 +98,7 @@ def test_set_element_order_orders_without_items() -> None:
     assert names(spec["containers"]) == ["b", "a"]
 
 
-def test_items_the_order_does_not_name_keep_their_place() -> None:
+def test_items_missing_from_set_element_order_keep_their_place() -> None:
     # kubectl's order names what the user manages; "side" was injected by the server
     patch = {
         "$setElementOrder/containers": named("a", "new", "b"),
@@ -159,11 +159,11 @@ def test_maps_merge_and_labels_can_be_removed() -> None:
         ),
     ],
 )
-def test_patches_that_make_no_sense_are_refused(patch: Json, message: str) -> None:
+def test_invalid_patches_are_rejected(patch: Json, message: str) -> None:
     current = {"containers": named("a"), "securityContext": {}, "nodeSelector": {"a": {}}}
-    with pytest.raises(ValueError) as refused:  # noqa: PT011  all of the text is compared
+    with pytest.raises(ValueError) as raised:  # noqa: PT011  all of the text is compared
         merge_spec(current, patch)
-    assert str(refused.value) == message
+    assert str(raised.value) == message
 
 
 def test_lists_of_lists_are_not_merged() -> None:
@@ -186,7 +186,7 @@ FINALIZERS = {"finalizers": [["b"]]}
         ("asb", "n", "anb", "ansb"),
     ],
 )
-def test_the_order_is_the_patchs_then_the_lists(
+def test_merged_order_follows_the_patch_then_the_original(
     current: str, patch: str, order: str | None, merged: str
 ) -> None:
     changes: Json = {"containers": named(*patch)}
@@ -196,7 +196,7 @@ def test_the_order_is_the_patchs_then_the_lists(
     assert "".join(names(spec["containers"])) == merged
 
 
-WILD = st.recursive(
+ANY_PATCH_VALUE = st.recursive(
     st.none() | st.booleans() | st.sampled_from((0, 1.5, "a", "merge", "replace", "delete")),
     lambda inner: (
         st.lists(inner, max_size=3)
@@ -215,8 +215,8 @@ WILD = st.recursive(
 )
 
 
-@given(st.dictionaries(st.sampled_from(("containers", "volumes", "$patch")), WILD))
-def test_any_patch_is_merged_or_refused(patch: Json) -> None:
+@given(st.dictionaries(st.sampled_from(("containers", "volumes", "$patch")), ANY_PATCH_VALUE))
+def test_arbitrary_patch_merges_or_raises_value_error(patch: Json) -> None:
     with contextlib.suppress(ValueError):
         merge_spec({"containers": named("a", "b"), "volumes": named("v")}, patch)
 
