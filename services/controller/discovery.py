@@ -18,17 +18,17 @@ Which = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A resource in the first version that the server names, and what can be done with it."""
+    """A resource in its first discovered version, and its verbs."""
 
     resource: Resource
     verbs: frozenset[str]
 
 
 class DiscoveredResources:
-    """The resources by group and plural; subresources are none."""
+    """The discovered resources by group and plural, without subresources."""
 
     def __init__(self, client: ObjectsClient, follow: Callable[[Resource], Informer[Any]]) -> None:
-        """`follow` returns the cache of a resource."""
+        """`informer_for` returns the informer of a resource."""
         self._client = client
         self._cache_of = follow
         self._known: Mapping[Which, Offer] = {}
@@ -39,11 +39,14 @@ class DiscoveredResources:
         self._handlers: list[Callable[[], None]] = []
 
     def add_handler(self, handler: Callable[[], None]) -> None:
-        """Call `handler` whenever definitions have changed: look again."""
+        """Call `handler` whenever a CRD changes."""
         self._handlers.append(handler)
 
     async def all(self) -> Mapping[Which, Offer]:
-        """Return everything there is. Raises the server's ApiError."""
+        """Return all resources, refreshing discovery if it is stale.
+
+        Raises the server's ApiError.
+        """
         if self._is_stale or self._asking.locked():
             async with self._asking:  # callers wait for a discovery that is in flight
                 if self._is_stale:
@@ -56,7 +59,7 @@ class DiscoveredResources:
         return self._versions.get((api_version, kind))
 
     def has(self, resource: Resource) -> bool:
-        """Return whether a resource was offered in its version when we asked last."""
+        """Whether the last discovery included a resource in this version."""
         return (resource.api_version, resource.kind) in self._versions
 
     async def of_kind(self, group: str, kind: str) -> Resource | None:
@@ -67,7 +70,7 @@ class DiscoveredResources:
         return None
 
     async def _ask(self) -> None:
-        self._is_stale = False  # not afterwards: more may change while we ask
+        self._is_stale = False  # reset before the request: a CRD may change while it is in flight
         try:
             offered = await self._client.discover()
         except (errors.ApiError, asyncio.CancelledError):

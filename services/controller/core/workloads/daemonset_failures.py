@@ -1,7 +1,8 @@
 """The backoff before a failed DaemonSet pod is replaced.
 
-A node that refuses a pod refuses the next one, too: they are replaced at once, then after 1 s, 2 s,
-4 s … Kept in memory alone: whoever starts anew begins with a short delay.
+A node that rejects a pod usually rejects the next one too. The first is replaced immediately, the
+following ones after 1 s, 2 s, 4 s … The state is in memory only, so a restart resets the backoff.
+
 Source: Kubernetes pkg/controller/daemon (failedPodsBackoff), client-go util/flowcontrol/backoff.go.
 """
 
@@ -19,19 +20,19 @@ INITIAL = timedelta(seconds=1)
 MAXIMUM = timedelta(minutes=15)
 
 Subject = tuple[str, int]
-"""uid and generation of a DaemonSet: a new template is tried at once."""
+"""A DaemonSet's uid and generation: a new template resets the backoff."""
 
 
 @dataclass(slots=True)
 class _Node:
-    """What failed on one node."""
+    """The backoff state of one node."""
 
     last: datetime
-    """When the last of them may be replaced."""
+    """When the latest failed pod may be replaced."""
     delay: timedelta = INITIAL
-    """Between that one and the next."""
+    """The delay before the next failed pod may be replaced."""
     due: dict[str, datetime] = field(default_factory=dict)
-    """For each that is still there, by uid."""
+    """The replacement time of each failed pod that still exists, by uid."""
 
 
 class Failures:
@@ -42,7 +43,7 @@ class Failures:
         self._nodes: dict[str, _Node] = {}
 
     def due(self, owner: DaemonSet, failed: Iterable[Pod], now: datetime) -> Mapping[str, datetime]:
-        """Return when each of the failed pods may be replaced, by uid; the same each time."""
+        """Return when each failed pod may be replaced, by uid; stable across calls."""
         subject = (owner.metadata.uid, owner.metadata.generation)
         if subject != self._subject:
             self._subject = subject
@@ -63,7 +64,7 @@ class Failures:
         return node.due.setdefault(uid, node.last)
 
     def _forget(self, due: Mapping[str, datetime], now: datetime) -> None:
-        """Drop pods that are gone, and nodes on which nothing failed for long."""
+        """Drop deleted pods, and nodes without a recent failure."""
         for name, node in [*self._nodes.items()]:
             node.due = {uid: when for uid, when in node.due.items() if uid in due}
             if not node.due and now - node.last > 2 * MAXIMUM:

@@ -17,9 +17,9 @@ from ..ownership import controller_reference
 from .history import POD_HASH
 
 GENERATION = "deprecated.daemonset.template.generation"
-"""Annotation of a DaemonSet: how often its template changed."""
+"""DaemonSet annotation: the generation of its pod template."""
 POD_GENERATION = "pod-template-generation"
-"""Label of a pod: the same, when it was made."""
+"""Pod label: the template generation that the pod was created from."""
 
 _NAME = "metadata.name"
 _NODE_IS_ILL = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
@@ -33,18 +33,18 @@ _NO_NETWORK = "node.kubernetes.io/network-unavailable"
 
 
 class Fit(Enum):
-    """What a node means to a DaemonSet."""
+    """Whether a node should run a DaemonSet's pod."""
 
     WANTED = auto()
-    """It should have a pod."""
+    """The node should run a pod."""
     SPARED = auto()
-    """It gets none; one that is there stays."""
+    """No pod is created, but an existing pod keeps running."""
     EXCLUDED = auto()
-    """It must not have one."""
+    """The node must not run a pod."""
 
 
 class Demands:
-    """What a DaemonSet asks of nodes."""
+    """A DaemonSet's node requirements: nodeName, nodeSelector, node affinity and tolerations."""
 
     def __init__(self, owner: DaemonSet) -> None:
         spec = owner.spec.template.spec
@@ -54,7 +54,7 @@ class Demands:
         self._tolerations = tolerations(spec)
 
     def of(self, node: Node) -> Fit:
-        """Judge one node."""
+        """Return whether the node should, may or must not run a pod."""
         name, labels = node.metadata.name, node.metadata.labels
         if self._node_name not in ("", name) or not self._labels <= labels.items():
             return Fit.EXCLUDED
@@ -82,10 +82,10 @@ def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
 
 
 class PodFactory:
-    """Makes the pods of one template."""
+    """Builds the pods of one template."""
 
     def __init__(self, owner: DaemonSet, hashed: str) -> None:
-        """`hashed`: what the pods' revision is called."""
+        """`hashed` is the controller-revision-hash of the pods."""
         template = owner.spec.template
         labels = {**template.metadata.labels, POD_HASH: hashed}
         if (generation := generation_of(owner)) is not None:
@@ -103,7 +103,7 @@ class PodFactory:
         self._spec["tolerations"] = [tree_of(found) for found in tolerations(template.spec)]
 
     def pod(self, node: str) -> Json:
-        """Return a pod that fits on this node alone."""
+        """Return a pod that is pinned to this node by node affinity."""
         affinity: Json = self._spec.get("affinity") or {}
         to_nodes: Json = affinity.get("nodeAffinity") or {}
         only = {"matchFields": [{"key": _NAME, "operator": "In", "values": [node]}]}
@@ -113,13 +113,13 @@ class PodFactory:
 
 
 def generation_of(owner: DaemonSet) -> str | None:
-    """Return the number of the template; None if the annotation holds none."""
+    """Return the template generation; None if the annotation is missing or invalid."""
     text = owner.metadata.annotations.get(GENERATION, "")
     return str(int(text)) if text.removeprefix("-").isdecimal() else None
 
 
 def target(pod: Pod) -> str | None:
-    """Return the node that a pod is on, or is meant for; None if that is anybody's guess."""
+    """Return the node that a pod is bound or pinned to; None if there is none."""
     if pod.spec.node_name:
         return pod.spec.node_name
     for term in _required(pod.spec) or ():
@@ -136,5 +136,5 @@ def _required(spec: PodSpec) -> tuple[NodeSelectorTerm, ...] | None:
 
 
 def _is_same(a: Toleration, b: Toleration) -> bool:
-    """Whether two tolerations are of the same taints; one replaces the other then."""
+    """Whether two tolerations match the same taints, so that one replaces the other."""
     return (a.key, a.operator, a.value, a.effect) == (b.key, b.operator, b.value, b.effect)

@@ -1,7 +1,8 @@
 """A DaemonSet's rolling update: which old pods to delete, and which nodes get a surge pod.
 
-Without surge an old pod makes room for its successor, as long as not too many are missing. With
-surge the successor comes first, and the old pod goes when it is available.
+Without maxSurge an old pod is deleted first, within maxUnavailable. With maxSurge the new pod is
+created first, and the old pod is deleted once the new one is available.
+
 Source: Kubernetes pkg/controller/daemon/update.go (rollingUpdate).
 """
 
@@ -24,36 +25,36 @@ class Daemons:
 
     owner: DaemonSet
     hashed: str
-    """What the current revision is called."""
+    """The hash of the current ControllerRevision."""
     generation: str | None
-    """The number of the current template, if it has one."""
+    """The current template generation, if there is one."""
     fits: Mapping[str, Fit]
-    """Of every node."""
+    """By node name, for every node."""
     pods: Mapping[str, Sequence[Pod]]
-    """For each node that has any, the oldest first; those that have ended and go do not count."""
+    """By node name, oldest first; without terminal pods that are being deleted."""
     now: datetime
 
     @property
     def wanted(self) -> int:
-        """How many nodes should have a pod."""
+        """The number of nodes that should run a pod."""
         return sum(fit is Fit.WANTED for fit in self.fits.values())
 
     def is_current(self, pod: Pod) -> bool:
-        """Whether a pod is of the current template."""
+        """Whether a pod was created from the current template."""
         labels = pod.metadata.labels
         return labels.get(POD_HASH) == self.hashed or (
             self.generation is not None and labels.get(POD_GENERATION) == self.generation
         )
 
     def is_available(self, pod: Pod) -> bool:
-        """Whether a pod has been ready for long enough."""
+        """Whether a pod has been ready for minReadySeconds."""
         when = pods.available_at(pod, self.owner.spec.min_ready_seconds)
         return when is not None and when <= self.now
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What to do now."""
+    """The pods to delete and to create in this reconcile."""
 
     deleted: Sequence[Pod] = ()
     created: Sequence[str] = ()
@@ -61,7 +62,7 @@ class Step:
 
 
 def max_surge(owner: DaemonSet, wanted: int) -> int:
-    """Return on how many nodes there may be two pods."""
+    """Resolve maxSurge to a number of nodes."""
     rolling = owner.spec.update_strategy.rolling_update
     if not is_rolling(owner) or rolling is None or rolling.max_surge is None:
         return 0
@@ -69,7 +70,7 @@ def max_surge(owner: DaemonSet, wanted: int) -> int:
 
 
 def max_unavailable(owner: DaemonSet, wanted: int) -> int:
-    """Return on how many nodes the pod may be missing; one if nothing could ever move."""
+    """Resolve maxUnavailable to a number of nodes; 1 if it and maxSurge are both 0."""
     rolling = owner.spec.update_strategy.rolling_update
     given = 1 if rolling is None or rolling.max_unavailable is None else rolling.max_unavailable
     allowed = intstr.scaled(given, wanted, round_up=True)
@@ -77,12 +78,12 @@ def max_unavailable(owner: DaemonSet, wanted: int) -> int:
 
 
 def is_rolling(owner: DaemonSet) -> bool:
-    """Return whether old pods are replaced without being asked."""
+    """Whether the update strategy is RollingUpdate."""
     return owner.spec.update_strategy.type != "OnDelete"
 
 
 def next_step(daemons: Daemons) -> Step:
-    """Return what brings the current template to more nodes, within the strategy's bounds."""
+    """Return the next step of the rolling update, within the strategy's limits."""
     if not is_rolling(daemons.owner):
         return Step()
     surge = max_surge(daemons.owner, daemons.wanted)
@@ -90,7 +91,7 @@ def next_step(daemons: Daemons) -> Step:
 
 
 def _make_room(daemons: Daemons) -> Step:
-    """Delete old pods: all that do not work, and as many others as may be missing."""
+    """Delete all unavailable old pods, and available ones up to maxUnavailable."""
     missing = 0
     broken, working = [], []
     for _, new, old in _by_node(daemons):
@@ -138,9 +139,9 @@ def _surge(daemons: Daemons, surge: int) -> Step:
 
 
 def _by_node(daemons: Daemons) -> Iterator[tuple[str, list[Pod], list[Pod]]]:
-    """Yield each node that has a pod or should have one: its pods of the current template, others.
+    """Yield each node that has or should have a pod, with its new and old pods.
 
-    What is deleted already does not count.
+    Pods that are being deleted are left out.
     """
     lacking = (name for name, fit in daemons.fits.items() if fit is Fit.WANTED)
     for name in dict.fromkeys((*daemons.pods, *lacking)):

@@ -1,8 +1,8 @@
 """The Deployment reconciler: rolls pods from the old ReplicaSets over to the new one.
 
-One pass: claim the ReplicaSets, find or make the one of our template, move replicas from old to new
-within the strategy's bounds, forget old revisions, report. Each ReplicaSet is written at most once
-in a pass; what follows from the write follows in the next pass.
+Each reconcile claims the ReplicaSets, finds or creates the one for the current template, moves
+replicas from old to new within the strategy's limits, deletes old revisions and updates the status.
+Each ReplicaSet is written at most once per reconcile; the next reconcile continues from there.
 
 Source: Kubernetes pkg/controller/deployment (sync.go, rolling.go, recreate.go).
 """
@@ -30,34 +30,33 @@ UNLIMITED = 2**31 - 1
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     owner: Deployment
     sets: tuple[ReplicaSet, ...]
-    """Of this namespace: ours, and orphans whose labels may match."""
+    """Owned ReplicaSets, and orphans in the namespace whose labels may match."""
     occupant: ReplicaSet | None
-    """Whatever ReplicaSet has the name that a new one of our template would get."""
+    """An existing ReplicaSet with the name that a new one for this template would get."""
     pods: tuple[Pod, ...]
-    """Of our ReplicaSets; only for strategy Recreate, else empty."""
+    """The pods of the owned ReplicaSets; empty unless the strategy is Recreate."""
     now: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class Sets:
-    """Our ReplicaSets, told apart."""
+    """A Deployment's ReplicaSets, split into new and old."""
 
     new: ReplicaSet | None
-    """Of the current template."""
+    """The ReplicaSet with the current template."""
     old: tuple[ReplicaSet, ...]
 
     @property
     def all(self) -> tuple[ReplicaSet, ...]:
-        """Old and new."""
         return self.old if self.new is None else (*self.old, self.new)
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Take one step towards pods of the current template only, and report."""
+    """Take one rollout step, and update the status."""
     deployment = seen.owner
     if _selects_everything(deployment.spec.selector):
         return
@@ -68,7 +67,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         yield from _conclude(seen, sets, None)
         return
     if (yield from _refresh_new(deployment, sets)):
-        return  # the write brings us back, with the set as it is then
+        return  # the write triggers another reconcile with the updated ReplicaSet
     if deployment.spec.paused or _is_resized(deployment, sets):
         yield from _resize(deployment, sets)
         if deployment.spec.paused:
@@ -93,7 +92,7 @@ def new_name(deployment: Deployment) -> str:
 
 
 def tell_apart(deployment: Deployment, mine: Sequence[ReplicaSet]) -> Sets:
-    """Find the set of the current template: the oldest, should there be several."""
+    """Split the ReplicaSets; if several have the current template, the oldest is the new one."""
     template = deployment.spec.template
     ordered = sorted(mine, key=rollout.by_creation)
     new = next((rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template)), None)
@@ -101,7 +100,7 @@ def tell_apart(deployment: Deployment, mine: Sequence[ReplicaSet]) -> Sets:
 
 
 def forget_old(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Action]:
-    """Delete empty sets of the oldest revisions beyond the history that is kept."""
+    """Delete the oldest empty ReplicaSets beyond revisionHistoryLimit."""
     limit = deployment.spec.revision_history_limit
     if limit is None or limit == UNLIMITED:
         return
@@ -116,7 +115,7 @@ def forget_old(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Ac
 def _start(
     deployment: Deployment, sets: Sets
 ) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
-    """Make the ReplicaSet of a template that has none."""
+    """Create the ReplicaSet for the current template."""
     hashed = template_hash(deployment.spec.template, deployment.status.collision_count)
     name = f"{deployment.metadata.name}-{hashed}"
     template = deployment.spec.template
@@ -151,7 +150,7 @@ def _start(
 
 
 def _refresh_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
-    """Give the current set its revision and what else it copies; return whether it was written."""
+    """Sync the new ReplicaSet's annotations and minReadySeconds; return whether it changed."""
     new = sets.new
     if new is None:
         return False
@@ -167,9 +166,9 @@ def _refresh_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, 
 
 
 def _is_resized(deployment: Deployment, sets: Sets) -> bool:
-    """Return whether the replicas asked for changed since the sets were sized.
+    """Whether spec.replicas changed since the ReplicaSets were last scaled.
 
-    With Recreate only one set can follow; of several the old ones must go first.
+    With Recreate only a single active ReplicaSet is scaled; old ones must be scaled down first.
     """
     desired = rollout.replicas(deployment)
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
@@ -180,7 +179,7 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
 
 
 def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
-    """Follow a change of the total without moving between old and new."""
+    """Apply a change of spec.replicas without advancing the rollout."""
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
     desired = rollout.replicas(deployment)
     if len(active) <= 1:
@@ -198,14 +197,14 @@ def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
 
 
 def _may_start(seen: Observed, sets: Sets) -> bool:
-    """Return whether a set may be made now: with Recreate not before all old pods are gone."""
+    """Whether the new ReplicaSet may be created: with Recreate, only once no old pod is left."""
     return rollout.is_rolling(seen.owner) or (
         rollout.total(sets.old) == 0 and not _old_pods_run(seen, sets)
     )
 
 
 def _roll(seen: Observed, sets: Sets) -> Iterator[Action]:
-    """Move replicas from the old sets to the new one: first up, then down."""
+    """Scale the new ReplicaSet up, then the old ones down."""
     deployment = seen.owner
     if rollout.is_rolling(deployment):
         if sets.new is None:
@@ -246,7 +245,7 @@ def _old_pods_run(seen: Observed, sets: Sets) -> bool:
 
 
 def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Action]:
-    """Scale one set, and note for which total it was sized."""
+    """Scale one ReplicaSet, and update its desired-replicas and max-replicas annotations."""
     before = rollout.replicas(rs)
     sizes = rollout.size_annotations(deployment)
     if before == size and sizes.items() <= rs.metadata.annotations.items():
@@ -260,25 +259,25 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
 
 
 def _conclude(seen: Observed, sets: Sets, news: progress.ProgressUpdate | None) -> Iterator[Action]:
-    """Bring the Deployment's own revision and status up to date; look again at the deadline."""
+    """Update the Deployment's status and revision; requeue for the progress deadline."""
     deployment = seen.owner
     status = progress.status(deployment, sets.all, sets.new, news, seen.now)
     if status != deployment.status:
         yield progress.written(deployment, status)
     elif (when := progress.deadline(deployment)) is not None:
         yield RecheckAt(when)
-    # Last: as long as it is not written, `_is_news` says again what the status may not say yet.
+    # Write this last: until then, `_needs_progress_update` makes a retry update the status again.
     if sets.new is not None and _has_other_revision(deployment, sets.new):
         annotations = {revisions.REVISION: sets.new.metadata.annotations[revisions.REVISION]}
         tree = {"metadata": {"annotations": annotations}}
-        yield Patch(deployment, tree, "status", is_versioned=False)  # makes no new generation
+        yield Patch(deployment, tree, "status", is_versioned=False)  # does not bump the generation
 
 
 def _is_news(deployment: Deployment, new: ReplicaSet) -> bool:
-    """Return whether the status may not yet speak of the current set.
+    """Whether the Progressing condition may not mention the new ReplicaSet yet.
 
-    Differs: Kubernetes goes on to say that the former set is available when it crashed, or rolled
-    back to a set that exists; its deadline then never passes.
+    Differs: after a crash, or a rollback to an existing ReplicaSet, Kubernetes keeps reporting the
+    previous one as available, and its progress deadline never expires.
     """
     return not progress.is_said(deployment) or _has_other_revision(deployment, new)
 

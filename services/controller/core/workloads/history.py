@@ -1,7 +1,8 @@
 """Revisions of a StatefulSet or DaemonSet: one ControllerRevision for each template it had.
 
-`kubectl rollout history` and `undo` read them. Each holds a strategic merge patch that brings its
-template back.
+`kubectl rollout history` and `undo` read them. Each holds a strategic merge patch that restores its
+template.
+
 Source: Kubernetes pkg/controller/history, pkg/controller/statefulset (newRevision).
 """
 
@@ -22,7 +23,7 @@ from .templates import template_hash
 HASH = "controller.kubernetes.io/hash"
 """Label of a StatefulSet's revision: the last part of its name."""
 POD_HASH = "controller-revision-hash"
-"""Label of a pod: the revision that it was made from. A DaemonSet's revision has it, too."""
+"""Pod label: the revision that the pod was created from. Also on a DaemonSet's revisions."""
 
 _BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
@@ -33,7 +34,7 @@ def in_order(revisions: Iterable[ControllerRevision]) -> list[ControllerRevision
 
 
 def template_of(revision: ControllerRevision) -> PodTemplateSpec:
-    """Return the template that a revision keeps."""
+    """Return the pod template stored in a revision."""
     return msgspec.convert(revision.data["spec"]["template"], PodTemplateSpec)
 
 
@@ -46,7 +47,7 @@ def find(
 
 
 def next_number(revisions: Iterable[ControllerRevision]) -> int:
-    """Return the number of a revision that is newer than all these."""
+    """Return the next revision number."""
     return max((found.revision for found in revisions), default=0) + 1
 
 
@@ -56,12 +57,12 @@ def name_of(owner: StatefulSet | DaemonSet) -> str:
 
 
 def hash_of(owner: StatefulSet | DaemonSet) -> str:
-    """Return the hash of the owner's template; another one after each collision of names."""
+    """Return the hash of the owner's template and collisionCount."""
     return template_hash(owner.spec.template, owner.status.collision_count)
 
 
 def created(owner: StatefulSet | DaemonSet, number: int) -> Create:
-    """Return the write that keeps the owner's template."""
+    """Return the action that creates a ControllerRevision for the owner's template."""
     template = _in_order({**tree_of(owner.spec.template), "$patch": "replace"})
     label = POD_HASH if isinstance(owner, DaemonSet) else HASH
     labels = {**owner.spec.template.metadata.labels, label: hash_of(owner)}
@@ -79,13 +80,13 @@ def created(owner: StatefulSet | DaemonSet, number: int) -> Create:
 def surplus(
     revisions: Iterable[ControllerRevision], in_use: Container[str], limit: int | None
 ) -> Sequence[ControllerRevision]:
-    """Return the oldest revisions beyond the history that is kept; those in use do not count."""
+    """Return the oldest revisions beyond the history limit; those in use do not count."""
     past = [found for found in in_order(revisions) if found.metadata.name not in in_use]
     return past[: len(past) - limit] if limit is not None and len(past) > limit else ()
 
 
 def _in_order(value: Any) -> Any:
-    """Sort the members of all objects: kubectl compares templates byte by byte."""
+    """Sort all keys recursively: kubectl compares templates byte by byte."""
     match value:
         case dict():
             return {key: _in_order(value[key]) for key in sorted(value)}

@@ -26,14 +26,14 @@ UNLIMITED = 2**31 - 1
 """As `progressDeadlineSeconds`: no deadline. Source: HasProgressDeadline."""
 
 RECHECK_AFTER = timedelta(seconds=1)
-"""How long after the deadline we look: never before it."""
+"""Requeue this long after the progress deadline, so that it has certainly passed."""
 
 Conditions = tuple[DeploymentCondition, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ProgressUpdate:
-    """What `Progressing` should say."""
+    """A new reason, message and status for a Deployment condition."""
 
     reason: str
     message: str
@@ -41,17 +41,17 @@ class ProgressUpdate:
 
 
 def created(name: str) -> ProgressUpdate:
-    """Return the news of a ReplicaSet that was just made."""
+    """Return the Progressing update for a newly created ReplicaSet."""
     return ProgressUpdate("NewReplicaSetCreated", f'Created new replica set "{name}"')
 
 
 def found(new: ReplicaSet) -> ProgressUpdate:
-    """Return the news that a ReplicaSet of our template exists already."""
+    """Return the Progressing update for an existing ReplicaSet with the current template."""
     return ProgressUpdate("FoundNewReplicaSet", f'Found new replica set "{new.metadata.name}"')
 
 
 def is_said(deployment: Deployment) -> bool:
-    """Return whether anything was ever said about progress."""
+    """Whether the Deployment has a Progressing condition."""
     return _find(deployment.status.conditions, "Progressing") is not None
 
 
@@ -62,7 +62,7 @@ def status(
     news: ProgressUpdate | None,
     now: datetime,
 ) -> DeploymentStatus:
-    """Return the status as it should be."""
+    """Compute the Deployment's status."""
     counted = _counted(deployment, everyone, new)
     moment = now.replace(microsecond=0)
     conditions = counted.conditions
@@ -84,14 +84,13 @@ def status(
 
 
 def written(deployment: Deployment, status: DeploymentStatus) -> Patch:
-    """Return the write of a status."""
     return Patch(
         deployment, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
     )
 
 
 def collided(deployment: Deployment) -> Patch:
-    """Return the write that gives the next ReplicaSet another name."""
+    """Return the patch that increments collisionCount, so that the next name differs."""
     count = (deployment.status.collision_count or 0) + 1
     return Patch(deployment, {"status": {"collisionCount": count}}, subresource="status")
 
@@ -108,7 +107,7 @@ def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
 
 
 def deadline(deployment: Deployment) -> datetime | None:
-    """Return when a rollout that goes on must have moved; None if nothing is awaited."""
+    """Return the progress deadline of an ongoing rollout; None if there is none."""
     progressing = _find(deployment.status.conditions, "Progressing")
     if (
         not _has_deadline(deployment)
@@ -140,7 +139,7 @@ def _counted(
 
 
 def _terminating(everyone: Sequence[ReplicaSet]) -> int | None:
-    """Return how many pods are going; None if a set does not say."""
+    """Return the number of terminating pods; None if a ReplicaSet does not report it."""
     counts = [rs.status.terminating_replicas for rs in everyone if rs.status.observed_generation]
     known = [count for count in counts if count is not None]
     return sum(known) if len(known) == len(counts) else None
@@ -156,7 +155,7 @@ def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressU
 
 
 def _repeat_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) -> Conditions:
-    """Say that pods of a set are refused, as the set itself does; the first set counts."""
+    """Copy the ReplicaFailure condition from the first ReplicaSet that has one."""
     said = [found for rs in sets for found in rs.status.conditions if found.type == FAILURE]
     if not said:
         return tuple(found for found in conditions if found.type != FAILURE)
@@ -171,7 +170,7 @@ def _progress(
     new: ReplicaSet | None,
     now: datetime,
 ) -> Conditions:
-    """Judge the rollout: complete, moving, or stuck for too long."""
+    """Update the Progressing condition: complete, progressing or timed out."""
     current = _find(conditions, "Progressing")
     if (
         status.replicas == status.updated_replicas
@@ -220,7 +219,7 @@ def _was_paused(conditions: Conditions) -> bool:
 
 
 def _pausing(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
-    """Return what a paused or resumed Deployment says; that it timed out stays said."""
+    """Return the paused or resumed update; ProgressDeadlineExceeded is kept."""
     current = _find(conditions, "Progressing")
     if current is not None and current.reason == "ProgressDeadlineExceeded":
         return ProgressUpdate(current.reason, current.message, current.status)
@@ -237,7 +236,7 @@ def _put(
     *,
     is_update: bool = False,
 ) -> Conditions:
-    """Set a condition; one that says the same already stays, unless it is an update."""
+    """Set a condition. One with the same status and reason is kept, unless `is_update`."""
     old = _find(conditions, type_)
     same_status = old is not None and old.status == news.status
     if old is not None and same_status and old.reason == news.reason and not is_update:

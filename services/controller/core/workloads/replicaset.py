@@ -1,6 +1,7 @@
-"""ReplicaSet: keep exactly `spec.replicas` active pods that match the selector.
+"""The ReplicaSet reconciler: keeps exactly `spec.replicas` active pods that match the selector.
 
-A ReplicationController is the same with a plainer selector; all here serves both.
+It also reconciles ReplicationControllers, which differ only in their equality-based selector.
+
 Source: Kubernetes pkg/controller/replicaset (deletion order, burst limit, status), replication.
 """
 
@@ -37,32 +38,32 @@ from ..actions import (
 from ..ownership import claim, controller_reference
 
 BURST_REPLICAS = 500
-"""Creates or deletes in one pass; the rest follow in the next. Source: BurstReplicas."""
+"""The most creates or deletes in one reconcile. Source: BurstReplicas."""
 
 FAILURE = "ReplicaFailure"
-"""The condition of who may not create or delete its pods."""
+"""The condition that is set when creating or deleting pods fails."""
 
 Owner: TypeAlias = ReplicaSet | ReplicationController
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     owner: Owner
     pods: tuple[Pod, ...]
-    """Of this namespace: ours, and orphans whose labels may match."""
+    """Owned pods, and orphans in the namespace whose labels may match."""
     related: tuple[Pod, ...]
-    """Pods of all ReplicaSets of our Deployment; decides which pods stand closest together."""
+    """The pods of all ReplicaSets of the same Deployment; scale-down prefers co-located pods."""
     now: datetime
     refusal: str = ""
-    """How the server refused what the last pass wanted of it; empty: it did not."""
+    """The API server's error for the previous reconcile's writes; empty if there was none."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Claim pods, report, create or delete what is missing or too many.
+    """Claim pods, update the status, then create or delete pods.
 
-    The report comes first: what follows may be refused, and ends the pass then.
+    The status comes first, because a rejected create or delete aborts the reconcile.
     """
     owner = seen.owner
     claimed = yield from claim(owner, selector_of(owner), seen.pods)
@@ -73,7 +74,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def scale(owner: Owner, active: list[Pod], related: tuple[Pod, ...]) -> Iterator[Action]:
-    """Create the missing pods, or delete those that are cheapest to lose."""
+    """Create the missing pods, or delete the surplus by deletion rank."""
     missing = wanted(owner) - len(active)
     if missing > 0:
         create = Create(Pod, new_pod(owner), _created(owner))
@@ -86,18 +87,18 @@ def scale(owner: Owner, active: list[Pod], related: tuple[Pod, ...]) -> Iterator
 
 
 def wanted(owner: Owner) -> int:
-    """Return the number of replicas asked for; one if nothing is said."""
+    """Return spec.replicas, which defaults to 1."""
     return 1 if owner.spec.replicas is None else owner.spec.replicas
 
 
 def selector_of(owner: Owner) -> LabelSelector | None:
-    """Return which pods belong to the owner."""
+    """Return the owner's selector as a LabelSelector."""
     selector = owner.spec.selector
     return LabelSelector(match_labels=selector) if isinstance(selector, dict) else selector
 
 
 def new_pod(owner: Owner) -> Json:
-    """Return a pod as the template says, controlled by `owner`."""
+    """Build a pod from the template, controlled by `owner`."""
     template = owner.spec.template or PodTemplateSpec()
     meta: Json = {
         "generateName": f"{owner.metadata.name}-",
@@ -114,7 +115,7 @@ def new_pod(owner: Owner) -> Json:
 
 
 def report(seen: Observed, active: Sequence[Pod], terminating: int) -> Iterator[Action]:
-    """Bring the status up to date; look again when the next pod becomes available."""
+    """Update the status; requeue for when the next pod becomes available."""
     owner = seen.owner
     template = owner.spec.template or PodTemplateSpec()
     settled = [
@@ -144,9 +145,9 @@ def report(seen: Observed, active: Sequence[Pod], terminating: int) -> Iterator[
 def _conditions(
     seen: Observed, missing: int
 ) -> tuple[ReplicaSetCondition | ReplicationControllerCondition, ...]:
-    """Return the conditions, with that of failure as long as pods are refused.
+    """Return the conditions, with ReplicaFailure while pod writes are rejected.
 
-    What it said first stays: each refusal names another pod.
+    The first message is kept, because each error names a different pod.
     """
     held = seen.owner.status.conditions
     if not seen.refusal or missing == 0:
@@ -165,12 +166,11 @@ def _conditions(
 
 
 def _tree(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
-    """Return what we decide of the status; zero is a value here, not an absence."""
+    """Return the status patch; `replicas` is written even when it is zero."""
     return replacement_patch(status) | {"replicas": status.replicas}
 
 
 def _is_going(pod: Pod) -> bool:
-    """Whether a pod is deleted and still runs."""
     return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
 
 

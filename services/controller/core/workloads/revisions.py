@@ -34,10 +34,10 @@ def of(rs: ReplicaSet) -> int:
 def annotations(
     deployment: Deployment, new: ReplicaSet | None, old: Iterable[ReplicaSet]
 ) -> dict[str, str]:
-    """Return what must change in the annotations of the current set, which may not exist yet.
+    """Return the annotation changes for the new ReplicaSet, which may not exist yet.
 
-    Its revision is above that of all others. A set that becomes current again, as after a
-    rollback, gets a new revision and remembers its former ones.
+    It gets the highest revision. A ReplicaSet that becomes current again, as after a rollback, gets
+    a new revision and keeps its former ones in the revision-history annotation.
     """
     held = new.metadata.annotations if new else {}
     changed = {
@@ -55,7 +55,7 @@ def annotations(
 
 
 def _history(earlier: str, revision: str) -> str:
-    """Return the former revisions with one more, the oldest dropped if it grows too long."""
+    """Append a revision to the history, dropping the oldest entries if it gets too long."""
     listed = [part for part in earlier.split(",") if part]
     listed.append(revision)
     while len(",".join(listed)) > HISTORY_CHARACTERS_MAX:

@@ -21,12 +21,12 @@ _BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
 
 
 def replicas(owner: Deployment | ReplicaSet) -> int:
-    """Return the replicas asked for; one if nothing is said."""
+    """Return spec.replicas, which defaults to 1."""
     return 1 if owner.spec.replicas is None else owner.spec.replicas
 
 
 def total(sets: Iterable[ReplicaSet]) -> int:
-    """Return the replicas asked for of all sets."""
+    """Return the sum of spec.replicas."""
     return sum(replicas(rs) for rs in sets)
 
 
@@ -36,15 +36,15 @@ def available(sets: Iterable[ReplicaSet]) -> int:
 
 
 def is_rolling(deployment: Deployment) -> bool:
-    """Return whether old pods are replaced step by step."""
+    """Whether the strategy is RollingUpdate."""
     return deployment.spec.strategy.type != "Recreate"
 
 
 def fenceposts(deployment: Deployment) -> tuple[int, int]:
-    """Return (surge, unavailable): what may be too many, what may be missing.
+    """Resolve (maxSurge, maxUnavailable) to pod counts.
 
-    Percentages of the surge round up, of the unavailable down; if both come out as 0, one may be
-    missing, or nothing could ever move.
+    A maxSurge percentage rounds up, a maxUnavailable percentage down. If both are 0, maxUnavailable
+    becomes 1 so that the rollout can progress.
     """
     rolling = deployment.spec.strategy.rolling_update
     desired = replicas(deployment)
@@ -56,12 +56,12 @@ def fenceposts(deployment: Deployment) -> tuple[int, int]:
 
 
 def max_surge(deployment: Deployment) -> int:
-    """Return how many pods there may be beyond the replicas asked for."""
+    """Return how many pods may exist above spec.replicas."""
     return fenceposts(deployment)[0] if is_rolling(deployment) else 0
 
 
 def max_unavailable(deployment: Deployment) -> int:
-    """Return how many of the replicas asked for may be unavailable."""
+    """Return how many of the desired replicas may be unavailable."""
     desired = replicas(deployment)
     if not is_rolling(deployment) or desired == 0:
         return 0
@@ -69,12 +69,12 @@ def max_unavailable(deployment: Deployment) -> int:
 
 
 def max_replicas(deployment: Deployment) -> int:
-    """Return how many pods there may be in all."""
+    """Return spec.replicas plus maxSurge."""
     return replicas(deployment) + max_surge(deployment)
 
 
 def new_size(deployment: Deployment, everyone: Sequence[ReplicaSet], now_at: int) -> int:
-    """Return how many replicas the new set should have, which has `now_at` of them now."""
+    """Return the next size of the new ReplicaSet, given its `current` size."""
     desired = replicas(deployment)
     if not is_rolling(deployment):
         return desired
@@ -85,10 +85,10 @@ def new_size(deployment: Deployment, everyone: Sequence[ReplicaSet], now_at: int
 
 
 def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSet) -> Sizes:
-    """Return the sizes of old sets that may lose replicas now: unhealthy ones first.
+    """Return the new sizes of old ReplicaSets that can scale down, unhealthy replicas first.
 
-    Differs: a set counts as available at most what it wants. Its status may still tell of pods that
-    it has been asked to remove, and they would be taken for spare ones.
+    Differs: a ReplicaSet's available replicas are capped at its spec.replicas. Its status may still
+    count pods that it is about to delete, which would be mistaken for spare ones.
     """
     minimum = replicas(deployment) - max_unavailable(deployment)
     pending = replicas(new) - new.status.available_replicas
@@ -118,10 +118,10 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
 
 
 def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
-    """Return sizes that spread a change of the total over all sets in proportion.
+    """Return the ReplicaSet sizes for proportional scaling.
 
-    What rounding leaves over goes to the first: the largest set, of equally large ones the newest
-    when growing and the oldest when shrinking.
+    The rounding remainder is assigned to the largest ReplicaSet; on a tie, to the newest when
+    scaling up and to the oldest when scaling down.
     """
     active = [rs for rs in sets if replicas(rs) > 0]
     allowed = max_replicas(deployment) if replicas(deployment) > 0 else 0
@@ -144,7 +144,7 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
 
 
 def is_saturated(deployment: Deployment, new: ReplicaSet | None) -> bool:
-    """Return whether the new set alone provides all that is asked for."""
+    """Whether the new ReplicaSet has all desired replicas, and they are available."""
     desired = replicas(deployment)
     return (
         new is not None
@@ -160,7 +160,7 @@ def by_creation(rs: ReplicaSet) -> tuple[datetime, str]:
 
 
 def annotation(rs: ReplicaSet, key: str) -> int | None:
-    """Return a number that an annotation holds; None if there is none."""
+    """Return an annotation as an integer; None if it is missing or invalid."""
     try:
         return int(rs.metadata.annotations[key])
     except (KeyError, ValueError):
@@ -168,7 +168,7 @@ def annotation(rs: ReplicaSet, key: str) -> int | None:
 
 
 def size_annotations(deployment: Deployment) -> dict[str, str]:
-    """Return the annotations that tell a set for which total it was sized."""
+    """Return the desired-replicas and max-replicas annotations for a ReplicaSet."""
     return {DESIRED: str(replicas(deployment)), MAXIMUM: str(max_replicas(deployment))}
 
 
@@ -184,5 +184,5 @@ def _share(rs: ReplicaSet, deployment: Deployment) -> int:
 
 
 def _given(value: Any) -> int | str:
-    """Return a bound of the strategy; unset ones are 25%, as the API server defaults them."""
+    """Return maxSurge or maxUnavailable, with the API server's default of 25%."""
     return "25%" if value is None else value

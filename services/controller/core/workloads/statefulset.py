@@ -1,7 +1,8 @@
 """The StatefulSet reconciler: keeps pods with stable names and, optionally, their own storage.
 
-One pass: claim pods and revisions, find or make the revision of the template, report, forget old
-revisions, then let pods come, go or change as far as their order allows.
+Each reconcile claims the pods and ControllerRevisions, finds or creates the template's revision,
+updates the status and deletes old revisions. Then it creates, deletes or updates pods as their
+order allows.
 
 Source: Kubernetes pkg/controller/statefulset (stateful_set.go, stateful_set_control.go).
 """
@@ -23,22 +24,22 @@ from .statefulset_order import Replicas
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     owner: StatefulSet
     pods: tuple[Pod, ...]
-    """Ours, orphans whose labels may match, and whatever is called as ours should be."""
+    """Owned pods, orphans whose labels may match, and any pod with one of the set's pod names."""
     revisions: tuple[ControllerRevision, ...]
-    """Ours, and orphans whose labels may match."""
+    """Owned ControllerRevisions, and orphans whose labels may match."""
     occupant: ControllerRevision | None
-    """Whatever revision has the name that a new one of our template would get."""
+    """An existing ControllerRevision with the name that a new one for this template would get."""
     claims: Claims
-    """Those of our pods."""
+    """The PVCs of the set's pods."""
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Take one step towards the pods that the set asks for, and report."""
+    """Take one step towards the desired pods, and update the status."""
     owner = seen.owner
     mine = yield from _claim_pods(owner, seen.pods)
     if owner.metadata.deletion_timestamp is not None:
@@ -50,7 +51,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     kept = yield from _claim_revisions(owner, seen.revisions)
     found = yield from _update_revision(seen, kept)
     if found is None:
-        return  # the write brings us back
+        return  # the write triggers another reconcile
     replicas = _replicas(seen, mine, _current_version(owner, kept) or found, found)
     in_use = {replicas.current.name, found.name, *map(version_of, mine.values())}
     surplus = history.surplus(kept, in_use, owner.spec.revision_history_limit)
@@ -63,7 +64,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 def _beside(
     others: Sequence[Patch | Delete | RecheckAt], steps: Iterator[Action]
 ) -> Iterator[Action]:
-    """Write the report while the first step is taken: neither waits for the other, or fails it."""
+    """Batch the status writes with the first step, so that neither delays nor fails the other."""
     yield from (action for action in others if isinstance(action, RecheckAt))
     writes = tuple(action for action in others if not isinstance(action, RecheckAt))
     first = next(steps, None)
@@ -79,7 +80,7 @@ def _beside(
 def _claim_pods(
     owner: StatefulSet, found: Sequence[Pod]
 ) -> Generator[Action, None, dict[int, Pod]]:
-    """Adopt and release pods; return ours by ordinal. One that is not called so is none of ours."""
+    """Adopt and release pods; return the owned ones by ordinal. Misnamed pods are released."""
     members = []
     for pod in found:
         if ordinal_of(owner, pod.metadata.name) is not None:
@@ -93,7 +94,7 @@ def _claim_pods(
 def _claim_revisions(
     owner: StatefulSet, found: Sequence[ControllerRevision]
 ) -> Generator[Action, None, list[ControllerRevision]]:
-    """Adopt revisions; return ours, whatever their labels say."""
+    """Adopt ControllerRevisions; return all owned ones, regardless of their labels."""
     ours = [revision for revision in found if _is_ours(owner, revision)]
     orphans = [revision for revision in found if controller_of(revision.metadata) is None]
     adopted = yield from claim(owner, owner.spec.selector, orphans)
@@ -103,9 +104,9 @@ def _claim_revisions(
 def _update_revision(
     seen: Observed, kept: Sequence[ControllerRevision]
 ) -> Generator[Action, None, Version | None]:
-    """Find the revision of our template, or make it, and let it be the newest.
+    """Find or create the template's ControllerRevision, and make it the newest.
 
-    Return None if the name of a new one is taken.
+    Return None on a name collision.
     """
     owner = seen.owner
     template = owner.spec.template
@@ -123,7 +124,7 @@ def _update_revision(
 
 
 def _current_version(owner: StatefulSet, kept: Sequence[ControllerRevision]) -> Version | None:
-    """Return what was current when we last reported; None if that is not known any more."""
+    """Return the version in status.currentRevision; None if that revision no longer exists."""
     for revision in kept:
         if revision.metadata.name == owner.status.current_revision:
             return Version(revision.metadata.name, history.template_of(revision))

@@ -19,13 +19,13 @@ Claims = Mapping[str, PersistentVolumeClaim]
 
 
 def names(owner: StatefulSet, ordinal: int) -> list[str]:
-    """Return the names of the claims that the pod of an ordinal has."""
+    """Return the names of an ordinal's PVCs."""
     templates = owner.spec.volume_claim_templates
     return [claim_name(owner, claim.metadata.name, ordinal) for claim in templates]
 
 
 def missing(owner: StatefulSet, ordinal: int, there: Claims) -> list[Create]:
-    """Return the writes that make the claims of an ordinal which do not exist."""
+    """Return the actions that create an ordinal's missing PVCs."""
     return [
         _created(owner, ordinal, template)
         for template in owner.spec.volume_claim_templates
@@ -34,7 +34,7 @@ def missing(owner: StatefulSet, ordinal: int, there: Claims) -> list[Create]:
 
 
 def are_leaving(owner: StatefulSet, ordinal: int, there: Claims) -> bool:
-    """Whether claims of an ordinal end with its former pod: the next one must not use them."""
+    """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them."""
     former = pod_name(owner, ordinal)
     return any(
         claim.metadata.deletion_timestamp is not None
@@ -47,9 +47,10 @@ def are_leaving(owner: StatefulSet, ordinal: int, there: Claims) -> bool:
 def owned(
     owner: StatefulSet, ordinal: int, pod: Pod, there: Claims
 ) -> Iterator[Patch | RecordEvent]:
-    """Make the claims of a pod end with the set, with the pod, or with neither.
+    """Set the ownerReferences of a pod's PVCs according to the retention policy.
 
-    One that somebody else controls, or that belonged to a former set or pod, is left alone.
+    A PVC with another controller, or with a stale reference to an earlier set or pod, is left
+    alone.
     """
     keeper = _keeper(owner, ordinal, pod)
     for name in names(owner, ordinal):
@@ -78,7 +79,7 @@ def owned(
 
 
 def _keeper(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
-    """Return with whom the claims of a pod shall end; None: they stay."""
+    """Return the object that should own a pod's PVCs; None if they are retained."""
     policy = owner.spec.persistent_volume_claim_retention_policy
     if policy is None:
         return None
@@ -88,7 +89,9 @@ def _keeper(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
 
 
 def _is_kept_by(keeper: Object | None, ours: Sequence[OwnerReference]) -> bool:
-    """Whether, of us, nobody but `keeper` owns a claim, and as its controller."""
+    """Whether `desired_owner` is the only owner among the set and the pod, and is the
+    controller.
+    """
     expected = [] if keeper is None else [(keeper.metadata.uid, True)]
     return [(ref.uid, bool(ref.controller)) for ref in ours] == expected
 
@@ -99,20 +102,21 @@ def _conflict(owner: StatefulSet, claim: str) -> RecordEvent:
         "Warning",
         "ConflictingController",
         f"PersistentVolumeClaim {claim} has a conflicting OwnerReference that acts as a manging "
-        "controller, the retention policy is ignored for this claim",  # as Kubernetes spells it
+        "controller, the retention policy is ignored for this claim",  # the typo is upstream's
     )
 
 
 def _names(ref: OwnerReference, kind: type[Object], name: str) -> bool:
-    """Whether a reference is to the object of that name, though perhaps to a former one."""
+    """Whether a reference matches this kind and name, regardless of its uid."""
     resource = kind.resource
     return (ref.api_version, ref.kind, ref.name) == (resource.api_version, resource.kind, name)
 
 
 def _created(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) -> Create:
-    """Return the write that makes a claim.
+    """Return the action that creates a PVC.
 
-    Differs: Kubernetes adds its owner later, so that a claim may outlive a set that ends early.
+    Differs: Kubernetes adds the ownerReference later, so a PVC may outlive a set that is deleted
+    early.
     """
     name = claim_name(owner, template.metadata.name, ordinal)
     selector = owner.spec.selector.match_labels if owner.spec.selector else {}

@@ -21,25 +21,24 @@ POD_INDEX = "apps.kubernetes.io/pod-index"
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A template, and the name of the revision that keeps it."""
+    """A pod template, and the name of its ControllerRevision."""
 
     name: str
     template: PodTemplateSpec
 
 
 def wanted(owner: StatefulSet) -> range:
-    """Return the ordinals that there should be."""
+    """Return the desired ordinals."""
     start = owner.spec.ordinals.start if owner.spec.ordinals else 0
     return range(start, start + (1 if owner.spec.replicas is None else owner.spec.replicas))
 
 
 def pod_name(owner: StatefulSet, ordinal: int) -> str:
-    """Return the name of the only pod that may have this ordinal."""
     return f"{owner.metadata.name}-{ordinal}"
 
 
 def ordinal_of(owner: StatefulSet, name: str) -> int | None:
-    """Return the ordinal in a pod's name; None if no pod of the owner is called so."""
+    """Return the ordinal in a pod's name; None if the name does not belong to the set."""
     _, _, digits = name.rpartition("-")
     if not digits.isdecimal() or name != pod_name(owner, int(digits)):
         return None
@@ -47,17 +46,17 @@ def ordinal_of(owner: StatefulSet, name: str) -> int | None:
 
 
 def version_of(pod: Pod) -> str:
-    """Return the name of the revision that a pod was made from."""
+    """Return the name of the revision that a pod was created from."""
     return pod.metadata.labels.get(history.POD_HASH, "")
 
 
 def labels(owner: StatefulSet, ordinal: int) -> dict[str, str]:
-    """Return the labels that tell pods of one set apart."""
+    """Return the pod-name and pod-index labels of an ordinal."""
     return {POD_NAME: pod_name(owner, ordinal), POD_INDEX: str(ordinal)}
 
 
 def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
-    """Return the pod of an ordinal: the template with a name, a host name and its claims."""
+    """Build an ordinal's pod from the template, with its name, hostname and PVCs."""
     template, name = version.template, pod_name(owner, ordinal)
     spec = tree_of(template.spec) | {"hostname": name}
     spec.pop("subdomain", None)
@@ -83,12 +82,11 @@ def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
 
 
 def claim_name(owner: StatefulSet, template: str, ordinal: int) -> str:
-    """Return the name of the claim that the pod of an ordinal has for a template."""
+    """Return the name of an ordinal's PVC for a volumeClaimTemplate."""
     return f"{template}-{pod_name(owner, ordinal)}"
 
 
 def is_going(pod: Pod) -> bool:
-    """Whether the pod has been deleted, but may still run."""
     return pod.metadata.deletion_timestamp is not None
 
 

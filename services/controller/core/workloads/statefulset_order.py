@@ -1,8 +1,8 @@
 """The order in which a StatefulSet's pods are created, deleted and updated.
 
-Policy OrderedReady takes one step at a time: pods start from the lowest ordinal on, each when all
-before it are available, and end from the highest on. Policy Parallel waits for none. Of either an
-ordinal gets a new pod only when the former one is gone.
+OrderedReady takes one step at a time: pods are created from the lowest ordinal up, each once its
+predecessors are available, and deleted from the highest down. Parallel does not wait. With either
+policy, an ordinal gets a new pod only after the old one is removed.
 
 Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
@@ -30,30 +30,30 @@ from .statefulset_identity import (
 )
 
 REFUSED_PAUSE = timedelta(seconds=1)
-"""How long a pod stays that its node refused: the next one will most likely be refused as well.
+"""The delay before replacing a pod that its node rejected: the next will likely be rejected too.
 
-Differs: Kubernetes goes as fast as its nodes do.
+Differs: Kubernetes replaces it without delay.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Replicas:
-    """The pods of a set, and what it wants of them."""
+    """A StatefulSet's pods and PVCs, with its current and update revisions."""
 
     owner: StatefulSet
     pods: Mapping[int, Pod]
     """By ordinal."""
     taken: frozenset[int]
-    """Ordinals whose names belong to pods of others."""
+    """Ordinals whose pod names are taken by pods that the set does not own."""
     claims: claims.Claims
     current: Version
-    """What most pods have, until an update is complete."""
+    """The currentRevision: that of the pods that are not updated yet."""
     update: Version
-    """What the set asks for."""
+    """The updateRevision: that of the set's template."""
     now: datetime
 
     def is_available(self, ordinal: int) -> bool:
-        """Whether others may rely on the pod of an ordinal: it is up, and stays."""
+        """Whether an ordinal's pod is available and not terminating."""
         pod = self.pods.get(ordinal)
         if pod is None or is_going(pod):
             return False
@@ -62,12 +62,12 @@ class Replicas:
 
     @property
     def surplus(self) -> list[int]:
-        """The ordinals that there should not be, the highest first."""
+        """The ordinals outside the desired range, highest first."""
         return sorted(self.pods.keys() - set(wanted(self.owner)), reverse=True)
 
 
 def next_steps(replicas: Replicas) -> Iterator[Action]:
-    """Do what may be done now; what has to wait for it comes in a later pass."""
+    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
     is_parallel = replicas.owner.spec.pod_management_policy == "Parallel"
     yield from (_all_at_once if is_parallel else _one_by_one)(replicas)
 
@@ -108,11 +108,12 @@ def _all_at_once(replicas: Replicas) -> Iterator[Action]:
 
 
 def outdated(replicas: Replicas) -> Iterator[int]:
-    """Choose the pods that a rolling update replaces now, from the highest ordinal on.
+    """Choose the pods that a rolling update replaces now, from the highest ordinal down.
 
-    One that is not available is no loss, but it too is replaced only while fewer than
-    `maxUnavailable` others are: they may take long to start.
-    Differs: Kubernetes does not replace it at all where it supports more than one at a time.
+    Replacing an unavailable pod costs no availability, but it is also limited to `maxUnavailable`
+    replacements in progress, since they may be slow to start.
+
+    Differs: Kubernetes never replaces such a pod where it supports more than one at a time.
     """
     owner = replicas.owner
     if owner.spec.update_strategy.type == "OnDelete":
@@ -141,7 +142,7 @@ def outdated(replicas: Replicas) -> Iterator[int]:
 
 
 def partition(owner: StatefulSet) -> int:
-    """Return how many pods, from the first on, a rolling update leaves as they are."""
+    """Return the partition: how many of the lowest ordinals a rolling update skips."""
     rolling = owner.spec.update_strategy.rolling_update
     return (rolling.partition or 0) if rolling else 0
 
@@ -154,7 +155,7 @@ def max_unavailable(owner: StatefulSet) -> int:
 
 
 def version_for(replicas: Replicas, ordinal: int) -> Version:
-    """Return the version of a new pod: the old one where the update has not come yet."""
+    """Return the version for a new pod: the current one below the partition, else the update."""
     owner = replicas.owner
     strategy = owner.spec.update_strategy
     if strategy.type == "OnDelete":
@@ -170,7 +171,7 @@ def version_for(replicas: Replicas, ordinal: int) -> Version:
 
 
 def _start(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
-    """Make pods and, before them, their claims; those that have all claims do not wait."""
+    """Create pods, their PVCs first; pods whose PVCs already exist do not wait."""
     owner = replicas.owner
     ready: list[Create] = []
     lacking: list[Create] = []
@@ -192,7 +193,7 @@ def _start(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
 
 
 def _tend(replicas: Replicas, ordinal: int) -> Iterator[Action]:
-    """Keep up what makes a pod the one of its ordinal: its labels and claims."""
+    """Sync a pod's identity labels and PVCs."""
     owner, pod = replicas.owner, replicas.pods[ordinal]
     if is_going(pod):
         return
@@ -206,13 +207,13 @@ def _tend(replicas: Replicas, ordinal: int) -> Iterator[Action]:
 
 
 def _bequeath(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:
-    """Let claims end with the pods that end, if the set wants that."""
+    """Update the PVC ownerReferences of surplus pods, for the whenScaled policy."""
     for ordinal in surplus:
         yield from claims.owned(replicas.owner, ordinal, replicas.pods[ordinal], replicas.claims)
 
 
 def _clear(replicas: Replicas, ended: Iterable[int]) -> Iterator[Action]:
-    """Delete pods that have ended; new ones follow when they are gone."""
+    """Delete terminal pods; they are recreated once they are removed."""
     due = {ordinal: _may_go_at(replicas.pods[ordinal], replicas.now) for ordinal in ended}
     yield from _end(replicas, [ordinal for ordinal, when in due.items() if when <= replicas.now])
     if later := [when for when in due.values() if when > replicas.now]:
@@ -220,7 +221,7 @@ def _clear(replicas: Replicas, ended: Iterable[int]) -> Iterator[Action]:
 
 
 def _may_go_at(pod: Pod, now: datetime) -> datetime:
-    """Return when a pod that has ended may be deleted: now, unless its node never began with it."""
+    """Return when a terminal pod may be deleted: now, unless its node never started it."""
     created = pod.metadata.creation_timestamp
     if created is None or pod.status.container_statuses:
         return now
@@ -228,7 +229,7 @@ def _may_go_at(pod: Pod, now: datetime) -> datetime:
 
 
 def _end(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
-    """Delete pods that are not going yet."""
+    """Delete the pods that are not terminating yet."""
     condemned = [replicas.pods[ordinal] for ordinal in ordinals]
     deletes = tuple(
         Delete(pod, events=_said(replicas.owner, "Delete", pod.metadata.name))

@@ -15,7 +15,7 @@ from .statefulset_order import Replicas
 
 
 def report(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
-    """Bring the status up to date; look again when the next pod becomes available."""
+    """Update the status; requeue for when the next pod becomes available."""
     owner = replicas.owner
     status = _counted(replicas)
     if _is_complete(owner, status):
@@ -50,14 +50,14 @@ def _counted(replicas: Replicas) -> StatefulSetStatus:
 
 
 def _is_complete(owner: StatefulSet, status: StatefulSetStatus) -> bool:
-    """Whether a rolling update is over."""
+    """Whether a rolling update is complete."""
     counts = (status.replicas, status.ready_replicas, status.updated_replicas)
     is_rolling = owner.spec.update_strategy.type != "OnDelete"
     return is_rolling and counts == (len(wanted(owner)),) * 3
 
 
 def _said(status: StatefulSetStatus) -> dict[str, object]:
-    """Return what we decide of the status; zero is a value here, not an absence."""
+    """Return the status patch without conditions; required counts are written even when zero."""
     counts = {"replicas": status.replicas, "availableReplicas": status.available_replicas}
     said = replacement_patch(status) | counts
     del said["conditions"]

@@ -21,12 +21,12 @@ _FNV_PRIME = 0x01000193
 
 
 def equal_ignoring_hash(a: PodTemplateSpec, b: PodTemplateSpec) -> bool:
-    """Return whether pods made from either would be the same."""
+    """Whether two templates are equal, ignoring the pod-template-hash label."""
     return _without_hash(a) == _without_hash(b)
 
 
 def template_hash(template: PodTemplateSpec, collisions: int | None) -> str:
-    """Return the hash of a template; another one for each number of collisions."""
+    """Return the hash of a template and its collisionCount."""
     text = json.dumps(tree_of(template), sort_keys=True, separators=(",", ":"))
     content = text.encode()
     if collisions is not None:
@@ -35,12 +35,12 @@ def template_hash(template: PodTemplateSpec, collisions: int | None) -> str:
 
 
 def safe_encode(text: str) -> str:
-    """Return `text` in characters that spell no words."""
+    """Encode `text` without vowels, so that it cannot form words."""
     return "".join(_ALPHABET[ord(char) % len(_ALPHABET)] for char in text)
 
 
 def with_hash_label(labels: Mapping[str, str], value: str) -> dict[str, str]:
-    """Return the labels with that of the hash."""
+    """Return the labels with pod-template-hash added."""
     return {**labels, HASH_LABEL: value}
 
 

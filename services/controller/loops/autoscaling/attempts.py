@@ -15,7 +15,7 @@ log = get_logger("autoscaling")
 
 
 class Attempts:
-    """Performs as others do; a refusal of an attempt does not end the pass."""
+    """Wraps a performer so that a rejected TryPatch or TryEvict does not abort the reconcile."""
 
     def __init__(self, perform: Perform, client: ObjectsClient) -> None:
         self._perform = perform

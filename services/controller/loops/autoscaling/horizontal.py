@@ -27,11 +27,11 @@ from .scales import Scales
 from .selections import Selections, pods_of, selector_of
 
 NAME = "horizontal-pod-autoscaler"
-"""Also what Kubernetes names as the source of its events."""
+"""Also the source component of its Events, as in Kubernetes."""
 
 
 class Autoscalers:
-    """What the loop sees, and what it remembers from one look at an autoscaler to the next."""
+    """Gathers the inputs for HPA reconciles, and keeps each HPA's history between them."""
 
     def __init__(self, parts: Parts, config: Config) -> None:
         self.hpas = parts.caches.of(HorizontalPodAutoscaler)
@@ -45,7 +45,7 @@ class Autoscalers:
         self._clock = parts.clock
 
     async def observe(self, key: Key) -> horizontal.Observed | None:
-        """Read the target's Scale, and measurements if they decide."""
+        """Read the target's Scale and, if they are needed, the metrics."""
         hpa = self.hpas.get(*key)
         if hpa is None:
             self._histories.pop(key, None)
@@ -77,11 +77,11 @@ class Autoscalers:
         )
 
     def reconcile(self, seen: horizontal.Observed) -> Iterator[Action]:
-        """Decide, and remember."""
+        """Reconcile an HPA and store its new history."""
         self._histories[key_of(seen.hpa)] = yield from horizontal.reconcile(seen)
 
     def _selected(self, key: Key, text: str) -> Sequence[Pod]:
-        """Return the pods of a target; none if it is unclear which they are."""
+        """Return the target's pods; none if the selector is missing or invalid."""
         selector = selector_of(text)
         if selector.is_nothing:
             self._selections.remove(key)
@@ -91,7 +91,7 @@ class Autoscalers:
 
 
 def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
-    """Look at each autoscaler every period; at once when it changes, or its target needs it."""
+    """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
     seen = Autoscalers(parts, config)
     hpas = seen.hpas
     needs: tuple[Informer[Any], ...] = (hpas, seen.pods)
@@ -110,7 +110,9 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
     )
 
     def target_changed(old: Any, new: Any) -> None:
-        """Wait for nothing where no measurement is needed: a target is new, or out of bounds."""
+        """Enqueue the target's HPAs at once if it is new or out of bounds, which needs no
+        metrics.
+        """
         if new is None or (old is not None and old.spec.replicas == new.spec.replicas):
             return
         meta = new.metadata

@@ -1,6 +1,7 @@
 """A client of the metrics APIs: pod CPU and memory, and custom and external metrics.
 
-The latter is answered by servers that users install: APIServices name them.
+Custom and external metrics come from user-installed adapters, registered as APIServices.
+
 Source: Kubernetes pkg/controller/podautoscaler/metrics/client.go.
 """
 
@@ -27,7 +28,7 @@ from .scales import Scales
 CUSTOM, CUSTOM_VERSIONS = "custom.metrics.k8s.io", ("v1beta2", "v1beta1")
 EXTERNAL = "external.metrics.k8s.io/v1beta1"
 WINDOW_S = 60.0
-"""Of what does not say over how long it was measured. Source: metricServerDefaultMetricWindow."""
+"""For samples without a window. Source: metricServerDefaultMetricWindow."""
 
 
 class MetricsClient:
@@ -38,7 +39,7 @@ class MetricsClient:
         self._scales = scales
 
     async def read(self, hpa: HorizontalPodAutoscaler, selector: str) -> list[Reading]:
-        """Return what there is to each metric of an autoscaler; `selector` names the pods."""
+        """Return a reading for each of an HPA's metrics; `selector` selects the pods."""
         namespace = hpa.metadata.namespace
         usage: list[PodMetrics] | str = ""
         if any(one.resource or one.container_resource for one in hpa.spec.metrics):
@@ -46,7 +47,7 @@ class MetricsClient:
         return [await self._reading(one, usage, namespace, selector) for one in hpa.spec.metrics]
 
     async def _usage(self, namespace: str, selector: str) -> list[PodMetrics] | str:
-        """Return the figures of the pods selected, or why there are none."""
+        """Return the PodMetrics of the selected pods, or an error message."""
         try:
             found = await self._client.list(PodMetrics, namespace, label_selector=selector)
         except errors.ApiError as error:
@@ -101,7 +102,10 @@ class MetricsClient:
         return await self._items(path, labelSelector=_selector(metric))
 
     async def _custom(self, path: str, metric: MetricIdentifier, **query: str) -> list[Json]:
-        """Ask in the newest version that somebody serves. Raises NotFound without any."""
+        """Query the newest registered version of the custom metrics API.
+
+        Raises NotFound if none is.
+        """
         registered = {each.metadata.name for each in (await self._client.list(APIService)).items}
         for version in CUSTOM_VERSIONS:
             if f"{version}.{CUSTOM}" in registered:

@@ -14,7 +14,7 @@ UNSCALED = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJo
 
 
 class Scales:
-    """Finds resources by group and kind."""
+    """Reads the Scale of a target of any kind, resolved through discovery."""
 
     def __init__(self, client: ObjectsClient, offered: DiscoveredResources) -> None:
         self._client = client
@@ -27,7 +27,7 @@ class Scales:
         return msgspec.convert(tree, scale_type(resource))
 
     async def pods(self, namespace: str, target: Target) -> tuple[str, int | None]:
-        """Return what selects the target's pods, and how many there should be, if it says.
+        """Return the target's pod selector and its desired replicas, if it has a Scale.
 
         Raises the server's ApiError.
         """
@@ -48,7 +48,7 @@ class Scales:
 
 
 def _selector(spec: Json) -> labels.Selector:
-    """Return what selects the pods of a DaemonSet, of a Job, or of the Jobs of a CronJob."""
+    """Return the pod selector of a DaemonSet, a Job or a CronJob."""
     if "jobTemplate" in spec:
         template = spec["jobTemplate"]["spec"]["template"]
         return labels.from_map((template.get("metadata") or {}).get("labels") or {})
