@@ -10,14 +10,14 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
 
-_DEFINITIONS: Final = ("apiextensions.k8s.io", "customresourcedefinitions")
+_CRDS: Final = ("apiextensions.k8s.io", "customresourcedefinitions")
 
-Which = tuple[str, str]
+GroupResource = tuple[str, str]
 """Group and plural of a resource."""
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class DiscoveredResource:
     """A resource in its first discovered version, and its verbs."""
 
     resource: Resource
@@ -27,31 +27,33 @@ class Offer:
 class DiscoveredResources:
     """The discovered resources by group and plural, without subresources."""
 
-    def __init__(self, client: ObjectsClient, follow: Callable[[Resource], Informer[Any]]) -> None:
+    def __init__(
+        self, client: ObjectsClient, informer_for: Callable[[Resource], Informer[Any]]
+    ) -> None:
         """`informer_for` returns the informer of a resource."""
         self._client = client
-        self._cache_of = follow
-        self._known: Mapping[Which, Offer] = {}
+        self._informer_for = informer_for
+        self._resources: Mapping[GroupResource, DiscoveredResource] = {}
         self._versions: Mapping[tuple[str, str], Resource] = {}
         self._is_stale = True
-        self._asking = asyncio.Lock()
-        self._follows_definitions = False
+        self._refresh_lock = asyncio.Lock()
+        self._is_watching_crds = False
         self._handlers: list[Callable[[], None]] = []
 
     def add_handler(self, handler: Callable[[], None]) -> None:
         """Call `handler` whenever a CRD changes."""
         self._handlers.append(handler)
 
-    async def all(self) -> Mapping[Which, Offer]:
+    async def all(self) -> Mapping[GroupResource, DiscoveredResource]:
         """Return all resources, refreshing discovery if it is stale.
 
         Raises the server's ApiError.
         """
-        if self._is_stale or self._asking.locked():
-            async with self._asking:  # callers wait for a discovery that is in flight
+        if self._is_stale or self._refresh_lock.locked():
+            async with self._refresh_lock:  # callers wait for a discovery that is in flight
                 if self._is_stale:
-                    await self._ask()
-        return self._known
+                    await self._refresh()
+        return self._resources
 
     async def of_version(self, api_version: str, kind: str) -> Resource | None:
         """Return the resource of a kind in one version. Raises the server's ApiError."""
@@ -64,30 +66,30 @@ class DiscoveredResources:
 
     async def of_kind(self, group: str, kind: str) -> Resource | None:
         """Return the resource of a kind, in any version. Raises the server's ApiError."""
-        for offer in (await self.all()).values():
-            if (offer.resource.group, offer.resource.kind) == (group, kind):
-                return offer.resource
+        for discovered in (await self.all()).values():
+            if (discovered.resource.group, discovered.resource.kind) == (group, kind):
+                return discovered.resource
         return None
 
-    async def _ask(self) -> None:
+    async def _refresh(self) -> None:
         self._is_stale = False  # reset before the request: a CRD may change while it is in flight
         try:
-            offered = await self._client.discover()
+            response = await self._client.discover()
         except (errors.ApiError, asyncio.CancelledError):
             self._is_stale = True
             raise
-        known: dict[Which, Offer] = {}
-        for resource, verbs in offered:
+        resources: dict[GroupResource, DiscoveredResource] = {}
+        for resource, verbs in response:
             if "/" not in resource.plural:
-                which = (resource.group, resource.plural)
-                known.setdefault(which, Offer(resource, frozenset(verbs)))
-        self._known = known
-        self._versions = {(found.api_version, found.kind): found for found, _ in offered}
-        if _DEFINITIONS in known and not self._follows_definitions:
-            self._follows_definitions = True
-            self._cache_of(known[_DEFINITIONS].resource).add_handler(self._changed)
+                key = (resource.group, resource.plural)
+                resources.setdefault(key, DiscoveredResource(resource, frozenset(verbs)))
+        self._resources = resources
+        self._versions = {(found.api_version, found.kind): found for found, _ in response}
+        if _CRDS in resources and not self._is_watching_crds:
+            self._is_watching_crds = True
+            self._informer_for(resources[_CRDS].resource).add_handler(self._on_crd_change)
 
-    def _changed(self, old: Any, new: Any) -> None:
+    def _on_crd_change(self, old: Any, new: Any) -> None:
         self._is_stale = True
         for handler in self._handlers:
             handler()

@@ -14,7 +14,7 @@ from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.workloads import daemonset, daemonset_rollout, history
 from pybernetes.services.controller.core.workloads.daemonset_failures import Failures
-from pybernetes.services.controller.core.workloads.daemonset_nodes import target
+from pybernetes.services.controller.core.workloads.daemonset_nodes import target_node
 from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World, ready_nodes
 
 TAINTS = {"NoSchedule", "NoExecute"}
@@ -45,7 +45,7 @@ def bind_and_run(world: World) -> int:
     """Bind each pod to its target node and run it; remove pods whose node no longer exists."""
     changed = 0
     for pod in world.all(Pod):
-        name = target(pod)
+        name = target_node(pod)
         node = world.get(Node, name or "")
         if not pod.spec.node_name and node is not None:
             world.edit(Pod, pod.metadata.name, {"spec": {"nodeName": name}})
@@ -119,7 +119,7 @@ def final_state(world: World) -> Any:
         for node in world.all(Node)
         if not TAINTS & {taint.effect for taint in node.spec.taints}
     }
-    running = sorted((target(pod), pod.spec.containers[0].image) for pod in world.all(Pod))
+    running = sorted((target_node(pod), pod.spec.containers[0].image) for pod in world.all(Pod))
     status = world.one(DaemonSet, "agent").status
     assert status.number_available == status.desired_number_scheduled == len(wanted)
     assert status.updated_number_scheduled == len(wanted)
@@ -167,7 +167,7 @@ def test_rolling_update_respects_max_surge_and_max_unavailable(
         owner = world.one(DaemonSet, "agent")
         surge = daemonset_rollout.max_surge(owner, nodes)
         active = [pod for pod in world.all(Pod) if pods.is_active(pod)]
-        serving = {target(pod) for pod in active if pods.is_ready(pod)}
+        serving = {target_node(pod) for pod in active if pods.is_ready(pod)}
         missing = 0 if surge else daemonset_rollout.max_unavailable(owner, nodes)
         assert len(serving) >= nodes - missing
         assert len(active) <= nodes + surge

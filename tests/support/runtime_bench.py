@@ -131,7 +131,7 @@ class Bench:
         `more` are fields of its configuration.
         """
         await self._begin(script, more)
-        return await self.events(more.get("name", "main"))
+        return await self.said(more.get("name", "main"))
 
     async def until_it_speaks(self, script: str, **more: Any) -> None:
         """Start a shell's script, and return once it has said something."""
@@ -144,7 +144,7 @@ class Bench:
         lines = self.runtime.logs(self.uid, "main", self._attempts, follow=False)
         return [line.text.decode().rstrip("\n") async for line in lines]
 
-    async def events(self, name: str = "main") -> list[str]:
+    async def said(self, name: str = "main") -> list[str]:
         """Return what the last of the containers that were begun here has said, once it is over."""
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(name)) as lines:
             return [line.text.decode().rstrip("\n") async for line in lines]

@@ -19,7 +19,7 @@ from ..core.actions import Object
 from ..core.garbage import garbage
 from ..core.garbage.garbage import Owner
 from ..core.garbage.graph import Graph, Uid
-from ..discovery import Offer, Which
+from ..discovery import DiscoveredResource, GroupResource
 from .parts import Parts
 
 ABSENT_MAX = 10_000
@@ -51,7 +51,7 @@ class GarbageCollector:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self._graph = Graph()
-        self._followed: dict[Which, Informer[Kind]] = {}
+        self._followed: dict[GroupResource, Informer[Kind]] = {}
         self._woken = asyncio.Event()
         self._is_joining = False
         """New kinds are being found, and put into the graph."""
@@ -123,7 +123,7 @@ class GarbageCollector:
                     await informer.synced.wait()
         self._progress.moved()
 
-    async def _ask_what_there_is(self) -> Mapping[Which, Offer]:
+    async def _ask_what_there_is(self) -> Mapping[GroupResource, DiscoveredResource]:
         rng = random.Random()
         attempt = 0
         while True:

@@ -236,7 +236,7 @@ async def test_a_container_hears_the_signal_that_it_wants(confined: Bench) -> No
     script = "trap 'echo interrupted; exit 0' INT; echo ready; while true; do sleep 0.1; done"
     await confined.until_it_speaks(script, stop_signal="SIGINT")
     await confined.runtime.stop_container(confined.uid, "main", 10)
-    assert await confined.events() == ["ready", "interrupted"]
+    assert await confined.said() == ["ready", "interrupted"]
 
 
 async def test_a_container_cannot_change_the_hosts_device_nodes(confined: Bench) -> None:

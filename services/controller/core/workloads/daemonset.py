@@ -19,7 +19,7 @@ from .. import pods
 from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents
 from ..ownership import claim
 from . import daemonset_rollout, history
-from .daemonset_nodes import Demands, Fit, PodFactory, generation_of, target
+from .daemonset_nodes import Fit, NodeRequirements, PodFactory, generation_of, target_node
 from .daemonset_rollout import Daemons, Step
 
 BURST = 250
@@ -63,10 +63,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     for found in history.in_order(revisions):
         is_same = history.template_of(found) == owner.spec.template
         (same if is_same else old).append(found)
-    hashed = yield from _current_revision(observed, same, history.next_number(old), owned)
-    if hashed is None:
+    revision_hash = yield from _current_revision(observed, same, history.next_number(old), owned)
+    if revision_hash is None:
         return
-    daemons = _by_node(observed, hashed, owned)
+    daemons = _by_node(observed, revision_hash, owned)
     yield from write_status(daemons)
     step = yield from _sync_nodes(observed, daemons)
     if not (step.deleted or step.created):
@@ -88,38 +88,38 @@ def _current_revision(
             count = (owner.status.collision_count or 0) + 1
             yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
             return None
-        yield history.created(owner, number)
+        yield history.create_revision(owner, number)
         return history.hash_of(owner)
     *duplicates, current = same
-    hashed = _hash_of(current)
+    revision_hash = _hash_of(current)
     if current.revision < number:
         yield Patch(current, {"revision": number})
     for duplicate in duplicates:
         for pod in owned:
             if pod.metadata.labels.get(history.POD_HASH) == _hash_of(duplicate):
-                labels = {history.POD_HASH: hashed}
+                labels = {history.POD_HASH: revision_hash}
                 yield Patch(pod, {"metadata": {"labels": labels}}, is_versioned=False)
         yield Delete(duplicate)
-    return hashed
+    return revision_hash
 
 
-def _by_node(observed: Observed, hashed: str, owned: Iterable[Pod]) -> Daemons:
-    demands = Demands(observed.owner)
-    fits = {node.metadata.name: demands.of(node) for node in observed.nodes}
+def _by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod]) -> Daemons:
+    requirements = NodeRequirements(observed.owner)
+    fits = {node.metadata.name: requirements.of(node) for node in observed.nodes}
     by_node: dict[str, list[Pod]] = {}
     for pod in sorted(owned, key=_oldest_first):
         is_gone = pods.is_terminal(pod) and pod.metadata.deletion_timestamp is not None
-        if not is_gone and (name := target(pod)) is not None:
+        if not is_gone and (name := target_node(pod)) is not None:
             by_node.setdefault(name, []).append(pod)
     return Daemons(
-        observed.owner, hashed, generation_of(observed.owner), fits, by_node, observed.now
+        observed.owner, revision_hash, generation_of(observed.owner), fits, by_node, observed.now
     )
 
 
 def write_status(daemons: Daemons) -> Iterator[Action]:
     """Update the DaemonSet's status."""
     owner, status = daemons.owner, daemons.owner.status
-    eligible = {name for name, fit in daemons.fits.items() if fit is Fit.WANTED}
+    eligible = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
     oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in eligible]
     available_times = [
         when
@@ -176,7 +176,7 @@ def _sync_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None,
         terminated = [pod for pod in undeleted if pods.is_terminal(pod)]
         deleted += yield from _replaceable_pods(observed, name, terminated)
         running = [pod for pod in undeleted if not pods.is_terminal(pod)]
-        if fit is Fit.WANTED and not (running if allows_surge and not terminated else on_node):
+        if fit is Fit.ELIGIBLE and not (running if allows_surge and not terminated else on_node):
             created.append(name)
         deleted += _surplus_pods(daemons, running) if allows_surge else running[1:]
     for name, on_node in daemons.pods.items():
@@ -237,7 +237,7 @@ def _step_actions(daemons: Daemons, step: Step) -> Iterator[Action]:
             "FailedCreate",
             "Error creating: {error}",
         )
-        factory = PodFactory(owner, daemons.hashed)
+        factory = PodFactory(owner, daemons.revision_hash)
         nodes = step.created[:BURST]
         yield Batch(tuple(Create(Pod, factory.pod(node), events) for node in nodes))
 

@@ -14,17 +14,17 @@ from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
-from .daemonset_nodes import target
+from .daemonset_nodes import target_node
 
 INITIAL = timedelta(seconds=1)
 MAXIMUM = timedelta(minutes=15)
 
-Subject = tuple[str, int]
+BackoffKey = tuple[str, int]
 """A DaemonSet's uid and generation: a new template resets the backoff."""
 
 
 @dataclass(slots=True)
-class _Node:
+class _NodeBackoff:
     """The backoff state of one node."""
 
     last: datetime
@@ -39,31 +39,31 @@ class Failures:
     """The failed pods of one DaemonSet."""
 
     def __init__(self) -> None:
-        self._subject: Subject = ("", 0)
-        self._nodes: dict[str, _Node] = {}
+        self._key: BackoffKey = ("", 0)
+        self._nodes: dict[str, _NodeBackoff] = {}
 
     def due(self, owner: DaemonSet, failed: Iterable[Pod], now: datetime) -> Mapping[str, datetime]:
         """Return when each failed pod may be replaced, by uid; stable across calls."""
-        subject = (owner.metadata.uid, owner.metadata.generation)
-        if subject != self._subject:
-            self._subject = subject
+        key = (owner.metadata.uid, owner.metadata.generation)
+        if key != self._key:
+            self._key = key
             self._nodes.clear()
         due: dict[str, datetime] = {}
         for pod in failed:
-            due[pod.metadata.uid] = self._due(target(pod) or "", pod.metadata.uid, now)
-        self._forget(due, now)
+            due[pod.metadata.uid] = self._due(target_node(pod) or "", pod.metadata.uid, now)
+        self._prune(due, now)
         return due
 
     def _due(self, name: str, uid: str, now: datetime) -> datetime:
         node = self._nodes.get(name)
         if node is None:
-            node = self._nodes[name] = _Node(now)
+            node = self._nodes[name] = _NodeBackoff(now)
         elif uid not in node.due:
             node.last = max(now, node.last + node.delay)
             node.delay = min(2 * node.delay, MAXIMUM)
         return node.due.setdefault(uid, node.last)
 
-    def _forget(self, due: Mapping[str, datetime], now: datetime) -> None:
+    def _prune(self, due: Mapping[str, datetime], now: datetime) -> None:
         """Drop deleted pods, and nodes without a recent failure."""
         for name, node in [*self._nodes.items()]:
             node.due = {uid: when for uid, when in node.due.items() if uid in due}

@@ -22,8 +22,8 @@ POD_GENERATION = "pod-template-generation"
 """Pod label: the template generation that the pod was created from."""
 
 _NAME = "metadata.name"
-_NODE_IS_ILL = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
-_NODE_IS_BUSY = (
+_NO_EXECUTE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+_NO_SCHEDULE_TAINTS = (
     "node.kubernetes.io/disk-pressure",
     "node.kubernetes.io/memory-pressure",
     "node.kubernetes.io/pid-pressure",
@@ -35,15 +35,15 @@ _NO_NETWORK = "node.kubernetes.io/network-unavailable"
 class Fit(Enum):
     """Whether a node should run a DaemonSet's pod."""
 
-    WANTED = auto()
+    ELIGIBLE = auto()
     """The node should run a pod."""
-    SPARED = auto()
+    KEEP_EXISTING = auto()
     """No pod is created, but an existing pod keeps running."""
     EXCLUDED = auto()
     """The node must not run a pod."""
 
 
-class Demands:
+class NodeRequirements:
     """A DaemonSet's node requirements: nodeName, nodeSelector, node affinity and tolerations."""
 
     def __init__(self, owner: DaemonSet) -> None:
@@ -63,31 +63,33 @@ class Demands:
         ):
             return Fit.EXCLUDED
         if not node.spec.taints:
-            return Fit.WANTED
-        bad = {t.effect for t in node.spec.taints if not tolerates(self._tolerations, t)}
-        if "NoExecute" in bad:
+            return Fit.ELIGIBLE
+        untolerated = {t.effect for t in node.spec.taints if not tolerates(self._tolerations, t)}
+        if "NoExecute" in untolerated:
             return Fit.EXCLUDED
-        return Fit.SPARED if "NoSchedule" in bad else Fit.WANTED
+        return Fit.KEEP_EXISTING if "NoSchedule" in untolerated else Fit.ELIGIBLE
 
 
 def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
     """Return the template's tolerations, and those that every pod of a DaemonSet has."""
-    added = [(key, "NoExecute") for key in _NODE_IS_ILL]
-    added += [(key, "NoSchedule") for key in _NODE_IS_BUSY]
+    added = [(key, "NoExecute") for key in _NO_EXECUTE_TAINTS]
+    added += [(key, "NoSchedule") for key in _NO_SCHEDULE_TAINTS]
     if spec.host_network:
         added.append((_NO_NETWORK, "NoSchedule"))
-    fresh = [Toleration(key=key, operator="Exists", effect=effect) for key, effect in added]
-    kept = [found for found in spec.tolerations if not any(_is_same(found, t) for t in fresh)]
-    return (*kept, *fresh)
+    defaults = [Toleration(key=key, operator="Exists", effect=effect) for key, effect in added]
+    from_template = [
+        found for found in spec.tolerations if not any(_is_same(found, t) for t in defaults)
+    ]
+    return (*from_template, *defaults)
 
 
 class PodFactory:
     """Builds the pods of one template."""
 
-    def __init__(self, owner: DaemonSet, hashed: str) -> None:
-        """`hashed` is the controller-revision-hash of the pods."""
+    def __init__(self, owner: DaemonSet, revision_hash: str) -> None:
+        """`revision_hash` is the controller-revision-hash of the pods."""
         template = owner.spec.template
-        labels = {**template.metadata.labels, POD_HASH: hashed}
+        labels = {**template.metadata.labels, POD_HASH: revision_hash}
         if (generation := generation_of(owner)) is not None:
             labels[POD_GENERATION] = generation
         meta: Json = {
@@ -105,10 +107,10 @@ class PodFactory:
     def pod(self, node: str) -> Json:
         """Return a pod that is pinned to this node by node affinity."""
         affinity: Json = self._spec.get("affinity") or {}
-        to_nodes: Json = affinity.get("nodeAffinity") or {}
-        only = {"matchFields": [{"key": _NAME, "operator": "In", "values": [node]}]}
-        required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [only]}}
-        affinity = {**affinity, "nodeAffinity": {**to_nodes, **required}}
+        node_affinity: Json = affinity.get("nodeAffinity") or {}
+        term = {"matchFields": [{"key": _NAME, "operator": "In", "values": [node]}]}
+        required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
+        affinity = {**affinity, "nodeAffinity": {**node_affinity, **required}}
         return {"metadata": self._meta, "spec": {**self._spec, "affinity": affinity}}
 
 
@@ -118,7 +120,7 @@ def generation_of(owner: DaemonSet) -> str | None:
     return str(int(text)) if text.removeprefix("-").isdecimal() else None
 
 
-def target(pod: Pod) -> str | None:
+def target_node(pod: Pod) -> str | None:
     """Return the node that a pod is bound or pinned to; None if there is none."""
     if pod.spec.node_name:
         return pod.spec.node_name
@@ -130,8 +132,8 @@ def target(pod: Pod) -> str | None:
 
 
 def _required(spec: PodSpec) -> tuple[NodeSelectorTerm, ...] | None:
-    to_nodes = spec.affinity and spec.affinity.node_affinity
-    required = to_nodes and to_nodes.required_during_scheduling_ignored_during_execution
+    node_affinity = spec.affinity and spec.affinity.node_affinity
+    required = node_affinity and node_affinity.required_during_scheduling_ignored_during_execution
     return required.node_selector_terms if required else None
 
 

@@ -24,7 +24,7 @@ class Daemons:
     """The pods of a DaemonSet, by node."""
 
     owner: DaemonSet
-    hashed: str
+    revision_hash: str
     """The hash of the current ControllerRevision."""
     generation: str | None
     """The current template generation, if there is one."""
@@ -35,14 +35,14 @@ class Daemons:
     now: datetime
 
     @property
-    def wanted(self) -> int:
+    def desired(self) -> int:
         """The number of nodes that should run a pod."""
-        return sum(fit is Fit.WANTED for fit in self.fits.values())
+        return sum(fit is Fit.ELIGIBLE for fit in self.fits.values())
 
     def is_current(self, pod: Pod) -> bool:
         """Whether a pod was created from the current template."""
         labels = pod.metadata.labels
-        return labels.get(POD_HASH) == self.hashed or (
+        return labels.get(POD_HASH) == self.revision_hash or (
             self.generation is not None and labels.get(POD_GENERATION) == self.generation
         )
 
@@ -61,20 +61,22 @@ class Step:
     """The nodes that get a pod."""
 
 
-def max_surge(owner: DaemonSet, wanted: int) -> int:
+def max_surge(owner: DaemonSet, desired: int) -> int:
     """Resolve maxSurge to a number of nodes."""
     rolling = owner.spec.update_strategy.rolling_update
     if not is_rolling(owner) or rolling is None or rolling.max_surge is None:
         return 0
-    return intstr.scaled(rolling.max_surge, wanted, round_up=True)
+    return intstr.scaled(rolling.max_surge, desired, round_up=True)
 
 
-def max_unavailable(owner: DaemonSet, wanted: int) -> int:
+def max_unavailable(owner: DaemonSet, desired: int) -> int:
     """Resolve maxUnavailable to a number of nodes; 1 if it and maxSurge are both 0."""
     rolling = owner.spec.update_strategy.rolling_update
-    given = 1 if rolling is None or rolling.max_unavailable is None else rolling.max_unavailable
-    allowed = intstr.scaled(given, wanted, round_up=True)
-    return allowed or int(max_surge(owner, wanted) == 0)
+    configured = (
+        1 if rolling is None or rolling.max_unavailable is None else rolling.max_unavailable
+    )
+    allowed = intstr.scaled(configured, desired, round_up=True)
+    return allowed or int(max_surge(owner, desired) == 0)
 
 
 def is_rolling(owner: DaemonSet) -> bool:
@@ -86,31 +88,31 @@ def next_step(daemons: Daemons) -> Step:
     """Return the next step of the rolling update, within the strategy's limits."""
     if not is_rolling(daemons.owner):
         return Step()
-    surge = max_surge(daemons.owner, daemons.wanted)
-    return _surge(daemons, surge) if surge else _make_room(daemons)
+    surge = max_surge(daemons.owner, daemons.desired)
+    return _surge(daemons, surge) if surge else _delete_old(daemons)
 
 
-def _make_room(daemons: Daemons) -> Step:
+def _delete_old(daemons: Daemons) -> Step:
     """Delete all unavailable old pods, and available ones up to maxUnavailable."""
-    missing = 0
-    broken, working = [], []
+    unavailable = 0
+    unavailable_old, available_old = [], []
     for _, new, old in _by_node(daemons):
         if len(old) == 1 and not new:
             if daemons.is_available(old[0]):
-                working.append(old[0])
+                available_old.append(old[0])
                 continue
-            broken.append(old[0])
+            unavailable_old.append(old[0])
         elif len(new) == 1 and not old and daemons.is_available(new[0]):
             continue
-        missing += 1
-    spare = max_unavailable(daemons.owner, daemons.wanted) - missing
-    return Step(deleted=[*broken, *working[: max(0, spare)]])
+        unavailable += 1
+    spare = max_unavailable(daemons.owner, daemons.desired) - unavailable
+    return Step(deleted=[*unavailable_old, *available_old[: max(0, spare)]])
 
 
 def _surge(daemons: Daemons, surge: int) -> Step:
     """Create new pods beside old ones, and delete old ones whose successor is available."""
     available = 0
-    deleted, leaving = [], []
+    deleted, misscheduled = [], []
     created, candidates = [], []
     for name, new, old in _by_node(daemons):
         if len(new) > 1 or len(old) > 1:
@@ -119,23 +121,23 @@ def _surge(daemons: Daemons, surge: int) -> Step:
         available += any(map(daemons.is_available, old or new))
         if not old:
             continue
-        is_wanted = daemons.fits.get(name) is Fit.WANTED
+        is_eligible = daemons.fits.get(name) is Fit.ELIGIBLE
         if new:
             if daemons.is_available(new[0]):
                 deleted.append(old[0])
             else:
                 surge -= 1
         elif daemons.is_available(old[0]):
-            if is_wanted:
+            if is_eligible:
                 candidates.append(name)
             else:
-                leaving.append(old[0])
-        elif is_wanted:
+                misscheduled.append(old[0])
+        elif is_eligible:
             created.append(name)
         else:
             deleted.append(old[0])
-    spare = max(0, available - daemons.wanted)
-    return Step([*deleted, *leaving[:spare]], [*created, *candidates[: max(0, surge)]])
+    spare = max(0, available - daemons.desired)
+    return Step([*deleted, *misscheduled[:spare]], [*created, *candidates[: max(0, surge)]])
 
 
 def _by_node(daemons: Daemons) -> Iterator[tuple[str, list[Pod], list[Pod]]]:
@@ -143,8 +145,8 @@ def _by_node(daemons: Daemons) -> Iterator[tuple[str, list[Pod], list[Pod]]]:
 
     Pods that are being deleted are left out.
     """
-    lacking = (name for name, fit in daemons.fits.items() if fit is Fit.WANTED)
-    for name in dict.fromkeys((*daemons.pods, *lacking)):
+    eligible = (name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE)
+    for name in dict.fromkeys((*daemons.pods, *eligible)):
         new: list[Pod] = []
         old: list[Pod] = []
         for pod in daemons.pods.get(name, ()):

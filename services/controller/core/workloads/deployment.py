@@ -55,51 +55,51 @@ class Sets:
         return self.old if self.new is None else (*self.old, self.new)
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Take one rollout step, and update the status."""
-    deployment = seen.owner
+    deployment = observed.owner
     if _selects_everything(deployment.spec.selector):
         return
-    mine = yield from claim(deployment, deployment.spec.selector, seen.sets)
-    sets = tell_apart(deployment, mine)
-    news: progress.ProgressUpdate | None = None
+    owned = yield from claim(deployment, deployment.spec.selector, observed.sets)
+    sets = split_sets(deployment, owned)
+    update: progress.ProgressUpdate | None = None
     if deployment.metadata.deletion_timestamp is not None:
-        yield from _conclude(seen, sets, None)
+        yield from _write_status(observed, sets, None)
         return
-    if (yield from _refresh_new(deployment, sets)):
+    if (yield from _sync_new(deployment, sets)):
         return  # the write triggers another reconcile with the updated ReplicaSet
     if deployment.spec.paused or _is_resized(deployment, sets):
         yield from _resize(deployment, sets)
         if deployment.spec.paused:
-            yield from forget_old(deployment, sets.old)
-    elif sets.new is None and _may_start(seen, sets):
-        if seen.occupant is not None:
-            yield progress.collided(deployment)
+            yield from truncate_history(deployment, sets.old)
+    elif sets.new is None and _may_create_new(observed, sets):
+        if observed.occupant is not None:
+            yield progress.collision_patch(deployment)
             return
-        sets, news = yield from _start(deployment, sets)
-        yield from _roll(seen, sets)
+        sets, update = yield from _create_new(deployment, sets)
+        yield from _roll(observed, sets)
     else:
-        if sets.new is not None and _is_news(deployment, sets.new):
-            news = progress.found(sets.new)
-        yield from _roll(seen, sets)
-    yield from _conclude(seen, sets, news)
+        if sets.new is not None and _needs_progress_update(deployment, sets.new):
+            update = progress.found(sets.new)
+        yield from _roll(observed, sets)
+    yield from _write_status(observed, sets, update)
 
 
 def new_name(deployment: Deployment) -> str:
     """Return the name of the ReplicaSet that a new template gets."""
-    hashed = template_hash(deployment.spec.template, deployment.status.collision_count)
-    return f"{deployment.metadata.name}-{hashed}"
+    pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
+    return f"{deployment.metadata.name}-{pod_hash}"
 
 
-def tell_apart(deployment: Deployment, mine: Sequence[ReplicaSet]) -> Sets:
+def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
     """Split the ReplicaSets; if several have the current template, the oldest is the new one."""
     template = deployment.spec.template
-    ordered = sorted(mine, key=rollout.by_creation)
+    ordered = sorted(owned, key=rollout.by_creation)
     new = next((rs for rs in ordered if equal_ignoring_hash(rs.spec.template, template)), None)
     return Sets(new, tuple(rs for rs in ordered if rs is not new))
 
 
-def forget_old(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Action]:
+def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Action]:
     """Delete the oldest empty ReplicaSets beyond revisionHistoryLimit."""
     limit = deployment.spec.revision_history_limit
     if limit is None or limit == UNLIMITED:
@@ -112,18 +112,18 @@ def forget_old(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Ac
             yield Delete(rs, is_versioned=True)
 
 
-def _start(
+def _create_new(
     deployment: Deployment, sets: Sets
 ) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
     """Create the ReplicaSet for the current template."""
-    hashed = template_hash(deployment.spec.template, deployment.status.collision_count)
-    name = f"{deployment.metadata.name}-{hashed}"
+    pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
+    name = f"{deployment.metadata.name}-{pod_hash}"
     template = deployment.spec.template
-    labels = with_hash_label(template.metadata.labels, hashed)
+    labels = with_hash_label(template.metadata.labels, pod_hash)
     selector = deployment.spec.selector or LabelSelector()
     size = rollout.new_size(deployment, sets.all, 0)
     annotations = revisions.annotations(deployment, None, sets.old)
-    made = ReplicaSet(
+    new_set = ReplicaSet(
         metadata=ObjectMeta(
             name=name,
             namespace=deployment.metadata.namespace,
@@ -134,7 +134,7 @@ def _start(
             replicas=size,
             min_ready_seconds=deployment.spec.min_ready_seconds,
             selector=msgspec.structs.replace(
-                selector, match_labels=with_hash_label(selector.match_labels, hashed)
+                selector, match_labels=with_hash_label(selector.match_labels, pod_hash)
             ),
             template=PodTemplateSpec(
                 metadata=msgspec.structs.replace(template.metadata, labels=labels),
@@ -142,14 +142,14 @@ def _start(
             ),
         ),
     )
-    tree = tree_of(made)
+    tree = tree_of(new_set)
     tree["metadata"]["ownerReferences"] = [controller_reference(deployment)]
-    said = _scaled(deployment, "up", "{name}", 0, size) if size else None
-    yield Create(ReplicaSet, tree, said)
-    return Sets(made, sets.old), progress.created(name)
+    events = _scaling_events(deployment, "up", "{name}", 0, size) if size else None
+    yield Create(ReplicaSet, tree, events)
+    return Sets(new_set, sets.old), progress.created(name)
 
 
-def _refresh_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
+def _sync_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
     """Sync the new ReplicaSet's annotations and minReadySeconds; return whether it changed."""
     new = sets.new
     if new is None:
@@ -174,8 +174,8 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
     if len(active) > 1 and not rollout.is_rolling(deployment):
         return False
-    noted = (rollout.annotation(rs, rollout.DESIRED) for rs in active)
-    return any(size is not None and size != desired for size in noted)
+    annotated = (rollout.annotation(rs, rollout.DESIRED) for rs in active)
+    return any(size is not None and size != desired for size in annotated)
 
 
 def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
@@ -196,16 +196,16 @@ def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
             yield from _set_size(deployment, rs, sizes[rs.metadata.name])
 
 
-def _may_start(seen: Observed, sets: Sets) -> bool:
+def _may_create_new(observed: Observed, sets: Sets) -> bool:
     """Whether the new ReplicaSet may be created: with Recreate, only once no old pod is left."""
-    return rollout.is_rolling(seen.owner) or (
-        rollout.total(sets.old) == 0 and not _old_pods_run(seen, sets)
+    return rollout.is_rolling(observed.owner) or (
+        rollout.total(sets.old) == 0 and not _has_old_pods(observed, sets)
     )
 
 
-def _roll(seen: Observed, sets: Sets) -> Iterator[Action]:
+def _roll(observed: Observed, sets: Sets) -> Iterator[Action]:
     """Scale the new ReplicaSet up, then the old ones down."""
-    deployment = seen.owner
+    deployment = observed.owner
     if rollout.is_rolling(deployment):
         if sets.new is None:
             return
@@ -221,26 +221,26 @@ def _roll(seen: Observed, sets: Sets) -> Iterator[Action]:
         if shrunk:
             return
     else:
-        full = [rs for rs in sets.old if rollout.replicas(rs) > 0]
-        for rs in full:
+        active = [rs for rs in sets.old if rollout.replicas(rs) > 0]
+        for rs in active:
             yield from _set_size(deployment, rs, 0)
-        if full or sets.new is None or _old_pods_run(seen, sets):
+        if active or sets.new is None or _has_old_pods(observed, sets):
             return
         if rollout.replicas(sets.new) != rollout.replicas(deployment):
             yield from _set_size(deployment, sets.new, rollout.replicas(deployment))
             return
     if progress.is_complete(deployment, deployment.status):
-        yield from forget_old(deployment, sets.old)
+        yield from truncate_history(deployment, sets.old)
 
 
-def _old_pods_run(seen: Observed, sets: Sets) -> bool:
+def _has_old_pods(observed: Observed, sets: Sets) -> bool:
     if any(rs.status.replicas > 0 for rs in sets.old):
         return True
     new_uid = sets.new.metadata.uid if sets.new else ""
     return any(
         not pods.is_terminal(pod)
         and all(ref.uid != new_uid for ref in pod.metadata.owner_references)
-        for pod in seen.pods
+        for pod in observed.pods
     )
 
 
@@ -251,19 +251,21 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
     if before == size and sizes.items() <= rs.metadata.annotations.items():
         return
     patch: Json = {"metadata": {"annotations": sizes}, "spec": {"replicas": size}}
-    said = None
+    events = None
     if before != size:
-        way = "up" if size > before else "down"
-        said = _scaled(deployment, way, rs.metadata.name, before, size)
-    yield Patch(rs, patch, events=said)
+        direction = "up" if size > before else "down"
+        events = _scaling_events(deployment, direction, rs.metadata.name, before, size)
+    yield Patch(rs, patch, events=events)
 
 
-def _conclude(seen: Observed, sets: Sets, news: progress.ProgressUpdate | None) -> Iterator[Action]:
+def _write_status(
+    observed: Observed, sets: Sets, update: progress.ProgressUpdate | None
+) -> Iterator[Action]:
     """Update the Deployment's status and revision; requeue for the progress deadline."""
-    deployment = seen.owner
-    status = progress.status(deployment, sets.all, sets.new, news, seen.now)
+    deployment = observed.owner
+    status = progress.status(deployment, sets.all, sets.new, update, observed.now)
     if status != deployment.status:
-        yield progress.written(deployment, status)
+        yield progress.status_patch(deployment, status)
     elif (when := progress.deadline(deployment)) is not None:
         yield RecheckAt(when)
     # Write this last: until then, `_needs_progress_update` makes a retry update the status again.
@@ -273,13 +275,15 @@ def _conclude(seen: Observed, sets: Sets, news: progress.ProgressUpdate | None) 
         yield Patch(deployment, tree, "status", is_versioned=False)  # does not bump the generation
 
 
-def _is_news(deployment: Deployment, new: ReplicaSet) -> bool:
+def _needs_progress_update(deployment: Deployment, new: ReplicaSet) -> bool:
     """Whether the Progressing condition may not mention the new ReplicaSet yet.
 
     Differs: after a crash, or a rollback to an existing ReplicaSet, Kubernetes keeps reporting the
     previous one as available, and its progress deadline never expires.
     """
-    return not progress.is_said(deployment) or _has_other_revision(deployment, new)
+    return not progress.has_progressing_condition(deployment) or _has_other_revision(
+        deployment, new
+    )
 
 
 def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:
@@ -287,8 +291,10 @@ def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:
     return bool(revision) and revision != deployment.metadata.annotations.get(revisions.REVISION)
 
 
-def _scaled(deployment: Deployment, way: str, name: str, before: int, size: int) -> WriteEvents:
-    text = f"Scaled {way} replica set {name} from {before} to {size}"
+def _scaling_events(
+    deployment: Deployment, direction: str, name: str, before: int, size: int
+) -> WriteEvents:
+    text = f"Scaled {direction} replica set {name} from {before} to {size}"
     return WriteEvents(deployment, "ScalingReplicaSet", text)
 
 

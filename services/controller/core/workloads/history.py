@@ -25,7 +25,7 @@ HASH = "controller.kubernetes.io/hash"
 POD_HASH = "controller-revision-hash"
 """Pod label: the revision that the pod was created from. Also on a DaemonSet's revisions."""
 
-_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 def in_order(revisions: Iterable[ControllerRevision]) -> list[ControllerRevision]:
@@ -61,9 +61,9 @@ def hash_of(owner: StatefulSet | DaemonSet) -> str:
     return template_hash(owner.spec.template, owner.status.collision_count)
 
 
-def created(owner: StatefulSet | DaemonSet, number: int) -> Create:
+def create_revision(owner: StatefulSet | DaemonSet, number: int) -> Create:
     """Return the action that creates a ControllerRevision for the owner's template."""
-    template = _in_order({**tree_of(owner.spec.template), "$patch": "replace"})
+    template = _sort_keys({**tree_of(owner.spec.template), "$patch": "replace"})
     label = POD_HASH if isinstance(owner, DaemonSet) else HASH
     labels = {**owner.spec.template.metadata.labels, label: hash_of(owner)}
     metadata: Json = {
@@ -85,17 +85,17 @@ def surplus(
     return past[: len(past) - limit] if limit is not None and len(past) > limit else ()
 
 
-def _in_order(value: Any) -> Any:
+def _sort_keys(value: Any) -> Any:
     """Sort all keys recursively: kubectl compares templates byte by byte."""
     match value:
         case dict():
-            return {key: _in_order(value[key]) for key in sorted(value)}
+            return {key: _sort_keys(value[key]) for key in sorted(value)}
         case list():
-            return [_in_order(item) for item in value]
+            return [_sort_keys(item) for item in value]
         case _:
             return value
 
 
 def _age(revision: ControllerRevision) -> tuple[int, datetime, str]:
     meta = revision.metadata
-    return (revision.revision, meta.creation_timestamp or _BEFORE_ALL, meta.name)
+    return (revision.revision, meta.creation_timestamp or _MIN_TIME, meta.name)

@@ -50,46 +50,50 @@ def found(new: ReplicaSet) -> ProgressUpdate:
     return ProgressUpdate("FoundNewReplicaSet", f'Found new replica set "{new.metadata.name}"')
 
 
-def is_said(deployment: Deployment) -> bool:
+def has_progressing_condition(deployment: Deployment) -> bool:
     """Whether the Deployment has a Progressing condition."""
     return _find(deployment.status.conditions, "Progressing") is not None
 
 
 def status(
     deployment: Deployment,
-    everyone: Sequence[ReplicaSet],
+    all_sets: Sequence[ReplicaSet],
     new: ReplicaSet | None,
-    news: ProgressUpdate | None,
+    update: ProgressUpdate | None,
     now: datetime,
 ) -> DeploymentStatus:
     """Compute the Deployment's status."""
-    counted = _counted(deployment, everyone, new)
+    new_status = _with_counts(deployment, all_sets, new)
     moment = now.replace(microsecond=0)
-    conditions = counted.conditions
-    if news is not None:
-        conditions = _put(conditions, "Progressing", news, moment)
-    conditions = _put(conditions, "Available", _availability(deployment, counted), moment)
+    conditions = new_status.conditions
+    if update is not None:
+        conditions = _set_condition(conditions, "Progressing", update, moment)
+    conditions = _set_condition(
+        conditions, "Available", _availability(deployment, new_status), moment
+    )
     if not deployment.spec.paused:
-        conditions = _repeat_failure(conditions, (new, *everyone) if new else everyone)
+        conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
     if not _has_deadline(deployment):
-        kept = tuple(found for found in conditions if found.type != "Progressing")
-        return msgspec.structs.replace(counted, conditions=kept)
-    counted = msgspec.structs.replace(counted, conditions=conditions)
-    if deployment.spec.paused or _was_paused(counted.conditions):
-        conditions = _put(conditions, "Progressing", _pausing(deployment, conditions), moment)
+        remaining = tuple(found for found in conditions if found.type != "Progressing")
+        return msgspec.structs.replace(new_status, conditions=remaining)
+    new_status = msgspec.structs.replace(new_status, conditions=conditions)
+    if deployment.spec.paused or _was_paused(new_status.conditions):
+        conditions = _set_condition(
+            conditions, "Progressing", _pause_update(deployment, conditions), moment
+        )
         if deployment.spec.paused:
-            return msgspec.structs.replace(counted, conditions=conditions)
-    conditions = _progress(deployment, counted, conditions, new, moment)
-    return msgspec.structs.replace(counted, conditions=conditions)
+            return msgspec.structs.replace(new_status, conditions=conditions)
+    conditions = _progress(deployment, new_status, conditions, new, moment)
+    return msgspec.structs.replace(new_status, conditions=conditions)
 
 
-def written(deployment: Deployment, status: DeploymentStatus) -> Patch:
+def status_patch(deployment: Deployment, status: DeploymentStatus) -> Patch:
     return Patch(
         deployment, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
     )
 
 
-def collided(deployment: Deployment) -> Patch:
+def collision_patch(deployment: Deployment) -> Patch:
     """Return the patch that increments collisionCount, so that the next name differs."""
     count = (deployment.status.collision_count or 0) + 1
     return Patch(deployment, {"status": {"collisionCount": count}}, subresource="status")
@@ -122,27 +126,27 @@ def deadline(deployment: Deployment) -> datetime | None:
     return progressing.last_update_time + limit + RECHECK_AFTER
 
 
-def _counted(
-    deployment: Deployment, everyone: Sequence[ReplicaSet], new: ReplicaSet | None
+def _with_counts(
+    deployment: Deployment, all_sets: Sequence[ReplicaSet], new: ReplicaSet | None
 ) -> DeploymentStatus:
-    available = rollout.available(everyone)
+    available = rollout.available(all_sets)
     return msgspec.structs.replace(
         deployment.status,
         observed_generation=deployment.metadata.generation,
-        replicas=sum(rs.status.replicas for rs in everyone),
+        replicas=sum(rs.status.replicas for rs in all_sets),
         updated_replicas=new.status.replicas if new else 0,
-        ready_replicas=sum(rs.status.ready_replicas for rs in everyone),
+        ready_replicas=sum(rs.status.ready_replicas for rs in all_sets),
         available_replicas=available,
-        unavailable_replicas=max(0, rollout.total(everyone) - available),
-        terminating_replicas=_terminating(everyone),
+        unavailable_replicas=max(0, rollout.total(all_sets) - available),
+        terminating_replicas=_terminating(all_sets),
     )
 
 
-def _terminating(everyone: Sequence[ReplicaSet]) -> int | None:
+def _terminating(all_sets: Sequence[ReplicaSet]) -> int | None:
     """Return the number of terminating pods; None if a ReplicaSet does not report it."""
-    counts = [rs.status.terminating_replicas for rs in everyone if rs.status.observed_generation]
-    known = [count for count in counts if count is not None]
-    return sum(known) if len(known) == len(counts) else None
+    counts = [rs.status.terminating_replicas for rs in all_sets if rs.status.observed_generation]
+    reported = [count for count in counts if count is not None]
+    return sum(reported) if len(reported) == len(counts) else None
 
 
 def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressUpdate:
@@ -154,13 +158,13 @@ def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressU
     )
 
 
-def _repeat_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) -> Conditions:
+def _copy_replica_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) -> Conditions:
     """Copy the ReplicaFailure condition from the first ReplicaSet that has one."""
-    said = [found for rs in sets for found in rs.status.conditions if found.type == FAILURE]
-    if not said:
+    failures = [found for rs in sets for found in rs.status.conditions if found.type == FAILURE]
+    if not failures:
         return tuple(found for found in conditions if found.type != FAILURE)
-    news = ProgressUpdate(said[0].reason, said[0].message, said[0].status)
-    return _put(conditions, FAILURE, news, said[0].last_transition_time)
+    update = ProgressUpdate(failures[0].reason, failures[0].message, failures[0].status)
+    return _set_condition(conditions, FAILURE, update, failures[0].last_transition_time)
 
 
 def _progress(
@@ -178,24 +182,24 @@ def _progress(
         and current.reason == "NewReplicaSetAvailable"
     ):
         return conditions
-    what = (
+    subject = (
         f'ReplicaSet "{new.metadata.name}"' if new else (f'Deployment "{deployment.metadata.name}"')
     )
     if is_complete(deployment, status):
-        news = ProgressUpdate("NewReplicaSetAvailable", f"{what} has successfully progressed.")
-        return _put(conditions, "Progressing", news, now)
-    if _moved(deployment.status, status):
-        news = ProgressUpdate("ReplicaSetUpdated", f"{what} is progressing.")
-        return _put(conditions, "Progressing", news, now, is_update=True)
+        update = ProgressUpdate("NewReplicaSetAvailable", f"{subject} has successfully progressed.")
+        return _set_condition(conditions, "Progressing", update, now)
+    if _has_progressed(deployment.status, status):
+        update = ProgressUpdate("ReplicaSetUpdated", f"{subject} is progressing.")
+        return _set_condition(conditions, "Progressing", update, now, is_update=True)
     if _timed_out(deployment, current, now):
-        news = ProgressUpdate(
-            "ProgressDeadlineExceeded", f"{what} has timed out progressing.", "False"
+        update = ProgressUpdate(
+            "ProgressDeadlineExceeded", f"{subject} has timed out progressing.", "False"
         )
-        return _put(conditions, "Progressing", news, now)
+        return _set_condition(conditions, "Progressing", update, now)
     return conditions
 
 
-def _moved(before: DeploymentStatus, after: DeploymentStatus) -> bool:
+def _has_progressed(before: DeploymentStatus, after: DeploymentStatus) -> bool:
     return (
         after.updated_replicas > before.updated_replicas
         or after.replicas - after.updated_replicas < before.replicas - before.updated_replicas
@@ -218,7 +222,7 @@ def _was_paused(conditions: Conditions) -> bool:
     return progressing is not None and progressing.reason == "DeploymentPaused"
 
 
-def _pausing(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
+def _pause_update(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
     """Return the paused or resumed update; ProgressDeadlineExceeded is kept."""
     current = _find(conditions, "Progressing")
     if current is not None and current.reason == "ProgressDeadlineExceeded":
@@ -228,29 +232,29 @@ def _pausing(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
     return ProgressUpdate("DeploymentResumed", "Deployment is resumed", "Unknown")
 
 
-def _put(
+def _set_condition(
     conditions: Conditions,
     type_: str,
-    news: ProgressUpdate,
+    update: ProgressUpdate,
     now: datetime | None,
     *,
     is_update: bool = False,
 ) -> Conditions:
     """Set a condition. One with the same status and reason is kept, unless `is_update`."""
     old = _find(conditions, type_)
-    same_status = old is not None and old.status == news.status
-    if old is not None and same_status and old.reason == news.reason and not is_update:
+    same_status = old is not None and old.status == update.status
+    if old is not None and same_status and old.reason == update.reason and not is_update:
         return conditions
     since = old.last_transition_time if old is not None and same_status else now
-    made = DeploymentCondition(
+    condition = DeploymentCondition(
         type=type_,
-        status=news.status,
+        status=update.status,
         last_update_time=now,
         last_transition_time=since,
-        reason=news.reason,
-        message=news.message,
+        reason=update.reason,
+        message=update.message,
     )
-    return (*(found for found in conditions if found.type != type_), made)
+    return (*(found for found in conditions if found.type != type_), condition)
 
 
 def _find(conditions: Conditions, type_: str) -> DeploymentCondition | None:

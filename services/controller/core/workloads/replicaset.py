@@ -60,33 +60,33 @@ class Observed:
     """The API server's error for the previous reconcile's writes; empty if there was none."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Claim pods, update the status, then create or delete pods.
 
     The status comes first, because a rejected create or delete aborts the reconcile.
     """
-    owner = seen.owner
-    claimed = yield from claim(owner, selector_of(owner), seen.pods)
+    owner = observed.owner
+    claimed = yield from claim(owner, selector_of(owner), observed.pods)
     active = [pod for pod in claimed if pods.is_active(pod)]
-    yield from report(seen, active, sum(map(_is_going, claimed)))
+    yield from write_status(observed, active, sum(map(_is_terminating, claimed)))
     if owner.metadata.deletion_timestamp is None:
-        yield from scale(owner, active, seen.related)
+        yield from scale(owner, active, observed.related)
 
 
 def scale(owner: Owner, active: list[Pod], related: tuple[Pod, ...]) -> Iterator[Action]:
     """Create the missing pods, or delete the surplus by deletion rank."""
-    missing = wanted(owner) - len(active)
+    missing = desired_replicas(owner) - len(active)
     if missing > 0:
-        create = Create(Pod, new_pod(owner), _created(owner))
+        create = Create(Pod, new_pod(owner), _create_events(owner))
         yield Batch((create,) * min(missing, BURST_REPLICAS))
     elif missing < 0:
-        standing = pods.neighbours(related or tuple(active))
-        ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, standing))
+        pods_per_node = pods.neighbours(related or tuple(active))
+        ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, pods_per_node))
         surplus = ranked[: min(-missing, BURST_REPLICAS)]
-        yield Batch(tuple(Delete(pod, events=_deleted(owner)) for pod in surplus))
+        yield Batch(tuple(Delete(pod, events=_delete_events(owner)) for pod in surplus))
 
 
-def wanted(owner: Owner) -> int:
+def desired_replicas(owner: Owner) -> int:
     """Return spec.replicas, which defaults to 1."""
     return 1 if owner.spec.replicas is None else owner.spec.replicas
 
@@ -114,73 +114,75 @@ def new_pod(owner: Owner) -> Json:
     }
 
 
-def report(seen: Observed, active: Sequence[Pod], terminating: int) -> Iterator[Action]:
+def write_status(observed: Observed, active: Sequence[Pod], terminating: int) -> Iterator[Action]:
     """Update the status; requeue for when the next pod becomes available."""
-    owner = seen.owner
+    owner = observed.owner
     template = owner.spec.template or PodTemplateSpec()
-    settled = [
+    available_times = [
         when
         for pod in active
         if (when := pods.available_at(pod, owner.spec.min_ready_seconds)) is not None
     ]
-    counted: ReplicaSetStatus | ReplicationControllerStatus = msgspec.structs.replace(
+    status: ReplicaSetStatus | ReplicationControllerStatus = msgspec.structs.replace(
         owner.status,
         replicas=len(active),
         fully_labeled_replicas=sum(
             template.metadata.labels.items() <= pod.metadata.labels.items() for pod in active
         ),
-        ready_replicas=len(settled),
-        available_replicas=sum(when <= seen.now for when in settled),
+        ready_replicas=len(available_times),
+        available_replicas=sum(when <= observed.now for when in available_times),
         observed_generation=owner.metadata.generation,
-        conditions=_conditions(seen, wanted(owner) - len(active)),
+        conditions=_conditions(observed, desired_replicas(owner) - len(active)),
     )
-    if isinstance(counted, ReplicaSetStatus):
-        counted = msgspec.structs.replace(counted, terminating_replicas=terminating)
-    if counted != owner.status:
-        yield Patch(owner, {"status": _tree(counted)}, subresource="status", is_versioned=False)
-    if pending := [when for when in settled if when > seen.now]:
+    if isinstance(status, ReplicaSetStatus):
+        status = msgspec.structs.replace(status, terminating_replicas=terminating)
+    if status != owner.status:
+        yield Patch(
+            owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
+        )
+    if pending := [when for when in available_times if when > observed.now]:
         yield RecheckAt(min(pending))
 
 
 def _conditions(
-    seen: Observed, missing: int
+    observed: Observed, missing: int
 ) -> tuple[ReplicaSetCondition | ReplicationControllerCondition, ...]:
     """Return the conditions, with ReplicaFailure while pod writes are rejected.
 
     The first message is kept, because each error names a different pod.
     """
-    held = seen.owner.status.conditions
-    if not seen.refusal or missing == 0:
-        return tuple(found for found in held if found.type != FAILURE)
-    if any(found.type == FAILURE for found in held):
-        return held
-    is_set = isinstance(seen.owner, ReplicaSet)
-    failure = (ReplicaSetCondition if is_set else ReplicationControllerCondition)(
+    existing = observed.owner.status.conditions
+    if not observed.refusal or missing == 0:
+        return tuple(found for found in existing if found.type != FAILURE)
+    if any(found.type == FAILURE for found in existing):
+        return existing
+    is_replicaset = isinstance(observed.owner, ReplicaSet)
+    failure = (ReplicaSetCondition if is_replicaset else ReplicationControllerCondition)(
         type=FAILURE,
         status="True",
-        last_transition_time=seen.now.replace(microsecond=0),
+        last_transition_time=observed.now.replace(microsecond=0),
         reason="FailedCreate" if missing > 0 else "FailedDelete",
-        message=seen.refusal,
+        message=observed.refusal,
     )
-    return (*held, failure)
+    return (*existing, failure)
 
 
-def _tree(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
+def _status_patch(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
     """Return the status patch; `replicas` is written even when it is zero."""
     return replacement_patch(status) | {"replicas": status.replicas}
 
 
-def _is_going(pod: Pod) -> bool:
+def _is_terminating(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
 
 
-def _created(owner: Owner) -> WriteEvents:
+def _create_events(owner: Owner) -> WriteEvents:
     return WriteEvents(
         owner, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
     )
 
 
-def _deleted(owner: Owner) -> WriteEvents:
+def _delete_events(owner: Owner) -> WriteEvents:
     return WriteEvents(
         owner, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )

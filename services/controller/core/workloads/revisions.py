@@ -39,18 +39,18 @@ def annotations(
     It gets the highest revision. A ReplicaSet that becomes current again, as after a rollback, gets
     a new revision and keeps its former ones in the revision-history annotation.
     """
-    held = new.metadata.annotations if new else {}
+    existing = new.metadata.annotations if new else {}
     changed = {
         key: value
         for key, value in deployment.metadata.annotations.items()
-        if key not in _NOT_COPIED and held.get(key) != value
+        if key not in _NOT_COPIED and existing.get(key) != value
     }
     revision = max(map(of, old), default=0) + 1
     before = of(new) if new else 0
     if before < revision:
         changed[REVISION] = str(revision)
-        if REVISION in held:
-            changed[HISTORY] = _history(held.get(HISTORY, ""), str(before))
+        if REVISION in existing:
+            changed[HISTORY] = _history(existing.get(HISTORY, ""), str(before))
     return changed
 
 

@@ -17,7 +17,7 @@ MAXIMUM = "deployment.kubernetes.io/max-replicas"
 Sizes = dict[str, int]
 """ReplicaSet's name → replicas that it should have."""
 
-_BEFORE_ALL = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 def replicas(owner: Deployment | ReplicaSet) -> int:
@@ -48,9 +48,9 @@ def fenceposts(deployment: Deployment) -> tuple[int, int]:
     """
     rolling = deployment.spec.strategy.rolling_update
     desired = replicas(deployment)
-    surge = intstr.scaled(_given(rolling and rolling.max_surge), desired, round_up=True)
+    surge = intstr.scaled(_or_default(rolling and rolling.max_surge), desired, round_up=True)
     unavailable = intstr.scaled(
-        _given(rolling and rolling.max_unavailable), desired, round_up=False
+        _or_default(rolling and rolling.max_unavailable), desired, round_up=False
     )
     return (surge, unavailable) if surge or unavailable else (0, 1)
 
@@ -73,15 +73,15 @@ def max_replicas(deployment: Deployment) -> int:
     return replicas(deployment) + max_surge(deployment)
 
 
-def new_size(deployment: Deployment, everyone: Sequence[ReplicaSet], now_at: int) -> int:
+def new_size(deployment: Deployment, all_sets: Sequence[ReplicaSet], current: int) -> int:
     """Return the next size of the new ReplicaSet, given its `current` size."""
     desired = replicas(deployment)
     if not is_rolling(deployment):
         return desired
-    room = max_replicas(deployment) - total(everyone)
-    if room <= 0:
-        return now_at
-    return now_at + min(room, desired - now_at)
+    headroom = max_replicas(deployment) - total(all_sets)
+    if headroom <= 0:
+        return current
+    return current + min(headroom, desired - current)
 
 
 def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSet) -> Sizes:
@@ -99,12 +99,12 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
     sizes = {rs.metadata.name: replicas(rs) for rs in oldest_first}
     for rs in oldest_first:
         name = rs.metadata.name
-        dead = max(0, sizes[name] - rs.status.available_replicas)
-        count = min(removable, dead)
+        unhealthy = max(0, sizes[name] - rs.status.available_replicas)
+        count = min(removable, unhealthy)
         sizes[name] -= count
         removable -= count
-    lasting = [min(rs.status.available_replicas, replicas(rs)) for rs in (*old, new)]
-    spare = sum(lasting) - minimum
+    available_counts = [min(rs.status.available_replicas, replicas(rs)) for rs in (*old, new)]
+    spare = sum(available_counts) - minimum
     for rs in oldest_first:
         name = rs.metadata.name
         count = max(0, min(spare, sizes[name]))
@@ -156,7 +156,7 @@ def is_saturated(deployment: Deployment, new: ReplicaSet | None) -> bool:
 
 def by_creation(rs: ReplicaSet) -> tuple[datetime, str]:
     """Return a key that sorts the oldest first."""
-    return (rs.metadata.creation_timestamp or _BEFORE_ALL, rs.metadata.name)
+    return (rs.metadata.creation_timestamp or _MIN_TIME, rs.metadata.name)
 
 
 def annotation(rs: ReplicaSet, key: str) -> int | None:
@@ -183,6 +183,6 @@ def _share(rs: ReplicaSet, deployment: Deployment) -> int:
     return int(exact + 0.5) - replicas(rs)
 
 
-def _given(value: Any) -> int | str:
+def _or_default(value: Any) -> int | str:
     """Return maxSurge or maxUnavailable, with the API server's default of 25%."""
     return "25%" if value is None else value

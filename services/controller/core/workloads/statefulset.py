@@ -38,30 +38,30 @@ class Observed:
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Take one step towards the desired pods, and update the status."""
-    owner = seen.owner
-    mine = yield from _claim_pods(owner, seen.pods)
+    owner = observed.owner
+    owned = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
         template, status = owner.spec.template, owner.status
         current = Version(status.current_revision, template)
         update = Version(status.update_revision, template)
-        yield from statefulset_status.report(_replicas(seen, mine, current, update))
+        yield from statefulset_status.write_status(_replicas(observed, owned, current, update))
         return
-    kept = yield from _claim_revisions(owner, seen.revisions)
-    found = yield from _update_revision(seen, kept)
+    revisions = yield from _claim_revisions(owner, observed.revisions)
+    found = yield from _update_revision(observed, revisions)
     if found is None:
         return  # the write triggers another reconcile
-    replicas = _replicas(seen, mine, _current_version(owner, kept) or found, found)
-    in_use = {replicas.current.name, found.name, *map(version_of, mine.values())}
-    surplus = history.surplus(kept, in_use, owner.spec.revision_history_limit)
-    yield from _beside(
-        [*statefulset_status.report(replicas), *map(Delete, surplus)],
+    replicas = _replicas(observed, owned, _current_version(owner, revisions) or found, found)
+    in_use = {replicas.current.name, found.name, *map(version_of, owned.values())}
+    surplus = history.surplus(revisions, in_use, owner.spec.revision_history_limit)
+    yield from _with_first_step(
+        [*statefulset_status.write_status(replicas), *map(Delete, surplus)],
         statefulset_order.next_steps(replicas),
     )
 
 
-def _beside(
+def _with_first_step(
     others: Sequence[Patch | Delete | RecheckAt], steps: Iterator[Action]
 ) -> Iterator[Action]:
     """Batch the status writes with the first step, so that neither delays nor fails the other."""
@@ -85,55 +85,57 @@ def _claim_pods(
     for pod in found:
         if ordinal_of(owner, pod.metadata.name) is not None:
             members.append(pod)
-        elif _is_ours(owner, pod) and owner.metadata.deletion_timestamp is None:
+        elif _is_owned(owner, pod) and owner.metadata.deletion_timestamp is None:
             yield release(owner, pod)
-    mine = yield from claim(owner, owner.spec.selector, members)
-    return _by_ordinal(owner, mine)
+    owned = yield from claim(owner, owner.spec.selector, members)
+    return _by_ordinal(owner, owned)
 
 
 def _claim_revisions(
     owner: StatefulSet, found: Sequence[ControllerRevision]
 ) -> Generator[Action, None, list[ControllerRevision]]:
     """Adopt ControllerRevisions; return all owned ones, regardless of their labels."""
-    ours = [revision for revision in found if _is_ours(owner, revision)]
+    owned = [revision for revision in found if _is_owned(owner, revision)]
     orphans = [revision for revision in found if controller_of(revision.metadata) is None]
     adopted = yield from claim(owner, owner.spec.selector, orphans)
-    return [*ours, *adopted]
+    return [*owned, *adopted]
 
 
 def _update_revision(
-    seen: Observed, kept: Sequence[ControllerRevision]
+    observed: Observed, revisions: Sequence[ControllerRevision]
 ) -> Generator[Action, None, Version | None]:
     """Find or create the template's ControllerRevision, and make it the newest.
 
     Return None on a name collision.
     """
-    owner = seen.owner
+    owner = observed.owner
     template = owner.spec.template
-    found = history.find(kept, template)
+    found = history.find(revisions, template)
     if found is not None:
-        if found is not history.in_order(kept)[-1]:
-            yield Patch(found, {"revision": history.next_number(kept)}, is_versioned=False)
+        if found is not history.in_order(revisions)[-1]:
+            yield Patch(found, {"revision": history.next_number(revisions)}, is_versioned=False)
         return Version(found.metadata.name, template)
-    if seen.occupant is not None:
+    if observed.occupant is not None:
         count = (owner.status.collision_count or 0) + 1
         yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
         return None
-    yield history.created(owner, history.next_number(kept))
+    yield history.create_revision(owner, history.next_number(revisions))
     return Version(history.name_of(owner), template)
 
 
-def _current_version(owner: StatefulSet, kept: Sequence[ControllerRevision]) -> Version | None:
+def _current_version(owner: StatefulSet, revisions: Sequence[ControllerRevision]) -> Version | None:
     """Return the version in status.currentRevision; None if that revision no longer exists."""
-    for revision in kept:
+    for revision in revisions:
         if revision.metadata.name == owner.status.current_revision:
             return Version(revision.metadata.name, history.template_of(revision))
     return None
 
 
-def _replicas(seen: Observed, mine: dict[int, Pod], current: Version, update: Version) -> Replicas:
-    taken = frozenset(_by_ordinal(seen.owner, seen.pods).keys() - mine.keys())
-    return Replicas(seen.owner, mine, taken, seen.claims, current, update, seen.now)
+def _replicas(
+    observed: Observed, owned: dict[int, Pod], current: Version, update: Version
+) -> Replicas:
+    taken = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
+    return Replicas(observed.owner, owned, taken, observed.claims, current, update, observed.now)
 
 
 def _by_ordinal(owner: StatefulSet, found: Sequence[Pod]) -> dict[int, Pod]:
@@ -144,6 +146,6 @@ def _by_ordinal(owner: StatefulSet, found: Sequence[Pod]) -> dict[int, Pod]:
     }
 
 
-def _is_ours(owner: StatefulSet, obj: Object) -> bool:
+def _is_owned(owner: StatefulSet, obj: Object) -> bool:
     controller = controller_of(obj.metadata)
     return controller is not None and controller.uid == owner.metadata.uid

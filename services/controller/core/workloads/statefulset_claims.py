@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from ..actions import Create, Object, Patch, RecordEvent, WriteEvents, tree_of
 from ..ownership import controller_reference
-from .statefulset_identity import claim_name, pod_name, wanted
+from .statefulset_identity import claim_name, desired_ordinals, pod_name
 
 Claims = Mapping[str, PersistentVolumeClaim]
 """By name."""
@@ -24,76 +24,77 @@ def names(owner: StatefulSet, ordinal: int) -> list[str]:
     return [claim_name(owner, claim.metadata.name, ordinal) for claim in templates]
 
 
-def missing(owner: StatefulSet, ordinal: int, there: Claims) -> list[Create]:
+def create_missing(owner: StatefulSet, ordinal: int, existing: Claims) -> list[Create]:
     """Return the actions that create an ordinal's missing PVCs."""
     return [
-        _created(owner, ordinal, template)
+        _create_claim(owner, ordinal, template)
         for template in owner.spec.volume_claim_templates
-        if claim_name(owner, template.metadata.name, ordinal) not in there
+        if claim_name(owner, template.metadata.name, ordinal) not in existing
     ]
 
 
-def are_leaving(owner: StatefulSet, ordinal: int, there: Claims) -> bool:
+def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
     """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them."""
     former = pod_name(owner, ordinal)
     return any(
         claim.metadata.deletion_timestamp is not None
-        or any(_names(ref, Pod, former) for ref in claim.metadata.owner_references)
+        or any(_refers_to(ref, Pod, former) for ref in claim.metadata.owner_references)
         for name in names(owner, ordinal)
-        if (claim := there.get(name)) is not None
+        if (claim := existing.get(name)) is not None
     )
 
 
-def owned(
-    owner: StatefulSet, ordinal: int, pod: Pod, there: Claims
+def sync_owners(
+    owner: StatefulSet, ordinal: int, pod: Pod, existing: Claims
 ) -> Iterator[Patch | RecordEvent]:
     """Set the ownerReferences of a pod's PVCs according to the retention policy.
 
     A PVC with another controller, or with a stale reference to an earlier set or pod, is left
     alone.
     """
-    keeper = _keeper(owner, ordinal, pod)
+    desired_owner = _desired_owner(owner, ordinal, pod)
     for name in names(owner, ordinal):
-        if name not in there:
+        if name not in existing:
             continue
-        claim = there[name]
+        claim = existing[name]
         refs = claim.metadata.owner_references
-        ours = [
+        managed = [
             ref
             for ref in refs
-            if _names(ref, StatefulSet, owner.metadata.name) or _names(ref, Pod, pod.metadata.name)
+            if _refers_to(ref, StatefulSet, owner.metadata.name)
+            or _refers_to(ref, Pod, pod.metadata.name)
         ]
-        others = [ref for ref in refs if ref not in ours]
-        if not {ref.uid for ref in ours} <= {owner.metadata.uid, pod.metadata.uid}:
+        others = [ref for ref in refs if ref not in managed]
+        if not {ref.uid for ref in managed} <= {owner.metadata.uid, pod.metadata.uid}:
             continue
-        is_disputed = keeper is not None and any(ref.controller for ref in others)
-        if is_disputed and (ours or pod.status.phase in ("", "Pending")):
+        has_conflict = desired_owner is not None and any(ref.controller for ref in others)
+        if has_conflict and (managed or pod.status.phase in ("", "Pending")):
             yield _conflict(owner, name)
-        kept = None if is_disputed else keeper
-        if _is_kept_by(kept, ours):
+        new_owner = None if has_conflict else desired_owner
+        if _is_owned_by(new_owner, managed):
             continue
         trees = [tree_of(ref) for ref in others]
-        if kept is not None:
-            trees.append(controller_reference(kept))
+        if new_owner is not None:
+            trees.append(controller_reference(new_owner))
         yield Patch(claim, {"metadata": {"ownerReferences": trees or None}})
 
 
-def _keeper(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
+def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
     """Return the object that should own a pod's PVCs; None if they are retained."""
     policy = owner.spec.persistent_volume_claim_retention_policy
     if policy is None:
         return None
-    if policy.when_scaled == "Delete" and ordinal not in wanted(owner):
+    if policy.when_scaled == "Delete" and ordinal not in desired_ordinals(owner):
         return pod
     return owner if policy.when_deleted == "Delete" else None
 
 
-def _is_kept_by(keeper: Object | None, ours: Sequence[OwnerReference]) -> bool:
+def _is_owned_by(desired_owner: Object | None, managed: Sequence[OwnerReference]) -> bool:
     """Whether `desired_owner` is the only owner among the set and the pod, and is the
     controller.
     """
-    expected = [] if keeper is None else [(keeper.metadata.uid, True)]
-    return [(ref.uid, bool(ref.controller)) for ref in ours] == expected
+    expected = [] if desired_owner is None else [(desired_owner.metadata.uid, True)]
+    return [(ref.uid, bool(ref.controller)) for ref in managed] == expected
 
 
 def _conflict(owner: StatefulSet, claim: str) -> RecordEvent:
@@ -106,13 +107,13 @@ def _conflict(owner: StatefulSet, claim: str) -> RecordEvent:
     )
 
 
-def _names(ref: OwnerReference, kind: type[Object], name: str) -> bool:
+def _refers_to(ref: OwnerReference, kind: type[Object], name: str) -> bool:
     """Whether a reference matches this kind and name, regardless of its uid."""
     resource = kind.resource
     return (ref.api_version, ref.kind, ref.name) == (resource.api_version, resource.kind, name)
 
 
-def _created(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) -> Create:
+def _create_claim(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) -> Create:
     """Return the action that creates a PVC.
 
     Differs: Kubernetes adds the ownerReference later, so a PVC may outlive a set that is deleted
@@ -130,7 +131,7 @@ def _created(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) 
     if policy is not None and policy.when_deleted == "Delete":
         metadata["ownerReferences"] = [controller_reference(owner)]
     pod, where = pod_name(owner, ordinal), f"in StatefulSet {owner.metadata.name}"
-    said = WriteEvents(
+    events = WriteEvents(
         owner,
         "SuccessfulCreate",
         f"Create Claim {name} Pod {pod} {where} success",
@@ -138,4 +139,4 @@ def _created(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) 
         f"Create Claim {name} for Pod {pod} {where} failed error: {{error}}",
     )
     tree = {"metadata": metadata, "spec": tree_of(template.spec)}
-    return Create(PersistentVolumeClaim, tree, said)
+    return Create(PersistentVolumeClaim, tree, events)

@@ -27,7 +27,7 @@ class Version:
     template: PodTemplateSpec
 
 
-def wanted(owner: StatefulSet) -> range:
+def desired_ordinals(owner: StatefulSet) -> range:
     """Return the desired ordinals."""
     start = owner.spec.ordinals.start if owner.spec.ordinals else 0
     return range(start, start + (1 if owner.spec.replicas is None else owner.spec.replicas))
@@ -86,7 +86,7 @@ def claim_name(owner: StatefulSet, template: str, ordinal: int) -> str:
     return f"{template}-{pod_name(owner, ordinal)}"
 
 
-def is_going(pod: Pod) -> bool:
+def is_terminating(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None
 
 

@@ -21,15 +21,15 @@ from . import statefulset_claims as claims
 from .statefulset_identity import (
     Version,
     available_at,
-    is_going,
+    desired_ordinals,
+    is_terminating,
     labels,
     new_pod,
     pod_name,
     version_of,
-    wanted,
 )
 
-REFUSED_PAUSE = timedelta(seconds=1)
+REJECTED_POD_DELAY = timedelta(seconds=1)
 """The delay before replacing a pod that its node rejected: the next will likely be rejected too.
 
 Differs: Kubernetes replaces it without delay.
@@ -55,7 +55,7 @@ class Replicas:
     def is_available(self, ordinal: int) -> bool:
         """Whether an ordinal's pod is available and not terminating."""
         pod = self.pods.get(ordinal)
-        if pod is None or is_going(pod):
+        if pod is None or is_terminating(pod):
             return False
         since = available_at(self.owner, pod)
         return since is not None and since <= self.now
@@ -63,48 +63,50 @@ class Replicas:
     @property
     def surplus(self) -> list[int]:
         """The ordinals outside the desired range, highest first."""
-        return sorted(self.pods.keys() - set(wanted(self.owner)), reverse=True)
+        return sorted(self.pods.keys() - set(desired_ordinals(self.owner)), reverse=True)
 
 
 def next_steps(replicas: Replicas) -> Iterator[Action]:
     """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
     is_parallel = replicas.owner.spec.pod_management_policy == "Parallel"
-    yield from (_all_at_once if is_parallel else _one_by_one)(replicas)
+    yield from (_parallel_steps if is_parallel else _ordered_steps)(replicas)
 
 
-def _one_by_one(replicas: Replicas) -> Iterator[Action]:
-    for ordinal in wanted(replicas.owner):
+def _ordered_steps(replicas: Replicas) -> Iterator[Action]:
+    for ordinal in desired_ordinals(replicas.owner):
         pod = replicas.pods.get(ordinal)
         if pod is None:
-            yield from _start(replicas, [ordinal])
+            yield from _create_pods(replicas, [ordinal])
             return
         if pods.is_terminal(pod):
-            yield from _clear(replicas, [ordinal])
+            yield from _delete_terminal(replicas, [ordinal])
             return
-        yield from _tend(replicas, ordinal)
+        yield from _sync_identity(replicas, ordinal)
         if not replicas.is_available(ordinal):
             return
     surplus = replicas.surplus
-    yield from _bequeath(replicas, surplus)
+    yield from _sync_surplus_claims(replicas, surplus)
     if not surplus:
-        yield from _end(replicas, outdated(replicas))
+        yield from _delete_pods(replicas, outdated(replicas))
         return
     last, *before = surplus
     if replicas.is_available(last) or all(map(replicas.is_available, before)):
-        yield from _end(replicas, [last])
+        yield from _delete_pods(replicas, [last])
 
 
-def _all_at_once(replicas: Replicas) -> Iterator[Action]:
-    ordinals = wanted(replicas.owner)
-    there = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
-    over = [ordinal for ordinal in there if pods.is_terminal(replicas.pods[ordinal])]
-    yield from _clear(replicas, over)
-    yield from _start(replicas, [ordinal for ordinal in ordinals if ordinal not in replicas.pods])
-    for ordinal in there:
-        if ordinal not in over:
-            yield from _tend(replicas, ordinal)
-    yield from _bequeath(replicas, replicas.surplus)
-    yield from _end(replicas, [*replicas.surplus, *outdated(replicas)])
+def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
+    ordinals = desired_ordinals(replicas.owner)
+    existing = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
+    terminal = [ordinal for ordinal in existing if pods.is_terminal(replicas.pods[ordinal])]
+    yield from _delete_terminal(replicas, terminal)
+    yield from _create_pods(
+        replicas, [ordinal for ordinal in ordinals if ordinal not in replicas.pods]
+    )
+    for ordinal in existing:
+        if ordinal not in terminal:
+            yield from _sync_identity(replicas, ordinal)
+    yield from _sync_surplus_claims(replicas, replicas.surplus)
+    yield from _delete_pods(replicas, [*replicas.surplus, *outdated(replicas)])
 
 
 def outdated(replicas: Replicas) -> Iterator[int]:
@@ -118,8 +120,8 @@ def outdated(replicas: Replicas) -> Iterator[int]:
     owner = replicas.owner
     if owner.spec.update_strategy.type == "OnDelete":
         return
-    ordinals = wanted(owner)
-    up = set(filter(replicas.is_available, ordinals))
+    ordinals = desired_ordinals(owner)
+    available = set(filter(replicas.is_available, ordinals))
     stale = [
         ordinal
         for ordinal in ordinals
@@ -127,14 +129,14 @@ def outdated(replicas: Replicas) -> Iterator[int]:
         and version_of(pod) != replicas.update.name
         and pods.is_active(pod)
     ]
-    most = max_unavailable(owner)
-    unavailable = len(ordinals) - len(up)
-    in_progress = unavailable - len(set(stale) - up)
+    limit = max_unavailable(owner)
+    unavailable = len(ordinals) - len(available)
+    in_progress = unavailable - len(set(stale) - available)
     for ordinal in reversed(stale):
-        if in_progress >= most or ordinal < ordinals.start + partition(owner):
+        if in_progress >= limit or ordinal < ordinals.start + partition(owner):
             return
-        if ordinal in up:
-            if unavailable >= most:
+        if ordinal in available:
+            if unavailable >= limit:
                 continue
             unavailable += 1
         in_progress += 1
@@ -150,8 +152,13 @@ def partition(owner: StatefulSet) -> int:
 def max_unavailable(owner: StatefulSet) -> int:
     """Return how many pods a rolling update may replace at the same time."""
     rolling = owner.spec.update_strategy.rolling_update
-    given = rolling.max_unavailable if rolling else None
-    return max(1, intstr.scaled(1 if given is None else given, len(wanted(owner)), round_up=False))
+    configured = rolling.max_unavailable if rolling else None
+    return max(
+        1,
+        intstr.scaled(
+            1 if configured is None else configured, len(desired_ordinals(owner)), round_up=False
+        ),
+    )
 
 
 def version_for(replicas: Replicas, ordinal: int) -> Version:
@@ -163,84 +170,90 @@ def version_for(replicas: Replicas, ordinal: int) -> Version:
     untouched = partition(owner)
     if strategy.rolling_update is None:
         untouched = sum(
-            version_of(pod) == replicas.current.name and not is_going(pod)
+            version_of(pod) == replicas.current.name and not is_terminating(pod)
             for pod in replicas.pods.values()
         )
-    is_old = ordinal < wanted(owner).start + untouched
+    is_old = ordinal < desired_ordinals(owner).start + untouched
     return replicas.current if is_old else replicas.update
 
 
-def _start(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
+def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
     """Create pods, their PVCs first; pods whose PVCs already exist do not wait."""
     owner = replicas.owner
     ready: list[Create] = []
-    lacking: list[Create] = []
+    claim_creates: list[Create] = []
     others: list[Create] = []
     for ordinal in ordinals:
-        if ordinal in replicas.taken or claims.are_leaving(owner, ordinal, replicas.claims):
+        if ordinal in replicas.taken or claims.are_terminating(owner, ordinal, replicas.claims):
             continue
         create = Create(
             Pod,
             new_pod(owner, ordinal, version_for(replicas, ordinal)),
-            _said(owner, "Create", pod_name(owner, ordinal)),
+            _pod_events(owner, "Create", pod_name(owner, ordinal)),
         )
-        needed = claims.missing(owner, ordinal, replicas.claims)
-        lacking += needed
+        needed = claims.create_missing(owner, ordinal, replicas.claims)
+        claim_creates += needed
         (others if needed else ready).append(create)
-    for batch in (ready, lacking, others):
+    for batch in (ready, claim_creates, others):
         if batch:
             yield Batch(tuple(batch))
 
 
-def _tend(replicas: Replicas, ordinal: int) -> Iterator[Action]:
+def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     """Sync a pod's identity labels and PVCs."""
     owner, pod = replicas.owner, replicas.pods[ordinal]
-    if is_going(pod):
+    if is_terminating(pod):
         return
     if pod.status.phase in ("", "Pending"):
-        yield from claims.missing(owner, ordinal, replicas.claims)
-    yield from claims.owned(owner, ordinal, pod, replicas.claims)
+        yield from claims.create_missing(owner, ordinal, replicas.claims)
+    yield from claims.sync_owners(owner, ordinal, pod, replicas.claims)
     own = labels(owner, ordinal)
     if not own.items() <= pod.metadata.labels.items():
-        said = _said(owner, "Update", pod.metadata.name)
-        yield Patch(pod, {"metadata": {"labels": own}}, is_versioned=False, events=said)
+        events = _pod_events(owner, "Update", pod.metadata.name)
+        yield Patch(pod, {"metadata": {"labels": own}}, is_versioned=False, events=events)
 
 
-def _bequeath(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:
+def _sync_surplus_claims(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:
     """Update the PVC ownerReferences of surplus pods, for the whenScaled policy."""
     for ordinal in surplus:
-        yield from claims.owned(replicas.owner, ordinal, replicas.pods[ordinal], replicas.claims)
+        yield from claims.sync_owners(
+            replicas.owner, ordinal, replicas.pods[ordinal], replicas.claims
+        )
 
 
-def _clear(replicas: Replicas, ended: Iterable[int]) -> Iterator[Action]:
+def _delete_terminal(replicas: Replicas, terminal: Iterable[int]) -> Iterator[Action]:
     """Delete terminal pods; they are recreated once they are removed."""
-    due = {ordinal: _may_go_at(replicas.pods[ordinal], replicas.now) for ordinal in ended}
-    yield from _end(replicas, [ordinal for ordinal, when in due.items() if when <= replicas.now])
+    due = {ordinal: _deletable_at(replicas.pods[ordinal], replicas.now) for ordinal in terminal}
+    yield from _delete_pods(
+        replicas, [ordinal for ordinal, when in due.items() if when <= replicas.now]
+    )
     if later := [when for when in due.values() if when > replicas.now]:
         yield RecheckAt(min(later))
 
 
-def _may_go_at(pod: Pod, now: datetime) -> datetime:
+def _deletable_at(pod: Pod, now: datetime) -> datetime:
     """Return when a terminal pod may be deleted: now, unless its node never started it."""
     created = pod.metadata.creation_timestamp
     if created is None or pod.status.container_statuses:
         return now
-    return created + REFUSED_PAUSE
+    return created + REJECTED_POD_DELAY
 
 
-def _end(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
+def _delete_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
     """Delete the pods that are not terminating yet."""
     condemned = [replicas.pods[ordinal] for ordinal in ordinals]
     deletes = tuple(
-        Delete(pod, events=_said(replicas.owner, "Delete", pod.metadata.name))
+        Delete(pod, events=_pod_events(replicas.owner, "Delete", pod.metadata.name))
         for pod in condemned
-        if not is_going(pod)
+        if not is_terminating(pod)
     )
     if deletes:
         yield Batch(deletes)
 
 
-def _said(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
-    what = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
-    failure = f"{what} failed error: {{error}}"
-    return WriteEvents(owner, f"Successful{verb}", f"{what} successful", f"Failed{verb}", failure)
+def _pod_events(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
+    subject = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
+    failure = f"{subject} failed error: {{error}}"
+    return WriteEvents(
+        owner, f"Successful{verb}", f"{subject} successful", f"Failed{verb}", failure
+    )

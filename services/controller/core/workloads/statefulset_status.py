@@ -10,14 +10,14 @@ import msgspec
 from pybernetes.api.apps_v1 import StatefulSet, StatefulSetStatus
 
 from ..actions import Patch, RecheckAt, replacement_patch
-from .statefulset_identity import available_at, is_going, version_of, wanted
+from .statefulset_identity import available_at, desired_ordinals, is_terminating, version_of
 from .statefulset_order import Replicas
 
 
-def report(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
+def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
     """Update the status; requeue for when the next pod becomes available."""
     owner = replicas.owner
-    status = _counted(replicas)
+    status = _compute_status(replicas)
     if _is_complete(owner, status):
         status = msgspec.structs.replace(
             status,
@@ -25,20 +25,22 @@ def report(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
             current_replicas=status.updated_replicas,
         )
     if status != owner.status:
-        yield Patch(owner, {"status": _said(status)}, subresource="status", is_versioned=False)
+        yield Patch(
+            owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
+        )
     ready = [available_at(owner, pod) for pod in replicas.pods.values()]
     if pending := [when for when in ready if when is not None and when > replicas.now]:
         yield RecheckAt(min(pending))
 
 
-def _counted(replicas: Replicas) -> StatefulSetStatus:
-    owner, everyone = replicas.owner, replicas.pods.values()
-    ready = [when for pod in everyone if (when := available_at(owner, pod)) is not None]
-    versions = [version_of(pod) for pod in everyone if not is_going(pod)]
+def _compute_status(replicas: Replicas) -> StatefulSetStatus:
+    owner, all_pods = replicas.owner, replicas.pods.values()
+    ready = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
+    versions = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
     return msgspec.structs.replace(
         owner.status,
         observed_generation=owner.metadata.generation,
-        replicas=len(everyone),
+        replicas=len(all_pods),
         ready_replicas=len(ready),
         available_replicas=sum(when <= replicas.now for when in ready),
         current_replicas=versions.count(replicas.current.name),
@@ -53,12 +55,12 @@ def _is_complete(owner: StatefulSet, status: StatefulSetStatus) -> bool:
     """Whether a rolling update is complete."""
     counts = (status.replicas, status.ready_replicas, status.updated_replicas)
     is_rolling = owner.spec.update_strategy.type != "OnDelete"
-    return is_rolling and counts == (len(wanted(owner)),) * 3
+    return is_rolling and counts == (len(desired_ordinals(owner)),) * 3
 
 
-def _said(status: StatefulSetStatus) -> dict[str, object]:
+def _status_patch(status: StatefulSetStatus) -> dict[str, object]:
     """Return the status patch without conditions; required counts are written even when zero."""
     counts = {"replicas": status.replicas, "availableReplicas": status.available_replicas}
-    said = replacement_patch(status) | counts
-    del said["conditions"]
-    return said
+    patch = replacement_patch(status) | counts
+    del patch["conditions"]
+    return patch

@@ -48,8 +48,8 @@ def _without_hash(template: PodTemplateSpec) -> PodTemplateSpec:
     labels = template.metadata.labels
     if HASH_LABEL not in labels:
         return template
-    kept = {key: value for key, value in labels.items() if key != HASH_LABEL}
-    metadata = msgspec.structs.replace(template.metadata, labels=kept)
+    remaining = {key: value for key, value in labels.items() if key != HASH_LABEL}
+    metadata = msgspec.structs.replace(template.metadata, labels=remaining)
     return msgspec.structs.replace(template, metadata=metadata)
 
 

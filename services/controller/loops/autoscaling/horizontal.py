@@ -30,7 +30,7 @@ NAME = "horizontal-pod-autoscaler"
 """Also the source component of its Events, as in Kubernetes."""
 
 
-class Autoscalers:
+class HpaObserver:
     """Gathers the inputs for HPA reconciles, and keeps each HPA's history between them."""
 
     def __init__(self, parts: Parts, config: Config) -> None:
@@ -41,7 +41,7 @@ class Autoscalers:
         self._metrics = MetricsClient(parts.client, self._scales)
         self._selections = Selections()
         self._histories: dict[Key, History] = {}
-        self._rules = _rules(config)
+        self._settings = _settings(config)
         self._clock = parts.clock
 
     async def observe(self, key: Key) -> horizontal.Observed | None:
@@ -59,8 +59,8 @@ class Autoscalers:
             scale = await self._scales.get(hpa.metadata.namespace, hpa.spec.scale_target_ref)
         except (errors.Unavailable, errors.Timeout):
             raise
-        except errors.ApiError as refusal:
-            error = refusal.message
+        except errors.ApiError as api_error:
+            error = api_error.message
         if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas):
             pods = self._selected(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
@@ -72,13 +72,13 @@ class Autoscalers:
             selecting_hpas=self._selections.of(pods),
             readings=readings,
             history=self._histories.get(key, History()),
-            settings=self._rules,
+            settings=self._settings,
             now=self._clock.now(),
         )
 
-    def reconcile(self, seen: horizontal.Observed) -> Iterator[Action]:
+    def reconcile(self, observed: horizontal.Observed) -> Iterator[Action]:
         """Reconcile an HPA and store its new history."""
-        self._histories[key_of(seen.hpa)] = yield from horizontal.reconcile(seen)
+        self._histories[key_of(observed.hpa)] = yield from horizontal.reconcile(observed)
 
     def _selected(self, key: Key, text: str) -> Sequence[Pod]:
         """Return the target's pods; none if the selector is missing or invalid."""
@@ -92,15 +92,15 @@ class Autoscalers:
 
 def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
     """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
-    seen = Autoscalers(parts, config)
-    hpas = seen.hpas
-    needs: tuple[Informer[Any], ...] = (hpas, seen.pods)
+    observer = HpaObserver(parts, config)
+    hpas = observer.hpas
+    needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
     events = EventRecorder(parts.client, component=NAME, clock=parts.clock, ids=parts.ids)
     parts.tasks.create_task(events.run(), name=f"events-{NAME}")
-    loop: Controller[Key, horizontal.Observed] = Controller(
+    controller: Controller[Key, horizontal.Observed] = Controller(
         NAME,
-        observe=seen.observe,
-        reconcile=seen.reconcile,
+        observe=observer.observe,
+        reconcile=observer.reconcile,
         perform=Attempts(Performer(NAME, parts.client, events), parts.client),
         keys=lambda: map(key_of, hpas.list()),
         needs=needs,
@@ -117,18 +117,18 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
             return
         meta = new.metadata
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
-        place = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
-        for hpa in hpas.by_index("target", place):
+        target_key = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
+        for hpa in hpas.by_index("target", target_key):
             if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas)):
-                loop.queue.add(key_of(hpa))
+                controller.queue.add(key_of(hpa))
 
-    hpas.add_handler(on_spec_change(loop.queue.add))
+    hpas.add_handler(on_spec_change(controller.queue.add))
     for kind in (Deployment, StatefulSet):
         parts.caches.of(kind).add_handler(target_changed)
-    return loop
+    return controller
 
 
-def _rules(config: Config) -> horizontal.Settings:
+def _settings(config: Config) -> horizontal.Settings:
     return horizontal.Settings(
         period_s=config.horizontal_pod_autoscaler_sync_period_s,
         down_window_s=config.horizontal_pod_autoscaler_downscale_stabilization_s,
@@ -141,9 +141,9 @@ def _rules(config: Config) -> horizontal.Settings:
 
 
 def _target_keys(hpa: HorizontalPodAutoscaler) -> Iterator[str]:
-    of = hpa.spec.scale_target_ref
-    group = of.api_version.rpartition("/")[0]
-    yield _target_key(hpa.metadata.namespace, group, of.kind, of.name)
+    ref = hpa.spec.scale_target_ref
+    group = ref.api_version.rpartition("/")[0]
+    yield _target_key(hpa.metadata.namespace, group, ref.kind, ref.name)
 
 
 def _target_key(namespace: str, group: str, kind: str, name: str) -> str:

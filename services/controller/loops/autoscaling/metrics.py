@@ -63,40 +63,40 @@ class MetricsClient:
                 return Reading(error=usage)
             container = metric.container_resource.container if metric.container_resource else ""
             return Reading(samples_of(usage, source.name, container))
-        which = "external" if metric.external else "custom"
+        api = "external" if metric.external else "custom"
         try:
             if metric.external is not None:
-                items = await self._of_outside(metric.external, namespace)
+                items = await self._external_metric(metric.external, namespace)
             elif metric.pods is not None:
-                items = await self._of_pods(metric.pods, namespace, selector)
+                items = await self._pods_metric(metric.pods, namespace, selector)
             elif metric.object is not None:
-                items = await self._of_object(metric.object, namespace)
+                items = await self._object_metric(metric.object, namespace)
             else:
                 return Reading()
         except errors.ApiError as error:
-            return Reading(
-                error=f"unable to fetch metrics from {which} metrics API: {error.message}"
-            )
+            return Reading(error=f"unable to fetch metrics from {api} metrics API: {error.message}")
         if not items:
-            return Reading(error=f"no metrics returned from {which} metrics API")
+            return Reading(error=f"no metrics returned from {api} metrics API")
         if metric.pods is not None:
             return Reading({each["describedObject"]["name"]: _sample(each) for each in items})
         return Reading(values_milli=[quantity.milli(each["value"]) for each in items])
 
-    async def _of_pods(self, source: PodsMetricSource, namespace: str, selector: str) -> list[Json]:
+    async def _pods_metric(
+        self, source: PodsMetricSource, namespace: str, selector: str
+    ) -> list[Json]:
         path = f"namespaces/{namespace}/pods/*/{quote(source.metric.name)}"
         return await self._custom(path, source.metric, labelSelector=selector)
 
-    async def _of_object(self, source: ObjectMetricSource, namespace: str) -> list[Json]:
-        of, metric = source.described_object, quote(source.metric.name)
-        if of.kind == "Namespace":
+    async def _object_metric(self, source: ObjectMetricSource, namespace: str) -> list[Json]:
+        described, metric = source.described_object, quote(source.metric.name)
+        if described.kind == "Namespace":
             return await self._custom(f"namespaces/{namespace}/metrics/{metric}", source.metric)
-        resource = await self._scales.resource(of)
+        resource = await self._scales.resource(described)
         plural = errors.qualified(resource.group, resource.plural)
-        path = f"namespaces/{namespace}/{plural}/{quote(of.name)}/{metric}"
+        path = f"namespaces/{namespace}/{plural}/{quote(described.name)}/{metric}"
         return await self._custom(path, source.metric)
 
-    async def _of_outside(self, source: ExternalMetricSource, namespace: str) -> list[Json]:
+    async def _external_metric(self, source: ExternalMetricSource, namespace: str) -> list[Json]:
         metric = source.metric
         path = f"{EXTERNAL}/namespaces/{namespace}/{quote(metric.name)}"
         return await self._items(path, labelSelector=_selector(metric))
@@ -114,9 +114,11 @@ class MetricsClient:
         raise errors.NotFound(f"no custom metrics API ({CUSTOM}) registered")
 
     async def _items(self, path: str, **query: str) -> list[Json]:
-        given = urlencode({key: value for key, value in query.items() if value})
-        answer = await self._client.ask(f"/apis/{path}{'?' if given else ''}{given}")
-        items: list[Json] = answer.get("items") or []
+        query_string = urlencode({key: value for key, value in query.items() if value})
+        response = await self._client.ask(
+            f"/apis/{path}{'?' if query_string else ''}{query_string}"
+        )
+        items: list[Json] = response.get("items") or []
         return items
 
 

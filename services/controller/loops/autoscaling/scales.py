@@ -9,16 +9,16 @@ from pybernetes.machinery.resource import Json, Resource
 from ...core.autoscaling.targets import Target, TargetScale, scale_type
 from ...discovery import DiscoveredResources
 
-UNSCALED = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJob")})
+WITHOUT_SCALE = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJob")})
 """Workloads that have pods, but no Scale."""
 
 
 class Scales:
     """Reads the Scale of a target of any kind, resolved through discovery."""
 
-    def __init__(self, client: ObjectsClient, offered: DiscoveredResources) -> None:
+    def __init__(self, client: ObjectsClient, discovery: DiscoveredResources) -> None:
         self._client = client
-        self._offered = offered
+        self._discovery = discovery
 
     async def get(self, namespace: str, target: Target) -> TargetScale:
         """Return the target's Scale. Raises the server's ApiError."""
@@ -32,7 +32,7 @@ class Scales:
         Raises the server's ApiError.
         """
         resource = await self.resource(target)
-        if (resource.group, resource.kind) in UNSCALED:
+        if (resource.group, resource.kind) in WITHOUT_SCALE:
             tree = await self._client.get_raw(resource, target.name, namespace)
             return str(_selector(tree["spec"])), None
         found = await self.get(namespace, target)
@@ -41,7 +41,7 @@ class Scales:
     async def resource(self, target: Target) -> Resource:
         """Return the resource of an object's kind. Raises NotFound."""
         group = target.api_version.rpartition("/")[0]
-        found = await self._offered.of_kind(group, target.kind)
+        found = await self._discovery.of_kind(group, target.kind)
         if found is None:
             raise errors.NotFound(f'no matches for kind "{target.kind}" in group "{group}"')
         return found

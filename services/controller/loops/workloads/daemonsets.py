@@ -13,7 +13,7 @@ from ...config import Config
 from ...core.ownership import controller_of
 from ...core.workloads import daemonset, history
 from ...core.workloads.daemonset_failures import Failures
-from ...core.workloads.daemonset_nodes import Demands, Fit
+from ...core.workloads.daemonset_nodes import Fit, NodeRequirements
 from ..parts import Loop, Parts
 
 _OWNER = "daemonset"
@@ -94,7 +94,7 @@ def _follow(
         if old is not None and new is not None and _looks_the_same(old, new):
             return
         for owner in owners.list():
-            demands = Demands(owner)
+            demands = NodeRequirements(owner)
             before, after = (demands.of(node) if node else Fit.EXCLUDED for node in (old, new))
             if before != after or new is None:
                 queue.add(key_of(owner))

@@ -40,7 +40,7 @@ def _keeping_replicas(parts: Parts, name: str, component: str, owners: Informer[
             return None
         found = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in found)
-        related = _related(owner) if active > replicaset.wanted(owner) else ()
+        related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
         return replicaset.Observed(owner, found, related, parts.clock.now(), loop.refusal(key))
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:

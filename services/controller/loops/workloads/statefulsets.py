@@ -10,7 +10,7 @@ from ...caches import Caches, candidates, label_keys, owners_of, selector_key
 from ...config import Config
 from ...core.ownership import controller_of
 from ...core.workloads import history, statefulset, statefulset_claims
-from ...core.workloads.statefulset_identity import ordinal_of, pod_name, wanted
+from ...core.workloads.statefulset_identity import desired_ordinals, ordinal_of, pod_name
 from ..parts import Loop, Parts
 
 _OWNER = "statefulset"
@@ -93,7 +93,7 @@ def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
     """Return the pods that may be the owner's, and those that have the names of its pods."""
     found = candidates(caches.pods, owner, owner.spec.selector)
     pods = {pod.metadata.name: pod for pod in found}
-    for ordinal in wanted(owner):
+    for ordinal in desired_ordinals(owner):
         name = pod_name(owner, ordinal)
         if name not in pods and (pod := caches.pods.get(owner.metadata.namespace, name)):
             pods[name] = pod
@@ -110,7 +110,7 @@ def _set_names(claim: str) -> Iterator[str]:
 def _claim_names(owner: StatefulSet, pods: Iterable[str]) -> Iterator[str]:
     """Return the names of the claims of all pods that there are or should be."""
     there = {ordinal_of(owner, name) for name in pods}
-    for ordinal in there.union(wanted(owner)):
+    for ordinal in there.union(desired_ordinals(owner)):
         if ordinal is not None:
             yield from statefulset_claims.names(owner, ordinal)
 

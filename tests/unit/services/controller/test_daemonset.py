@@ -43,7 +43,7 @@ def agent(image: str = "v1", **spec: Any) -> DaemonSet:
 
 
 def revision(image: str = "v1", number: int = 1) -> ControllerRevision:
-    tree = history.created(agent(image), number).tree
+    tree = history.create_revision(agent(image), number).tree
     return msgspec.convert(tree, ControllerRevision)
 
 
@@ -105,7 +105,7 @@ def changes(found: list[Any]) -> tuple[list[str], list[str]]:
     batched = [act for batch in found if isinstance(batch, Batch) for act in batch.actions]
     gone = [act.obj.metadata.name for act in batched if isinstance(act, Delete)]
     made = [msgspec.convert(act.tree, Pod) for act in batched if isinstance(act, Create)]
-    return gone, [daemonset.target(each) or "" for each in made]
+    return gone, [daemonset.target_node(each) or "" for each in made]
 
 
 def status(found: list[Any]) -> dict[str, Any]:
@@ -116,7 +116,7 @@ def status(found: list[Any]) -> dict[str, Any]:
 
 def test_a_new_daemonset_keeps_its_template_and_fills_the_nodes() -> None:
     found = actions(agent(), nodes(2), revisions=())
-    assert found[0] == history.created(agent(), 1)
+    assert found[0] == history.create_revision(agent(), 1)
     assert changes(found) == ([], ["n0", "n1"])
 
 

@@ -8,10 +8,10 @@ import pytest
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.services.controller.core.workloads.daemonset_nodes import (
-    Demands,
     Fit,
+    NodeRequirements,
     PodFactory,
-    target,
+    target_node,
 )
 
 ON_SSD = [{"key": "disk", "operator": "In", "values": ["ssd"]}]
@@ -60,7 +60,7 @@ def affinity(**required: Any) -> dict[str, Any]:
     ],
 )
 def test_a_node_suits_by_name_labels_and_taints(spec: Any, found: Node, fit: Fit) -> None:
-    assert Demands(agent(**spec)).of(found) is fit
+    assert NodeRequirements(agent(**spec)).of(found) is fit
 
 
 def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
@@ -74,7 +74,7 @@ def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
     limited = [{**mine[0], "tolerationSeconds": 5}, mine[1]]
     tree = PodFactory(agent(affinity=given, tolerations=limited), "hash").pod("n1")
     pod = msgspec.convert(tree, Pod)
-    assert target(pod) == "n1"
+    assert target_node(pod) == "n1"
     assert pod.metadata.labels == {
         "app": "agent",
         "controller-revision-hash": "hash",
@@ -96,5 +96,5 @@ def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
 
 
 def test_pods_of_others_are_meant_for_no_node_or_the_one_they_are_on() -> None:
-    assert target(msgspec.convert({"spec": {}}, Pod)) is None
-    assert target(msgspec.convert({"spec": {"nodeName": "n4"}}, Pod)) == "n4"
+    assert target_node(msgspec.convert({"spec": {}}, Pod)) is None
+    assert target_node(msgspec.convert({"spec": {"nodeName": "n4"}}, Pod)) == "n4"

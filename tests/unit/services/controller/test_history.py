@@ -24,7 +24,9 @@ def owner(kind: Any, image: str = "v1", collisions: int | None = None) -> Any:
 
 
 def kept(kind: Any, number: int, image: str = "v1") -> ControllerRevision:
-    return msgspec.convert(history.created(owner(kind, image), number).tree, ControllerRevision)
+    return msgspec.convert(
+        history.create_revision(owner(kind, image), number).tree, ControllerRevision
+    )
 
 
 @pytest.mark.parametrize("kind", [StatefulSet, DaemonSet])
@@ -41,14 +43,14 @@ def test_a_revision_keeps_its_template_and_is_found_by_it(kind: Any) -> None:
 
 
 def test_a_revision_is_written_as_kubectl_compares_it() -> None:
-    kept = history.created(owner(StatefulSet), 1).tree
+    kept = history.create_revision(owner(StatefulSet), 1).tree
     assert json.dumps(kept["data"]) == (
         '{"spec": {"template": {"$patch": "replace", "metadata": {"labels": {"app": "db"}}, '
         '"spec": {"containers": [{"image": "v1", "name": "c"}]}}}}'
     )
     hashed = history.hash_of(owner(StatefulSet))
     assert kept["metadata"]["labels"] == {"app": "db", "controller.kubernetes.io/hash": hashed}
-    of_daemons = history.created(owner(DaemonSet), 1).tree["metadata"]["labels"]
+    of_daemons = history.create_revision(owner(DaemonSet), 1).tree["metadata"]["labels"]
     assert of_daemons == {"app": "db", "controller-revision-hash": hashed}
 
 

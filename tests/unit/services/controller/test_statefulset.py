@@ -47,7 +47,7 @@ def db(image: str = "v2", status: dict[str, Any] | None = None, **spec: Any) -> 
 
 
 def revision(image: str, number: int, **metadata: Any) -> ControllerRevision:
-    tree = history.created(db(image), number).tree
+    tree = history.create_revision(db(image), number).tree
     return msgspec.convert(
         {**tree, "metadata": {**tree["metadata"], **metadata}}, ControllerRevision
     )

@@ -43,7 +43,7 @@ def claim(refs: Refs, **metadata: Any) -> dict[str, PersistentVolumeClaim]:
 def owners(owner: StatefulSet, refs: Refs) -> Refs | None:
     """Return what the owners of the claim of db-1 become; None if they stay as they are."""
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
-    found = [*claims.owned(owner, 1, pod, claim(refs))]
+    found = [*claims.sync_owners(owner, 1, pod, claim(refs))]
     written = [action.tree["metadata"] for action in found if isinstance(action, Patch)]
     return written[0]["ownerReferences"] or [] if written else None
 
@@ -79,7 +79,7 @@ def test_a_claim_that_somebody_else_controls_is_not_ours_to_end() -> None:
     assert owners(owner, [other]) is None
     assert owners(owner, [other, SET | CONTROLS]) == [other]
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
-    (said,) = claims.owned(owner, 1, pod, claim([other]))
+    (said,) = claims.sync_owners(owner, 1, pod, claim([other]))
     assert isinstance(said, RecordEvent)
     assert said.reason == "ConflictingController"
 
@@ -93,15 +93,15 @@ def test_a_claim_of_a_former_set_or_pod_is_left_to_the_garbage_collector(
 
 def test_a_claim_that_ends_with_the_former_pod_is_not_used_again() -> None:
     owner = db("Delete")
-    assert claims.are_leaving(owner, 1, claim([POD]))
-    assert claims.are_leaving(owner, 1, claim([], deletionTimestamp="2026-01-01T00:00:00Z"))
-    assert not claims.are_leaving(owner, 1, claim([SET, CONFIG]))
-    assert not claims.are_leaving(owner, 1, {})
+    assert claims.are_terminating(owner, 1, claim([POD]))
+    assert claims.are_terminating(owner, 1, claim([], deletionTimestamp="2026-01-01T00:00:00Z"))
+    assert not claims.are_terminating(owner, 1, claim([SET, CONFIG]))
+    assert not claims.are_terminating(owner, 1, {})
 
 
 def test_a_missing_claim_is_made_from_its_template() -> None:
-    assert claims.missing(db(), 1, claim([])) == []
-    (create,) = claims.missing(db(deleted="Delete"), 1, {})
+    assert claims.create_missing(db(), 1, claim([])) == []
+    (create,) = claims.create_missing(db(deleted="Delete"), 1, {})
     assert create.tree == {
         "metadata": {
             "name": "data-db-1",
