@@ -50,7 +50,7 @@ from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
 
 DELETES_MAX = 32
-"""Objects of one collection that are deleted at the same time."""
+"""Maximum concurrent deletes in one deletecollection."""
 
 _CREATED: Json = {
     "kind": "Status",
@@ -63,31 +63,31 @@ _CREATED: Json = {
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What an operation is about."""
+    """The resource, object and subresource that an operation acts on."""
 
     served: ResourceType
     namespace: str = ""
     name: str = ""
     subresource: str = ""
     user: User | None = None
-    """Who asks; None: the server itself."""
+    """The requesting user; None for the API server itself."""
 
     @property
     def has_protobuf(self) -> bool:
-        """Whether it has a protobuf encoding: of custom resources only the Scale has."""
+        """Whether the target has a protobuf encoding; for custom resources only Scale does."""
         return self.subresource == "scale" or not isinstance(self.served, CustomResource)
 
 
 @dataclass(frozen=True, slots=True)
 class Selectors:
-    """Selectors as a request spells them."""
+    """The unparsed label and field selectors of a request."""
 
     labels: str = ""
     fields: str = ""
 
 
 class Operations:
-    """Everything that can be done with resources."""
+    """The API verbs, on any resource."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class Operations:
         self._clock = clock
 
     async def find(self, group: str, version: str, plural: str) -> ResourceType:
-        """Return a resource, though its definition may have just been made by another server.
+        """Return a resource, even if another API server has only just created its CRD.
 
         Raises NotFound.
         """
@@ -135,23 +135,23 @@ class Operations:
         return raw
 
     async def entry(self, target: Target, resource_version: str = "") -> Entry:
-        """Return an object as caches hold it."""
+        """Return an object's cache entry."""
         check_verb(target.served, target.subresource, "get")
         reader = self._reader_of(target.served)
         return await reader.entry(target.served, target.namespace, target.name, resource_version)
 
     async def list(self, target: Target, selectors: Selectors, options: ListOptions) -> Listed:
-        """Return the objects selected."""
+        """Return the selected objects."""
         check_verb(target.served, target.subresource, "list")
         chosen = self._selection(target, selectors)
         return await self._reader_of(target.served).list(target.served, chosen, options)
 
     async def request_progress(self) -> int:
-        """Have every watch say how far it is; return a revision that all of them reach."""
+        """Request a bookmark on every watch; return a revision that all of them will reach."""
         return await self._watches.request_progress()
 
     async def watch(self, target: Target, selectors: Selectors, options: WatchOptions) -> Watch:
-        """Begin to watch a selection of a resource; the caller closes it."""
+        """Open a watch; the caller must close it."""
         check_verb(target.served, target.subresource, "watch")
         chosen = self._selection(target, selectors)
         return await self._watches.open(target.served, chosen, options)
@@ -164,7 +164,7 @@ class Operations:
         user: User,
         media_type: str = JSON_TYPE,
     ) -> Written:
-        """Create an object, or do what creating a subresource means."""
+        """Create an object, or handle a create on a subresource such as binding or eviction."""
         served, plural = target.served, target.served.resource.plural
         check_verb(served, target.subresource, "create")
         if target.subresource == "binding" or plural == "bindings":
@@ -271,7 +271,7 @@ class Operations:
         )
 
     async def _apply(self, target: Target, request: PatchRequest, options: Options) -> Written:
-        """Apply a configuration, of an object or of its scale."""
+        """Server-side apply a configuration to an object or its scale."""
         served, part = target.served, ""
         kind = served.type
         if target.subresource == "scale":
@@ -313,7 +313,7 @@ class Operations:
         given: Json | None = None,
         media_type: str = JSON_TYPE,
     ) -> Written:
-        """Delete an object. `body` is a DeleteOptions, or empty; `given` wins over it."""
+        """Delete an object. `body` is a DeleteOptions, or empty; `overrides` take precedence."""
         check_verb(target.served, target.subresource, "delete")
         options = self.delete_options(body, given, media_type)
         if deletion.is_unsafe(options, dry_run=dry_run):
@@ -339,7 +339,7 @@ class Operations:
         given: Json | None = None,
         media_type: str = JSON_TYPE,
     ) -> Listed:
-        """Delete the objects selected; return them as they were."""
+        """Delete the selected objects; return their state before deletion."""
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, given, media_type)
         deletion.is_unsafe(options, dry_run=dry_run, is_collection=True)
@@ -367,10 +367,10 @@ class Operations:
             refused = refusals.exceptions[0]
         else:
             return listed
-        raise refused  # raised above it would be in a group again
+        raise refused  # raising inside except* would wrap it in a group again
 
     async def connect(self, target: Target, asked_of: Callable[[Type], Json]) -> None:
-        """Let admission judge a connection; `asked_of` makes the kind that says what for."""
+        """Run admission for a connect request; `options_of_kind` builds its options object."""
         if not self._registry.is_admitted("connect", target.served.resource, target.subresource):
             return
         kind = self._kind_of(target)
@@ -380,7 +380,7 @@ class Operations:
     async def _admit(
         self, target: Target, tree: Json, options: Options, verb: str = "create"
     ) -> None:
-        """Let admission judge, and complete, what is sent to a subresource."""
+        """Run admission on an object sent to a subresource."""
         asked = Attributes(
             user=target.user,
             verb=verb,
@@ -395,14 +395,14 @@ class Operations:
         await self._registry.admit(asked)
 
     def delete_options(self, body: bytes, given: Json | None, media_type: str = JSON_TYPE) -> Json:
-        """Return the options of a deletion, from the body and from the query."""
+        """Merge the DeleteOptions from the body and the query."""
         type_ = self.resources.scheme.kind("", "v1", "DeleteOptions")
         assert type_ is not None
         tree = options_of(body, media_type, type_)
         return tree | (given or {})
 
     def _reader_of(self, served: ResourceType) -> Reader | Computed:
-        """Return who reads a resource: what nobody stores cannot be watched."""
+        """Return a resource's reader; resources without `watch` are computed, not stored."""
         return self._reader if "watch" in served.verbs else self._computed
 
     async def _bind(
@@ -431,7 +431,7 @@ class Operations:
         )
 
     def _kind_of(self, target: Target) -> Type:
-        """Return the type that a subresource's requests carry."""
+        """Return the type of a subresource's request body."""
         subresource = target.served.subresources[target.subresource]
         type_ = self.resources.scheme.kind(subresource.group, subresource.version, subresource.kind)
         assert type_ is not None

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 def vault(
     config: Config, layout: paths.Layout, clock: Clock, ids: Ids, tasks: asyncio.TaskGroup
 ) -> "Transformer | None":
-    """Return what encrypts values, if anything is to be. Raises ValueError."""
+    """Return the encryption transformer, or None if encryption is off. Raises ValueError."""
     file = config.encryption_provider_config
     if file is None:
         return None
@@ -43,7 +43,7 @@ def vault(
 def auditor(
     config: Config, clock: Clock, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> "Auditor | None":
-    """Return who writes the audit log, if anybody. Raises ValueError."""
+    """Return the Auditor, or None if auditing is off. Raises ValueError."""
     if config.audit_policy_file is None:
         if config.audit_log_path or config.audit_webhook_config_file:
             get_logger("audit").warning("no events are recorded without --audit-policy-file")
@@ -62,7 +62,7 @@ def flow_control(
     clock: Clock,
     tasks: asyncio.TaskGroup,
 ) -> FlowControl:
-    """Return who says which requests wait, or are refused."""
+    """Set up API Priority and Fairness (APF), or plain in-flight limits if it is disabled."""
     control = FlowControl(config.seats, caches.count)
     if not config.enable_priority_and_fairness:
         control.use(*plain(config.max_requests_inflight, config.max_mutating_requests_inflight))

@@ -17,10 +17,10 @@ log = get_logger("settings")
 
 
 class ReloadedSettings(Generic[T]):
-    """Goes by the newest ones that make sense."""
+    """Holds the latest valid settings from a file."""
 
     def __init__(self, what: str, file: Path, read: Callable[[], T], clock: Clock) -> None:
-        """`read` raises ValueError for a file that makes no sense; so does this, at the start."""
+        """`read` raises ValueError for an invalid file; at startup that error propagates."""
         self._what = what
         self._file = file
         self._read = read
@@ -30,7 +30,7 @@ class ReloadedSettings(Generic[T]):
         self._newest = read()
 
     def newest(self) -> T:
-        """Return those that are in force now."""
+        """Return the current settings, reloading them if the file changed."""
         now_s = self._clock.monotonic_s()
         if now_s - self._looked_s >= LOOKED_AT_S:
             self._looked_s = now_s

@@ -1,6 +1,6 @@
 """Collects a request's warnings, audit annotations and waiting times.
 
-Whoever serves a request begins; whatever runs for it adds to them, however deep inside.
+The request handler calls `begin`; any code that runs for the request can then add to them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,14 +16,14 @@ from pybernetes.machinery.errors import ApiError
 
 @dataclass(slots=True)
 class RequestNotes:
-    """Those of one request."""
+    """The warnings, annotations and waiting time of one request."""
 
     warnings: list[str] = field(default_factory=list)
-    """For the caller, each once."""
+    """Warnings for the client, without duplicates."""
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log."""
+    """Audit annotations."""
     waited_s: float = 0.0
-    """In an APF queue and for admission webhooks: the latency SLI excludes both."""
+    """Time spent in an APF queue and in admission webhooks; the latency SLI excludes both."""
     is_throttled: bool = False
     """Whether APF rejected the request."""
 
@@ -35,21 +35,21 @@ current = _CURRENT.get
 
 
 def begin() -> RequestNotes:
-    """Return where everything goes that is said from now on in this task."""
+    """Start and return the notes of this task's request."""
     notes = RequestNotes()
     _CURRENT.set(notes)
     return notes
 
 
 def warn(text: str) -> None:
-    """Tell the caller something, once."""
+    """Add a warning for the client, unless it is a duplicate."""
     notes = _CURRENT.get()
     if notes is not None and text not in notes.warnings:
         notes.warnings.append(text)
 
 
 def annotate(key: str, value: str) -> None:
-    """Tell the audit log something; the first value of a key stays."""
+    """Add an audit annotation; the first value for a key wins."""
     notes = _CURRENT.get()
     if notes is not None:
         notes.annotations.setdefault(key, value)
@@ -66,13 +66,13 @@ def waiting() -> Iterator[None]:
 
 
 def throttled() -> None:
-    """Note that APF rejects the request."""
+    """Record that APF rejected the request."""
     (current() or begin()).is_throttled = True
 
 
 @contextmanager
 def if_refused(*warnings: Sequence[str]) -> Iterator[None]:
-    """Send warnings, as they are by then, with an error too; a success returns them itself."""
+    """Attach the warnings collected so far to an error response; a success returns its own."""
     try:
         yield
     except ApiError:

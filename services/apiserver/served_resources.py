@@ -45,7 +45,7 @@ NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resou
 
 
 class _Trimmed(Scheme):
-    """The scheme without what is not implemented."""
+    """The scheme without unimplemented subresources."""
 
     def __init__(self, whole: Scheme) -> None:
         super().__init__(whole.types)
@@ -59,16 +59,16 @@ def _place(served: ResourceType) -> tuple[str, str]:
 
 
 class ServedResources:
-    """The resources that are served, by their place in the API."""
+    """The served resources, by group, version and plural."""
 
     def __init__(self, scheme: Scheme) -> None:
         self.scheme: Scheme = _Trimmed(scheme)
-        """Those that are built in."""
+        """The built-in resources."""
         self._built_in = {
             (each.resource.group, each.resource.plural) for each in self.scheme.resources()
         }
         self.custom = Catalogue()
-        """Those that definitions add; they come and go."""
+        """The custom resources, which change with CRDs."""
 
     def all(self) -> Sequence[ResourceType]:
         """Return every resource served."""
@@ -86,15 +86,15 @@ class ServedResources:
         return tuple(sorted(dict.fromkeys(found), key=lambda pair: pair[0] != ""))
 
     def adds(self, definition: Definition) -> bool:
-        """Return whether a definition is of something that is not built in."""
+        """Return whether a CRD defines a resource that is not built in."""
         return not self.is_built_in(definition.group, definition.names.plural)
 
     def is_built_in(self, group: str, plural: str) -> bool:
-        """Return whether a definition of the same name would add nothing."""
+        """Return whether a resource is built in; a CRD with its name has no effect."""
         return (group, plural) in self._built_in
 
     def at(self, group: str, version: str, plural: str) -> ResourceType | None:
-        """Return a resource, None without it."""
+        """Return a resource, or None."""
         found = self.scheme.by_plural(group, version, plural)
         if found is None and (group, plural) not in self._built_in:
             return self.custom.at(group, version, plural)
@@ -109,7 +109,7 @@ class ServedResources:
 
 
 def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
-    """Raise MethodNotAllowed unless a verb applies to the object, NotFound if nothing is there."""
+    """Raise MethodNotAllowed for an unsupported verb, NotFound for an unknown subresource."""
     verbs: tuple[str, ...] = served.verbs
     if subresource:
         if subresource not in served.subresources:

@@ -28,13 +28,13 @@ from .storage.cache import Caches
 from .writing.registry import Options, Registry
 
 DEFAULT_CIDR = "kubernetes"
-"""The range that the server was started with."""
+"""The name of the ServiceCIDR for --service-cidr."""
 
 log = get_logger("addresses")
 
 
 def cidrs_in_force(caches: Caches) -> tuple[str, ...]:
-    """Return the ranges from which services may get addresses now."""
+    """Return the ranges from which ClusterIPs can currently be allocated."""
     prefix = paths.prefix(SERVICE_CIDRS)
     found: list[str] = []
     for entry in caches.of(SERVICE_CIDRS).select(prefix, Selection()):
@@ -48,7 +48,7 @@ def cidrs_in_force(caches: Caches) -> tuple[str, ...]:
 async def settle_addresses(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
-    """See to it that there are addresses to give, and a record of each one given."""
+    """Ensure the default ServiceCIDR, and an IPAddress for each allocated ClusterIP."""
     with skipped_on_error("default ServiceCIDR"):
         await _offer_default_cidr(resources, registry, caches, clock, cidr)
     with skipped_on_error("IPAddresses of Services"):
@@ -58,7 +58,7 @@ async def settle_addresses(
 async def _offer_default_cidr(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
-    """Make sure of the range that the server was started with, and wait until it is in force."""
+    """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
     served = resources.find(SERVICE_CIDRS.group, SERVICE_CIDRS.version, SERVICE_CIDRS.plural)
     key = paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)
     if key not in caches.of(SERVICE_CIDRS):
@@ -74,7 +74,7 @@ async def _offer_default_cidr(
     found = caches.of(SERVICE_CIDRS).get(key)
     made = found.tree() if found else None
     if made is None or trees.items(made, "status.conditions"):
-        return  # without conditions, its creator may have crashed, or be starting beside us
+        return  # without conditions, its creator may have crashed or be starting concurrently
     made["status"] = {
         "conditions": [
             {
@@ -93,7 +93,7 @@ async def _offer_default_cidr(
 
 
 async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:
-    """Make the IPAddress of every service's address that has none, however it was lost."""
+    """Create the missing IPAddress of any Service's ClusterIP."""
     served = resources.find(IP_ADDRESSES.group, IP_ADDRESSES.version, IP_ADDRESSES.plural)
     resource = resources.find("", "v1", "services").resource
     held = caches.of(IP_ADDRESSES)

@@ -17,7 +17,7 @@ _NAMES = {str: "string", bool: "boolean", int: "integer"}
 def load(
     file: Path, group: str, kind: str, versions: Sequence[str], fields: Mapping[str, Any]
 ) -> Json:
-    """Return the object in a file. Raises ValueError, saying what is wrong.
+    """Return the object in a file. Raises ValueError if it is invalid.
 
     `fields` has the type of each field: str, int, bool, dict for any object, a mapping of fields,
     or a list of one of these.
@@ -43,7 +43,7 @@ def load(
 
 
 def state_of(file: Path) -> tuple[int, int, int]:
-    """Return what changes with a file, be it replaced or written."""
+    """Return a fingerprint that changes when the file is written or replaced."""
     try:
         found = file.stat()
     except OSError:
@@ -52,7 +52,7 @@ def state_of(file: Path) -> tuple[int, int, int]:
 
 
 def refuse(what: str, causes: Sequence[Cause]) -> None:
-    """Raise ValueError if anything is wrong with settings."""
+    """Raise ValueError if there are any validation errors."""
     if causes:
         said = [f"{cause.field}: {cause.message}" for cause in causes]
         text = said[0] if len(said) == 1 else f"[{', '.join(said)}]"

@@ -18,7 +18,7 @@ _LEASES = Resource("coordination.k8s.io", "v1", "Lease", "leases", namespaced=Tr
 
 
 class Components:
-    """What the control plane consists of, besides us."""
+    """The health of the other control plane components."""
 
     def __init__(self, etcd: Etcd, caches: Caches, clock: Clock) -> None:
         self._etcd = etcd

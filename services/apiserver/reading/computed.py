@@ -1,6 +1,6 @@
 """Reads of virtual resources, whose objects are computed on demand and never stored.
 
-Their lists are whole and as of now, whatever page or version is asked for.
+Their lists are always complete and current; pagination and resourceVersion are ignored.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -19,14 +19,14 @@ from ..storage import paths
 from .reader import Listed, ListOptions
 
 Make = Callable[[Selection], Awaitable[Sequence[Json]]]
-"""Returns all objects selected; more do no harm."""
+"""Returns at least the selected objects; extra ones are filtered out afterwards."""
 
 
 class Computed:
-    """Reads of every resource that is made so."""
+    """The reader for virtual resources."""
 
     def __init__(self, makers: Mapping[tuple[str, str], Make]) -> None:
-        """Take who makes the objects of which resource, by group and plural."""
+        """`providers` computes the objects of each resource, by group and plural."""
         self._makers = makers
 
     async def get(
@@ -47,7 +47,7 @@ class Computed:
     async def list(
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
-        """Return the objects selected."""
+        """Return the selected objects."""
         return Listed(tuple(cut([*await self._make(served.resource, selection)])), 0)
 
     async def _make(self, resource: Resource, selection: Selection) -> Sequence[Entry]:

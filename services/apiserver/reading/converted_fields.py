@@ -15,7 +15,7 @@ from ..core.writing import versions
 
 
 class ConvertedFields:
-    """Selects among converted objects. All of it raises Unconverted for others."""
+    """Applies a field selector to converted objects. Raises Unconverted for others."""
 
     def __init__(self, served: CustomResource, wanted: FieldSelector, fields_of: FieldsOf) -> None:
         self._served = served
@@ -28,7 +28,7 @@ class ConvertedFields:
         return self._wanted.matches(lambda name: fields.get(name, ""))
 
     def seen(self, told: Delivery) -> Delivery | None:
-        """Return what a change is to those who watch the selected objects; None: nothing."""
+        """Translate an event for a watcher with this selector; None if it is filtered out."""
         is_selected = self.match(told.entry)
         if told.previous is None:
             return told if is_selected else None
@@ -48,7 +48,7 @@ class ConvertedFields:
 def split(
     served: ResourceType, selection: Selection, fields_of: FieldsOf
 ) -> tuple[Selection, ConvertedFields | None]:
-    """Return what can be selected among stored objects, and what only among converted ones."""
+    """Split a selection into the part for stored objects and the part that needs conversion."""
     if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return selection, None
     if selection.by_fields is None or versions.stored_as(served) == served.resource:

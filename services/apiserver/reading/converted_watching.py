@@ -19,7 +19,7 @@ log = get_logger("watching")
 
 
 class ConvertedWatch(Watch):
-    """A watch that tells only what is converted, in order."""
+    """A watch that delivers events in order, once their objects are converted."""
 
     _served: ResourceType
     _pending: list[WatchItem]
@@ -38,7 +38,7 @@ class ConvertedWatch(Watch):
         length_s: float,
         tally: Tally,
     ) -> None:
-        """Raises Gone if what happened after a revision is not known any more."""
+        """Raises Gone if the events after the revision are no longer available."""
         fields_of = caches.fields_of(versions.stored_as(served))
         wide, self._fields = split(served, selection, fields_of)
         super().__init__(
@@ -53,7 +53,7 @@ class ConvertedWatch(Watch):
         )
 
     async def prepare(self, served: ResourceType) -> None:
-        """Have the state converted that it begins with. Raises ApiError, and is closed then."""
+        """Convert the initial state. On ApiError the watch is closed and the error is raised."""
         self._served = served
         self._pending = []
         try:
@@ -65,18 +65,18 @@ class ConvertedWatch(Watch):
             self._initial = [entry for entry in self._initial if self._fields.match(entry)]
 
     def take(self) -> Sequence[WatchItem]:
-        """Return what happened since the last time, as far as it is converted."""
+        """Return the pending events, up to the first that is not yet converted."""
         self._pending += super().take()
         return self._converted()
 
     def bookmark(self) -> Sequence[WatchItem]:
-        """Return what is left to say before a pause; how far that is comes behind all of it."""
+        """Queue a bookmark behind the pending events, and return those that are converted."""
         self._pending += [*super().take(), *self._progress()]
         return self._converted()
 
     @property
     def is_cut(self) -> bool:
-        """Whether it fell behind too far, or cannot go on: its client will read everything anew."""
+        """Whether the watch fell too far behind or conversion failed; the client must relist."""
         return self._is_broken or super().is_cut
 
     def _converted(self) -> Sequence[WatchItem]:

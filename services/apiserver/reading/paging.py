@@ -1,8 +1,7 @@
 """List pagination: continue tokens, and the snapshot that all pages share.
 
-The first page keeps a snapshot of the objects as they were, which costs next to nothing; later
-pages are read from it. When it is gone, be it to another server, they are read from the store as of
-its revision.
+The first page takes a cheap snapshot of the cache, and later pages are read from it. If it was
+evicted, or the client switches to another server, they are read from the store at its revision.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/continue.go.
 """
@@ -25,30 +24,30 @@ from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import selected
 
 SNAPSHOTS_MAX = 64
-"""Lists being paged through at the same time; the oldest goes to the store for the rest."""
+"""Concurrent paginated lists; beyond this, the oldest continues from the store."""
 
 NEWEST = -1
-"""The revision in a token that goes on after a compaction: whatever is newest."""
+"""The revision in a token that continues after a compaction, at the latest revision."""
 
 _FORMAT = "meta.k8s.io/v1"
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """Where the next page begins, and as of when."""
+    """A continue token: the revision and start key of the next page."""
 
     revision: int
     start: str
-    """Key behind the prefix of the list; the object at it is the first."""
+    """The first key of the next page, relative to the list's prefix."""
 
     def encode(self) -> str:
-        """Return the token as clients carry it."""
+        """Encode the token for the `continue` field."""
         raw = orjson.dumps({"v": _FORMAT, "rv": self.revision, "start": self.start})
         return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
     @classmethod
     def decode(cls, text: str) -> "Token":
-        """Read a token. Raises BadRequest for what is none of ours."""
+        """Decode a token. Raises BadRequest if it is invalid."""
         try:
             raw = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
             revision, start = raw["rv"], raw["start"]
@@ -64,13 +63,13 @@ class Token:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Some objects of a list."""
+    """One page of a list."""
 
     items: list[Entry]
     following: str
-    """Where the next page begins, behind the prefix; empty: there is none."""
+    """The start key of the next page, relative to the prefix; empty on the last page."""
     remaining: int | None
-    """Objects behind this page; None: unknown, as a selector is to choose among them."""
+    """The number of objects after this page; None if a selector makes it unknown."""
 
 
 def page(
@@ -103,33 +102,33 @@ def page(
 
 
 class Snapshots:
-    """States that somebody pages through."""
+    """An LRU cache of the snapshots of paginated lists."""
 
     def __init__(self) -> None:
         self._kept: OrderedDict[tuple[Resource, int], Ordered] = OrderedDict()
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
-        """Keep the objects of a resource as of a revision, for a while."""
+        """Store a resource's snapshot at a revision."""
         self._kept[resource, revision] = objects
         self._kept.move_to_end((resource, revision))
         if len(self._kept) > SNAPSHOTS_MAX:
             self._kept.popitem(last=False)
 
     def find(self, resource: Resource, revision: int) -> Ordered | None:
-        """Return the objects as of a revision; None: they are not kept any more."""
+        """Return the snapshot at a revision; None if it was evicted."""
         found = self._kept.get((resource, revision))
         if found is not None:
             self._kept.move_to_end((resource, revision))
         return found
 
     def forget(self, before: int) -> None:
-        """Drop what is older than a revision: so lists expire when the store's history does."""
+        """Drop snapshots older than a revision, so that lists expire with compaction."""
         for key in [key for key in self._kept if key[1] < before]:
             del self._kept[key]
 
 
 def expired(start: str) -> Gone:
-    """Return the error for a page whose revision is gone, with a token that goes on even so."""
+    """Return the Gone error for a compacted page, with a token for an inconsistent list."""
     error = Gone(
         "The provided continue parameter is too old to display a consistent list result. You can "
         "start a new list without the continue parameter, or use the continue token in this "

@@ -1,4 +1,4 @@
-"""Serves get, list and watch from the caches, at the freshness that the request asks for.
+"""Serves get, list and watch from the caches, with the requested resourceVersion semantics.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions.
 """
@@ -27,12 +27,12 @@ from .converted_fields import split
 from .paging import NEWEST, Page, Snapshots, Token, expired, page
 
 PAGE_SHARE = 16
-"""A page fills this part of a message at most: encoding it delays all other requests."""
+"""A page is at most 1/PAGE_SHARE of a message, because encoding it blocks other requests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListOptions:
-    """What a list is asked for, besides its selection."""
+    """The options of a list request, other than its selectors."""
 
     resource_version: str = ""
     match: str = ""
@@ -55,20 +55,19 @@ class Listed:
 
     segments: Sequence[Segment]
     revision: int
-    """0: they are of no revision, made for this list."""
+    """0 for computed objects, which have no revision."""
     continue_: str = ""
     remaining: int | None = None
-    """Objects after this page; unknown with selectors."""
+    """The number of objects after this page; unknown with selectors."""
 
     @property
     def items(self) -> Iterator[Entry]:
-        """The objects, one by one."""
         for segment in self.segments:
             yield from segment.entries
 
     @property
     def metadata(self) -> Json:
-        """The ListMeta that says so."""
+        """The list's ListMeta."""
         metadata: Json = {"resourceVersion": str(self.revision)} if self.revision else {}
         if self.continue_:
             metadata["continue"] = self.continue_
@@ -78,7 +77,7 @@ class Listed:
 
 
 class Reader:
-    """Reads of every resource."""
+    """Gets and lists stored resources."""
 
     def __init__(self, etcd: Etcd, caches: Caches) -> None:
         self._etcd = etcd
@@ -86,7 +85,7 @@ class Reader:
         self._snapshots = Snapshots()
 
     def forget(self, before: int) -> None:
-        """Let lists in pages end that show a state older than a revision."""
+        """Expire paginated lists whose snapshot is older than a revision."""
         self._snapshots.forget(before)
 
     async def get(
@@ -112,7 +111,7 @@ class Reader:
     async def list(
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
-        """Return the objects selected. Raises Gone if they are wanted as of too long ago."""
+        """Return the selected objects. Raises Gone if the requested revision is compacted."""
         stored = versions.stored_as(served)
         selection, fields = split(served, selection, self._caches.fields_of(stored))
         listed = await self._list(served, selection, options)
@@ -148,7 +147,7 @@ class Reader:
     async def _continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
     ) -> Listed:
-        """Return a later page, of the same state as those before if that is still to be had."""
+        """Return a later page, from the first page's revision if that is still available."""
         token = Token.decode(options.continue_)
         if token.revision == NEWEST:
             await self._caches.fresh()
@@ -216,7 +215,10 @@ class Reader:
         return _listed(Page(items, "", None), revision)
 
     def _past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
-        """Return an object of an earlier revision, which has expired if only it is unreadable."""
+        """Decode an object at an old revision.
+
+        If only that version is unreadable, it has expired.
+        """
         try:
             return self._caches.entry_of(item, stored)
         except StorageReadError:
@@ -250,11 +252,11 @@ def _check(options: ListOptions) -> None:
 
 
 VERSION_DIGITS_MAX = 18
-"""The store counts to 2**63."""
+"""Store revisions are below 2**63."""
 
 
 def parse_version(version: str) -> int:
-    """Return a resourceVersion as the revision that it is. Raises BadRequest."""
+    """Parse a resourceVersion into a revision. Raises BadRequest."""
     if not version.isascii() or not version.isdigit():
         raise BadRequest(f'resourceVersion: Invalid value: "{version}": must be a number')
     if len(version) > VERSION_DIGITS_MAX:

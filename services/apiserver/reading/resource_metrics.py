@@ -1,6 +1,6 @@
 """The metrics.k8s.io API: CPU and memory usage of nodes and pods, collected on demand.
 
-Whose node does not answer has no figures, as behind Kubernetes' metrics-server.
+Unresponsive nodes and their pods have no metrics, as with Kubernetes' metrics-server.
 """
 
 import asyncio
@@ -26,16 +26,16 @@ NODES: Final = Resource("", "v1", "Node", "nodes", namespaced=False)
 PODS: Final = Resource("", "v1", "Pod", "pods", namespaced=True)
 
 ANSWER_S: Final = 5.0
-"""A node that needs longer has no figures."""
+"""Timeout per node agent; a slower node has no metrics."""
 
 _Answer = tuple[Sequence[str], pb.UsageReply]
-"""Of an agent, and the names of its nodes."""
+"""The node names of an agent, and its reply."""
 
 log = get_logger("resource_metrics")
 
 
 class ResourceMetrics:
-    """Makes NodeMetrics and PodMetrics."""
+    """Builds NodeMetrics and PodMetrics."""
 
     def __init__(self, nodes: Nodes, caches: Caches, clock: Clock) -> None:
         self._nodes = nodes
@@ -43,7 +43,7 @@ class ResourceMetrics:
         self._clock = clock
 
     async def of_nodes(self, selection: Selection) -> Sequence[Json]:
-        """Return what each node takes."""
+        """Return the NodeMetrics of the selected nodes."""
         found = self._caches.of(NODES).select(paths.prefix(NODES), selection)
         nodes = {entry.name: entry.tree() for entry in found}
         answers = await self._ask(dict.fromkeys(nodes, ()))
@@ -55,7 +55,7 @@ class ResourceMetrics:
         ]
 
     async def of_pods(self, selection: Selection) -> Sequence[Json]:
-        """Return what each pod takes of which a container runs."""
+        """Return the PodMetrics of the selected running pods."""
         pods: dict[str, Json] = {}
         by_node: dict[str, list[str]] = {}
         prefix = paths.collection(PODS, selection.namespace)
@@ -78,7 +78,7 @@ class ResourceMetrics:
         ]
 
     async def _ask(self, pods_of: Mapping[str, Iterable[str]]) -> Sequence[_Answer]:
-        """Ask agents for their nodes and some of the pods; leave out who does not answer."""
+        """Query node agents for node or pod usage, skipping those that do not respond."""
         served: dict[str, list[str]] = {}
         for name in pods_of:
             try:
@@ -114,7 +114,7 @@ class ResourceMetrics:
 
 
 def _by_name(names: Sequence[str], reply: pb.UsageReply) -> Iterable[tuple[str, pb.Usage]]:
-    """Return what each node takes; an agent that has one only does not name it."""
+    """Return the usage by node name; an agent with a single node does not name it."""
     return reply.nodes.items() or ((names[0], reply.node),)
 
 

@@ -20,7 +20,7 @@ _NAMESPACE = "metadata.namespace"
 def selection(
     served: ResourceType, namespace: str, label_selector: str, field_selector: str, name: str = ""
 ) -> Selection:
-    """Return what a request selects. Raises BadRequest for selectors that make no sense."""
+    """Return a request's selection. Raises BadRequest for invalid selectors."""
     by_labels = labels.parse(label_selector) if label_selector.strip() else None
     by_fields: FieldSelector | None = None
     if field_selector:
@@ -32,7 +32,7 @@ def selection(
 
 
 def _checked(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
-    """Return the selector as stored objects are asked; the resource may call fields otherwise."""
+    """Validate a field selector and translate its fields to the storage version's paths."""
     strategy, resource = strategies.of(served), served.resource
     known = {_NAME, *strategy.selectable_fields({})}
     if resource.namespaced:
@@ -49,7 +49,7 @@ def _checked(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
 
 
 def _unknown(field: str, strategy: Strategy, resource: Resource) -> str:
-    """Return how a kind says that it cannot be selected by a field."""
+    """Return a kind's error message for an unsupported field selector."""
     if strategy.field_paths is Strategy.field_paths:
         return f'"{field}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"'
     if resource.group == "batch":

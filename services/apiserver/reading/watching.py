@@ -20,20 +20,20 @@ from ..storage.cache import Caches
 from .reader import parse_version
 
 BOOKMARK_S = 60.0
-"""A watch that has nothing else to say says how far it is this often."""
+"""An idle watch sends a bookmark at this interval."""
 
 WATCH_MIN_S = 1800
-"""A watch without a deadline of its own ends after this long, twice this at most."""
+"""A watch without a timeout ends after a random time between this and twice this."""
 
 INITIAL_PIECE = 250
-"""Objects of the initial state sent at once: others get a turn in between."""
+"""Initial events sent per batch, yielding to other tasks in between."""
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchOptions:
-    """What a watch is asked for, besides its selection."""
+    """The options of a watch request, other than its selectors."""
 
     resource_version: str = ""
     match: str = ""
@@ -51,7 +51,7 @@ class Bookmark:
     ends_initial: bool = False
 
     def tree(self, resource: Resource) -> Json:
-        """Return the object that says so."""
+        """Return the object of the BOOKMARK event."""
         metadata: Json = {"resourceVersion": str(self.revision)}
         if self.ends_initial:
             metadata["annotations"] = {INITIAL_EVENTS_END: "true"}
@@ -63,7 +63,7 @@ Batch = list[WatchItem]
 
 
 class Tally:
-    """How many events were told."""
+    """A counter of sent events."""
 
     __slots__ = ("count",)
 
@@ -72,9 +72,9 @@ class Tally:
 
 
 class Watch:
-    """One watch: the state it begins with, then what happens, until its deadline.
+    """One watch: the initial state, then change events until its deadline.
 
-    Whoever opened it closes it.
+    The caller that opened it must close it.
     """
 
     def __init__(
@@ -89,14 +89,14 @@ class Watch:
         length_s: float,
         tally: Tally,
     ) -> None:
-        """Raises Gone if what happened after a revision is not known any more."""
+        """Raises Gone if the events after the revision are no longer available."""
         stored = versions.stored_as(served)
         self.resource = served.resource
         self.options = options
         self._caches = caches
         self._cache = caches.of(stored)
         self._after = after
-        self._known = after  # the client was told that it has everything up to here
+        self._known = after  # the last revision that the client is known to have
         self._tally = tally
         prefix = paths.collection(stored, selection.namespace)
         self._begins_with_state = wants_state
@@ -104,13 +104,13 @@ class Watch:
         self._watcher = self._cache.watch(selection, after, _nobody)
         loop = asyncio.get_running_loop()
         self.deadline = loop.time() + length_s
-        """By the loop's clock."""
+        """In the event loop's time."""
 
     async def prepare(self, served: ResourceType) -> None:
-        """Wait until the state that it begins with can be told, which mostly it can."""
+        """Wait until the initial state can be sent; a no-op unless it needs conversion."""
 
     def beginning(self) -> Iterator[Batch]:
-        """Yield the state that it begins with, in pieces, and the bookmark that ends it."""
+        """Yield the initial events in batches, then the initial-events-end bookmark."""
         initial, self._initial = self._initial, []
         self._tally.count += len(initial)
         for start in range(0, len(initial), INITIAL_PIECE):
@@ -119,12 +119,12 @@ class Watch:
             yield [Bookmark(self._after, ends_initial=True)]
 
     def listen(self, wake: Callable[[], None]) -> None:
-        """Let `wake` be called whenever there is something to take, and once now."""
+        """Call `wake` once now, and whenever events are pending."""
         self._watcher.wake = wake
         wake()
 
     def take(self) -> Sequence[WatchItem]:
-        """Return what happened since the last time."""
+        """Return the events since the last call."""
         told = self._watcher.take()
         self._tally.count += len(told)
         if self._watcher.owes_progress:
@@ -135,11 +135,11 @@ class Watch:
 
     @property
     def is_cut(self) -> bool:
-        """Whether it fell behind too far, and must end."""
+        """Whether the watch fell too far behind and must be terminated."""
         return self._watcher.is_cut
 
     def bookmark(self) -> Sequence[WatchItem]:
-        """Return what is left to say before a pause: what happened, and how far that is."""
+        """Return the pending events, followed by a bookmark."""
         return [*self.take(), *self._progress()]
 
     def _progress(self) -> Sequence[WatchItem]:
@@ -151,12 +151,12 @@ class Watch:
         return (Bookmark(self._known),)
 
     def close(self) -> None:
-        """Forget it."""
+        """Unregister the watch from the cache."""
         self._watcher.wake = _nobody
         self._cache.unwatch(self._watcher)
 
     async def batches(self) -> AsyncGenerator[Sequence[WatchItem], None]:
-        """Yield everything batch by batch, to one who waits after each; close at the end."""
+        """Yield all events in batches, at the consumer's pace; close the watch at the end."""
         loop = asyncio.get_running_loop()
         woken = asyncio.Event()
         try:
@@ -181,11 +181,11 @@ class Watch:
 
 
 def _nobody() -> None:
-    """Wake nobody: who opened the watch still sends its beginning, or has left."""
+    """The wake callback while the initial events are being sent, and after close."""
 
 
 class Watches:
-    """Watches of every resource."""
+    """Opens watches on any resource."""
 
     def __init__(self, caches: Caches, rng: random.Random | None = None) -> None:
         self._caches = caches
@@ -194,21 +194,21 @@ class Watches:
 
     @property
     def told(self) -> Mapping[Resource, int]:
-        """How many events of each resource were told, to all watchers together."""
+        """The number of events sent to all watchers, by resource."""
         return {resource: tally.count for resource, tally in self._tallies.items()}
 
     async def request_progress(self) -> int:
-        """Have every watch say how far it is; return a revision that all of them reach."""
+        """Request a bookmark on every watch; return a revision that all of them will reach."""
         return await self._caches.request_progress()
 
     async def catch_up(self) -> None:
-        """Wait until everything that was written before is known."""
+        """Wait until the caches contain all earlier writes."""
         await self._caches.fresh()
 
     async def open(
         self, served: ResourceType, selection: Selection, options: WatchOptions
     ) -> Watch:
-        """Begin a watch. Raises Gone if the revision to start from is too long ago."""
+        """Open a watch. Raises Gone if the start revision is too old."""
         check_watch(
             match=options.match,
             continue_=options.continue_,
@@ -239,7 +239,7 @@ class Watches:
         return watch
 
     async def _beginning(self, options: WatchOptions) -> tuple[int, bool]:
-        """Return after which revision to begin, and whether with the state as of then."""
+        """Return the start revision, and whether to send initial events."""
         version = options.resource_version
         if version == "":
             await self._caches.fresh()
@@ -254,7 +254,7 @@ class Watches:
 
 
 def raw_of(told: WatchItem, served: ResourceType) -> bytes:
-    """Return the JSON of what is told, as a resource serves it."""
+    """Return the JSON of an event's object, in the served version."""
     if isinstance(told, Bookmark):
         return orjson.dumps(told.tree(served.resource))
     return versions.json_of(told.entry, served)
@@ -266,7 +266,7 @@ def type_of(told: WatchItem) -> str:
 
 
 def frame_of(told: WatchItem, served: ResourceType) -> bytes:
-    """Return the line of a JSON watch stream; that of an event is shared by all its watchers."""
+    """Return an event's line in a JSON watch stream; all watchers share the encoded line."""
     if not isinstance(told, Delivery):
         return _frame(told, raw_of(told, served))
     raw = versions.json_of(told.entry, served)

@@ -1,4 +1,4 @@
-"""How objects travel over gRPC: as JSON, in Kubernetes' protobuf, or their metadata alone."""
+"""The encodings of objects over gRPC: JSON, Kubernetes' protobuf, or metadata only."""
 
 from collections.abc import Mapping
 from typing import Final, Protocol
@@ -19,20 +19,20 @@ from ..wire.encoding import json_of, protobuf_of
 
 
 class Payload(Protocol):
-    """One way."""
+    """One object encoding."""
 
     media_type: str
 
     def of_json(self, raw: bytes) -> bytes:
-        """Return an object whose JSON is at hand."""
+        """Encode an object from its JSON."""
         ...
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
-        """Return an object as caches hold it, in the version of a resource."""
+        """Encode a cache entry in the served version."""
         ...
 
     def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
-        """Return the object of an event."""
+        """Encode the object of a watch event."""
         ...
 
 
@@ -70,7 +70,7 @@ class _Protobuf:
 
     def of_json(self, raw: bytes) -> bytes:
         body = protobuf.encode(orjson.loads(raw))
-        assert body is not None  # all that a resource answers with has a message
+        assert body is not None  # every response kind has a protobuf message
         return body
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
@@ -90,7 +90,7 @@ _PAYLOADS: Final[Mapping[int, Payload]] = {
 
 
 def payload_of(wanted: int, target: Target | None = None) -> Payload:
-    """Return the payload that a request asks for. Raises BadRequest, NotAcceptable."""
+    """Return the requested payload encoding. Raises BadRequest, NotAcceptable."""
     if wanted == pb.PAYLOAD_PROTOBUF and target is not None and not target.has_protobuf:
         raise NotAcceptable("custom resources have no protobuf encoding: use PAYLOAD_JSON")
     found = _PAYLOADS.get(wanted)

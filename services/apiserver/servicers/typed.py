@@ -28,7 +28,7 @@ _FIELD_1: Final = b"\x0a"
 _FIELD_2: Final = b"\x12"
 DRY_RUN_ALL: Final = "All"
 OPTIONS_BYTES_MAX: Final = 256 * 1024
-"""Of requests with a list, such as a command, that must be parsed before they are authorized."""
+"""Size limit for requests with lists, such as a command, that are parsed before authorization."""
 
 
 def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
@@ -81,7 +81,7 @@ class CustomCalls:
         return self._ref(request, request.namespace, request.name), request.json.encode()
 
     def _item(self, body: bytes) -> bytes:
-        """Return an object as a list or a watch event holds it."""
+        """Return an object's encoding as a list item or in a watch event."""
         return body
 
     def _response(self, reply: pb.ObjectReply) -> bytes:
@@ -153,7 +153,7 @@ class CustomCalls:
         return self._response(await self._objects.Update(asked, context))
 
     async def Apply(self, raw: bytes, context: Context) -> bytes:
-        """Apply an object on the server side."""
+        """Server-side apply an object."""
         ref, body = self._written(raw)
         return await self._patch(ref, pb.PATCH_TYPE_APPLY, body, context)
 
