@@ -66,7 +66,7 @@ from .reading.resource_metrics import ResourceMetrics
 from .reading.scrape_targets import scrape_targets
 from .reading.watching import Watches
 from .served_resources import ServedResources
-from .service_addresses import cidrs_in_force, settle_addresses
+from .service_addresses import ensure_addresses, ready_cidrs
 from .servicers import descriptors
 from .servicers.failures import failure
 from .servicers.gate import Gate
@@ -124,7 +124,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
     bootstrap = _bootstrap(config, served, bare, caches, clock)
-    addresses = partial(settle_addresses, served, bare, caches, clock, config.service_cidr)
+    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     may_compact = bool(config.compaction_interval_s)
     await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
@@ -199,7 +199,7 @@ def _transactor(
     config: Config, etcd: Etcd, caches: Caches, clock: Clock, ids: Ids, rng: random.Random
 ) -> Transactor:
     allocation = Allocation(
-        lambda: cidrs_in_force(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
+        lambda: ready_cidrs(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
     )
     return Transactor(etcd, caches, allocation, Leases(etcd, clock))
 

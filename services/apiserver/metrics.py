@@ -164,7 +164,7 @@ class ApiServerMetrics:
             "apiserver_watch_events_total",
             "Events sent to watch clients.",
             ("group", "version", "resource"),
-            [(_names(resource), count) for resource, count in self._watches.told.items()],
+            [(_names(resource), count) for resource, count in self._watches.event_counts.items()],
         )
 
     def _storage(self) -> "Iterator[Metric]":

@@ -27,7 +27,7 @@ from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
 from .reading.watching import Watch, Watches, WatchOptions
-from .request_notes import if_refused
+from .request_notes import warn_on_error
 from .served_resources import ServedResources, check_verb
 from .storage.etcd import partly_done
 from .wire.decode import (
@@ -143,8 +143,8 @@ class Operations:
     async def list(self, target: Target, selectors: Selectors, options: ListOptions) -> Listed:
         """Return the selected objects."""
         check_verb(target.served, target.subresource, "list")
-        chosen = self._selection(target, selectors)
-        return await self._reader_of(target.served).list(target.served, chosen, options)
+        selected = self._selection(target, selectors)
+        return await self._reader_of(target.served).list(target.served, selected, options)
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""
@@ -153,8 +153,8 @@ class Operations:
     async def watch(self, target: Target, selectors: Selectors, options: WatchOptions) -> Watch:
         """Open a watch; the caller must close it."""
         check_verb(target.served, target.subresource, "watch")
-        chosen = self._selection(target, selectors)
-        return await self._watches.open(target.served, chosen, options)
+        selected = self._selection(target, selectors)
+        return await self._watches.open(target.served, selected, options)
 
     async def create(
         self,
@@ -170,13 +170,13 @@ class Operations:
         if target.subresource == "binding" or plural == "bindings":
             return await self._bind(target, body, media_type, options)
         if target.subresource == "eviction":
-            decoded = self._decode_sub(target, body, media_type, options)
+            decoded = self._decode_subresource(target, body, media_type, options)
             await self._admit(target, decoded.tree, options)
             return await self._evictions.evict(
                 served, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
             )
         if target.subresource == "token":
-            decoded = self._decode_sub(target, body, media_type, options)
+            decoded = self._decode_subresource(target, body, media_type, options)
             await self._admit(target, decoded.tree, options)
             issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
             return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
@@ -184,30 +184,30 @@ class Operations:
             raise MethodNotAllowed(
                 "the server does not allow this method on the requested resource"
             )
-        sent = read(body, media_type, served.type, options.validation)
+        request_body = read(body, media_type, served.type, options.validation)
         if self._reviews.is_review(served.resource):
-            decoded = complete(sent, served.type, options.validation)
-            answer = await self._reviews.answer(
+            decoded = complete(request_body, served.type, options.validation)
+            review = await self._reviews.answer(
                 served.resource, target.namespace, decoded.tree, user
             )
-            return Written(orjson.dumps(answer), is_new=True, warnings=decoded.warnings)
+            return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
         options = replace(options, user=user)
-        return await self._create(served, target.namespace, sent, options)
+        return await self._create(served, target.namespace, request_body, options)
 
     async def _create(
-        self, served: ResourceType, namespace: str, sent: RequestBody, options: Options
+        self, served: ResourceType, namespace: str, request_body: RequestBody, options: Options
     ) -> Written:
-        key = self._templates.key(served, namespace, sent, options)
+        key = self._templates.key(served, namespace, request_body, options)
         if key is not None:
-            written = await self._templates.create(key, served, namespace, sent, options)
+            written = await self._templates.create(key, served, namespace, request_body, options)
             if written is not None:
                 return written
-        decoded = complete(sent, served.type, options.validation)
+        decoded = complete(request_body, served.type, options.validation)
         try:
-            with if_refused(decoded.warnings):
+            with warn_on_error(decoded.warnings):
                 written = await self._registry.create(served, namespace, decoded.tree, options)
         except Invalid:
-            self._templates.forget(sent)
+            self._templates.forget(request_body)
             raise
         if decoded.warnings:
             written = replace(written, warnings=[*decoded.warnings, *written.warnings])
@@ -228,12 +228,12 @@ class Operations:
         check_verb(target.served, target.subresource, "update")
         options = replace(options, user=target.user)
         if target.subresource == "scale":
-            wanted = self._decode_sub(target, body, media_type, options).tree
-            return await self._scale(target, lambda now: wanted, options)
+            new_scale = self._decode_subresource(target, body, media_type, options).tree
+            return await self._scale(target, lambda current: new_scale, options)
         decoded = decode(body, media_type, target.served.type, options.validation)
         if needs_name:  # REST; over gRPC the reference's name is enough
             meta.check_has_name(decoded.tree, target.name)
-        with if_refused(decoded.warnings):
+        with warn_on_error(decoded.warnings):
             written = await self._registry.update(
                 target.served,
                 target.namespace,
@@ -256,8 +256,8 @@ class Operations:
             kind = self._kind_of(target)
             patch = Patch(request, kind)
 
-            def change(now: Json) -> Json:
-                patched = tree_of(patch.applied_to(now), kind)
+            def change(current: Json) -> Json:
+                patched = tree_of(patch.applied_to(current), kind)
                 return normalised(patched, kind, options.validation).tree
 
             return await self._scale(target, change, options)
@@ -290,7 +290,7 @@ class Operations:
             }
             if replicas is not None:
                 config = scale.with_replicas(config, replicas, served)
-        with if_refused(decoded.warnings):
+        with warn_on_error(decoded.warnings):
             written = await self._registry.apply(
                 served,
                 target.namespace,
@@ -310,17 +310,17 @@ class Operations:
         target: Target,
         body: bytes,
         dry_run: bool,
-        given: Json | None = None,
+        overrides: Json | None = None,
         media_type: str = JSON_TYPE,
     ) -> Written:
         """Delete an object. `body` is a DeleteOptions, or empty; `overrides` take precedence."""
         check_verb(target.served, target.subresource, "delete")
-        options = self.delete_options(body, given, media_type)
+        options = self.delete_options(body, overrides, media_type)
         if deletion.is_unsafe(options, dry_run=dry_run):
-            done = await self._unsafe.delete(
+            status = await self._unsafe.delete(
                 target.served, target.namespace, target.name, target.user
             )
-            return Written(orjson.dumps(done))
+            return Written(orjson.dumps(status))
         return await self._registry.delete(
             target.served,
             target.namespace,
@@ -336,19 +336,19 @@ class Operations:
         selectors: Selectors,
         body: bytes,
         dry_run: bool,
-        given: Json | None = None,
+        overrides: Json | None = None,
         media_type: str = JSON_TYPE,
     ) -> Listed:
         """Delete the selected objects; return their state before deletion."""
         check_verb(target.served, target.subresource, "deletecollection")
-        options = self.delete_options(body, given, media_type)
+        options = self.delete_options(body, overrides, media_type)
         deletion.is_unsafe(options, dry_run=dry_run, is_collection=True)
-        chosen = self._selection(target, selectors)
-        listed = await self._reader.list(target.served, chosen, ListOptions())
-        waiting = listed.items
+        selected = self._selection(target, selectors)
+        listed = await self._reader.list(target.served, selected, ListOptions())
+        entries = listed.items
 
         async def work() -> None:
-            for entry in waiting:
+            for entry in entries:
                 with partly_done():
                     await self._registry.delete_if_there(
                         target.served,
@@ -363,25 +363,25 @@ class Operations:
             async with asyncio.TaskGroup() as tasks:
                 for _ in range(DELETES_MAX):
                     tasks.create_task(work())
-        except* ApiError as refusals:
-            refused = refusals.exceptions[0]
+        except* ApiError as failures:
+            failure = failures.exceptions[0]
         else:
             return listed
-        raise refused  # raising inside except* would wrap it in a group again
+        raise failure  # raising inside except* would wrap it in a group again
 
-    async def connect(self, target: Target, asked_of: Callable[[Type], Json]) -> None:
+    async def connect(self, target: Target, options_of_kind: Callable[[Type], Json]) -> None:
         """Run admission for a connect request; `options_of_kind` builds its options object."""
         if not self._registry.is_admitted("connect", target.served.resource, target.subresource):
             return
         kind = self._kind_of(target)
-        tree = {"kind": kind.short_name, "apiVersion": kind.api_version, **asked_of(kind)}
+        tree = {"kind": kind.short_name, "apiVersion": kind.api_version, **options_of_kind(kind)}
         await self._admit(target, tree, Options(), verb="connect")
 
     async def _admit(
         self, target: Target, tree: Json, options: Options, verb: str = "create"
     ) -> None:
         """Run admission on an object sent to a subresource."""
-        asked = Attributes(
+        attributes = Attributes(
             user=target.user,
             verb=verb,
             resource=target.served.resource,
@@ -392,14 +392,16 @@ class Operations:
             options=options.shown,
             dry_run=options.dry_run,
         )
-        await self._registry.admit(asked)
+        await self._registry.admit(attributes)
 
-    def delete_options(self, body: bytes, given: Json | None, media_type: str = JSON_TYPE) -> Json:
+    def delete_options(
+        self, body: bytes, overrides: Json | None, media_type: str = JSON_TYPE
+    ) -> Json:
         """Merge the DeleteOptions from the body and the query."""
         type_ = self.resources.scheme.kind("", "v1", "DeleteOptions")
         assert type_ is not None
         tree = options_of(body, media_type, type_)
-        return tree | (given or {})
+        return tree | (overrides or {})
 
     def _reader_of(self, served: ResourceType) -> Reader | Computed:
         """Return a resource's reader; resources without `watch` are computed, not stored."""
@@ -437,7 +439,7 @@ class Operations:
         assert type_ is not None
         return type_
 
-    def _decode_sub(
+    def _decode_subresource(
         self, target: Target, body: bytes, media_type: str, options: Options
     ) -> Decoded:
         return decode(body, media_type, self._kind_of(target), options.validation)

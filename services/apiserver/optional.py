@@ -34,10 +34,10 @@ def vault(
     from .storage.encryption import settings
     from .storage.encryption.transformer import Transformer
 
-    made = Transformer(settings.read(file), layout.owner, clock, ids)
+    transformer = Transformer(settings.read(file), layout.owner, clock, ids)
     if config.encryption_provider_config_automatic_reload:
-        tasks.create_task(settings.follow(file, made), name="encryption")
-    return made
+        tasks.create_task(settings.follow(file, transformer), name="encryption")
+    return transformer
 
 
 def auditor(
@@ -67,6 +67,6 @@ def flow_control(
     if not config.enable_priority_and_fairness:
         control.use(*plain(config.max_requests_inflight, config.max_mutating_requests_inflight))
         return control
-    keeper = ConfigController(control, served, registry, caches, watches, clock)
-    tasks.create_task(restarted_on_error("flow-control", keeper.run), name="flow-control")
+    controller = ConfigController(control, served, registry, caches, watches, clock)
+    tasks.create_task(restarted_on_error("flow-control", controller.run), name="flow-control")
     return control

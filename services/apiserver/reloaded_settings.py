@@ -11,7 +11,7 @@ from .settings_file import state_of
 
 T = TypeVar("T")
 
-LOOKED_AT_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 
 log = get_logger("settings")
 
@@ -26,18 +26,18 @@ class ReloadedSettings(Generic[T]):
         self._read = read
         self._clock = clock
         self._state = state_of(file)
-        self._looked_s = clock.monotonic_s()
+        self._polled_s = clock.monotonic_s()
         self._newest = read()
 
     def newest(self) -> T:
         """Return the current settings, reloading them if the file changed."""
         now_s = self._clock.monotonic_s()
-        if now_s - self._looked_s >= LOOKED_AT_S:
-            self._looked_s = now_s
-            self._look()
+        if now_s - self._polled_s >= POLL_INTERVAL_S:
+            self._polled_s = now_s
+            self._reload_if_changed()
         return self._newest
 
-    def _look(self) -> None:
+    def _reload_if_changed(self) -> None:
         state = state_of(self._file)
         if state == self._state:
             return

@@ -58,11 +58,11 @@ def annotate(key: str, value: str) -> None:
 @contextmanager
 def waiting() -> Iterator[None]:
     """Exclude the time of a block from the request's latency SLI."""
-    notes, began_s = current() or begin(), monotonic()
+    notes, started_s = current() or begin(), monotonic()
     try:
         yield
     finally:
-        notes.waited_s += monotonic() - began_s
+        notes.waited_s += monotonic() - started_s
 
 
 def throttled() -> None:
@@ -71,7 +71,7 @@ def throttled() -> None:
 
 
 @contextmanager
-def if_refused(*warnings: Sequence[str]) -> Iterator[None]:
+def warn_on_error(*warnings: Sequence[str]) -> Iterator[None]:
     """Attach the warnings collected so far to an error response; a success returns its own."""
     try:
         yield

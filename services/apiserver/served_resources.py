@@ -47,14 +47,14 @@ NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resou
 class _Trimmed(Scheme):
     """The scheme without unimplemented subresources."""
 
-    def __init__(self, whole: Scheme) -> None:
-        super().__init__(whole.types)
-        served = list(_implemented(whole))
-        self._by_plural = {(*_place(each), each.resource.plural): each for each in served}
-        self._by_kind = {(*_place(each), each.resource.kind): each for each in served}
+    def __init__(self, full_scheme: Scheme) -> None:
+        super().__init__(full_scheme.types)
+        served = list(_implemented(full_scheme))
+        self._by_plural = {(*_group_version(each), each.resource.plural): each for each in served}
+        self._by_kind = {(*_group_version(each), each.resource.kind): each for each in served}
 
 
-def _place(served: ResourceType) -> tuple[str, str]:
+def _group_version(served: ResourceType) -> tuple[str, str]:
     return served.resource.group, served.resource.version
 
 
@@ -72,13 +72,13 @@ class ServedResources:
 
     def all(self) -> Sequence[ResourceType]:
         """Return every resource served."""
-        added = (
+        custom = (
             served
             for definition in self.custom.definitions.values()
             if self.adds(definition)
             for served in self.custom.discoverable(definition)
         )
-        return (*self.scheme.resources(), *added)
+        return (*self.scheme.resources(), *custom)
 
     def group_versions(self) -> Sequence[tuple[str, str]]:
         """Return every (group, version) that has a resource; the core group first."""

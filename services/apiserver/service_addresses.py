@@ -33,7 +33,7 @@ DEFAULT_CIDR = "kubernetes"
 log = get_logger("addresses")
 
 
-def cidrs_in_force(caches: Caches) -> tuple[str, ...]:
+def ready_cidrs(caches: Caches) -> tuple[str, ...]:
     """Return the ranges from which ClusterIPs can currently be allocated."""
     prefix = paths.prefix(SERVICE_CIDRS)
     found: list[str] = []
@@ -45,17 +45,17 @@ def cidrs_in_force(caches: Caches) -> tuple[str, ...]:
     return tuple(found)
 
 
-async def settle_addresses(
+async def ensure_addresses(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
     """Ensure the default ServiceCIDR, and an IPAddress for each allocated ClusterIP."""
     with skipped_on_error("default ServiceCIDR"):
-        await _offer_default_cidr(resources, registry, caches, clock, cidr)
+        await _ensure_default_cidr(resources, registry, caches, clock, cidr)
     with skipped_on_error("IPAddresses of Services"):
         await _record_missing(resources, registry, caches)
 
 
-async def _offer_default_cidr(
+async def _ensure_default_cidr(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
@@ -72,10 +72,10 @@ async def _offer_default_cidr(
             await registry.create(served, "", tree, Options())
         await caches.fresh()
     found = caches.of(SERVICE_CIDRS).get(key)
-    made = found.tree() if found else None
-    if made is None or trees.items(made, "status.conditions"):
+    service_cidr = found.tree() if found else None
+    if service_cidr is None or trees.items(service_cidr, "status.conditions"):
         return  # without conditions, its creator may have crashed or be starting concurrently
-    made["status"] = {
+    service_cidr["status"] = {
         "conditions": [
             {
                 "type": "Ready",
@@ -87,7 +87,9 @@ async def _offer_default_cidr(
         ]
     }
     with suppress(Conflict):
-        await registry.update(served, "", DEFAULT_CIDR, made, Options(), subresource="status")
+        await registry.update(
+            served, "", DEFAULT_CIDR, service_cidr, Options(), subresource="status"
+        )
     await caches.fresh()
     log.info("allocating Service IPs", cidr=cidr)
 
@@ -96,13 +98,13 @@ async def _record_missing(resources: ServedResources, registry: Registry, caches
     """Create the missing IPAddress of any Service's ClusterIP."""
     served = resources.find(IP_ADDRESSES.group, IP_ADDRESSES.version, IP_ADDRESSES.plural)
     resource = resources.find("", "v1", "services").resource
-    held = caches.of(IP_ADDRESSES)
+    recorded = caches.of(IP_ADDRESSES)
     for entry in list(caches.of(resource).select(paths.prefix(resource), Selection())):
         service = entry.tree()
         if not services.needs_cluster_ip(service):
             continue
         for address in trees.items(service, "spec.clusterIPs"):
-            if address_key(address) in held:
+            if address_key(address) in recorded:
                 continue
             tree = {
                 "apiVersion": IP_ADDRESSES.api_version,

@@ -30,15 +30,15 @@ def load(
         raise ValueError(f"{file}: {error}") from None
     if not isinstance(tree, dict):
         raise ValueError(f"{file}: expected an object")
-    known = [f"{group}/{version}" for version in versions]
-    if tree.get("kind") != kind or tree.get("apiVersion") not in known:
+    api_versions = [f"{group}/{version}" for version in versions]
+    if tree.get("kind") != kind or tree.get("apiVersion") not in api_versions:
         raise ValueError(
-            f"{file}: expected kind {kind} of {' or '.join(known)}, found "
+            f"{file}: expected kind {kind} of {' or '.join(api_versions)}, found "
             f"{tree.get('kind')} of {tree.get('apiVersion')}"
         )
     rest = {key: value for key, value in tree.items() if key not in ("kind", "apiVersion")}
-    if wrong := list(_misfits(rest, {"metadata": dict, **fields}, "")):
-        raise ValueError(f"{file}: strict decoding error: {', '.join(wrong)}")
+    if problems := list(_schema_errors(rest, {"metadata": dict, **fields}, "")):
+        raise ValueError(f"{file}: strict decoding error: {', '.join(problems)}")
     return rest
 
 
@@ -51,32 +51,32 @@ def state_of(file: Path) -> tuple[int, int, int]:
     return found.st_ino, found.st_mtime_ns, found.st_size
 
 
-def refuse(what: str, causes: Sequence[Cause]) -> None:
+def raise_if_invalid(what: str, causes: Sequence[Cause]) -> None:
     """Raise ValueError if there are any validation errors."""
     if causes:
-        said = [f"{cause.field}: {cause.message}" for cause in causes]
-        text = said[0] if len(said) == 1 else f"[{', '.join(said)}]"
+        messages = [f"{cause.field}: {cause.message}" for cause in causes]
+        text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
         raise ValueError(f"{what}: {text}")
 
 
-def _misfits(found: Any, wanted: Any, path: str) -> Iterator[str]:
+def _schema_errors(found: Any, expected: Any, path: str) -> Iterator[str]:
     if found is None:
         return
-    if isinstance(wanted, list):
+    if isinstance(expected, list):
         if not isinstance(found, list):
             yield f"{path}: expected a list"
             return
         for index, each in enumerate(found):
-            yield from _misfits(each, wanted[0], f"{path}[{index}]")
-    elif isinstance(wanted, Mapping):
+            yield from _schema_errors(each, expected[0], f"{path}[{index}]")
+    elif isinstance(expected, Mapping):
         if not isinstance(found, dict):
             yield f"{path}: expected an object"
             return
         for key, value in found.items():
-            whole = f"{path}.{key}" if path else str(key)
-            if key in wanted:
-                yield from _misfits(value, wanted[key], whole)
+            field_path = f"{path}.{key}" if path else str(key)
+            if key in expected:
+                yield from _schema_errors(value, expected[key], field_path)
             else:
-                yield f'unknown field "{whole}"'
-    elif not isinstance(found, wanted) or (wanted is int and isinstance(found, bool)):
-        yield f"{path}: expected {_NAMES.get(wanted, 'an object')}"
+                yield f'unknown field "{field_path}"'
+    elif not isinstance(found, expected) or (expected is int and isinstance(found, bool)):
+        yield f"{path}: expected {_NAMES.get(expected, 'an object')}"

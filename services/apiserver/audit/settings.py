@@ -10,7 +10,7 @@ from pybernetes.machinery import durations
 from ..auth.kubeconfig import webhook
 from ..core.audit import policy
 from ..core.audit.policy import Policy
-from ..settings_file import load, refuse
+from ..settings_file import load, raise_if_invalid
 from .auditor import Auditor, Backend
 from .log_file import MEGABYTE, LogFile
 from .options import AuditOptions
@@ -25,7 +25,7 @@ def auditor(
     if file is None:
         return None
     tree = load(file, policy.GROUP, policy.KIND, policy.VERSIONS, policy.FIELDS)
-    refuse(str(file), list(policy.check(tree)))
+    raise_if_invalid(str(file), list(policy.check(tree)))
     backends: list[Backend] = []
     if options.audit_log_path:
         log = _log_file(options, clock)

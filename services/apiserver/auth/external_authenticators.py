@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from ..core import trees
 from ..core.auth import jwt_settings
 from ..core.auth.jwt_settings import Issuer
-from ..settings_file import load, refuse
+from ..settings_file import load, raise_if_invalid
 from .authn import TokenAuthenticator
 from .expressions import compiled
 from .kubeconfig import webhook
@@ -73,7 +73,7 @@ def _from_file(
         file, jwt_settings.GROUP, jwt_settings.KIND, jwt_settings.VERSIONS, jwt_settings.FIELDS
     )
     issuers, causes = jwt_settings.read(tree, compiled, own_issuers)
-    refuse(f"{file}: invalid authentication configuration", causes)
+    raise_if_invalid(f"{file}: invalid authentication configuration", causes)
     anonymous = trees.at(tree, "anonymous")
     if anonymous is not None and options.anonymous_auth is not None:
         raise ValueError(
@@ -109,7 +109,7 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
         },
     }
     issuers, causes = jwt_settings.read({"jwt": [authenticator]}, compiled, own_issuers)
-    refuse("invalid authentication configuration", causes)
+    raise_if_invalid("invalid authentication configuration", causes)
     for algorithm in options.oidc_signing_algs:
         if algorithm not in ALGORITHMS:
             raise ValueError(f'oidc: unsupported signing alg: "{algorithm}"')

@@ -114,7 +114,7 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
 
 
 def _from_file(options: AuthorizationOptions) -> list[Mode]:
-    from ..settings_file import load, refuse
+    from ..settings_file import load, raise_if_invalid
     from .expressions import compiled
 
     file = options.authorization_config
@@ -127,7 +127,7 @@ def _from_file(options: AuthorizationOptions) -> list[Mode]:
     settings = authorization_settings
     tree = load(file, settings.GROUP, settings.KIND, settings.VERSIONS, settings.FIELDS)
     modes, causes = settings.read(tree, lambda text: compiled(text, "request", True))
-    refuse(f"{file}: invalid authorization configuration", causes)
+    raise_if_invalid(f"{file}: invalid authorization configuration", causes)
     for mode in modes:
         if mode.type != WEBHOOK and mode.name != mode.type.lower():
             expected = f"expected name {mode.type.lower()} for authorizer {mode.type}"

@@ -80,7 +80,7 @@ class Broadcast:
         loop = asyncio.get_running_loop()
         try:
             reply.start(200, self._headers)
-            for batch in watch.beginning():
+            for batch in watch.initial_batches():
                 await reply.write(b"".join([self._event(item) for item in batch]))
             watch.listen(self._enqueue)
             while not watch.is_cut:

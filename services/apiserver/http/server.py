@@ -133,10 +133,10 @@ class HttpServer:
         self._requests += 1
         return f"{self._audit_prefix}{self._requests:012x}"
 
-    async def _handle(self, request: http.Request, notes: Headers) -> Answer:
+    async def _handle(self, request: http.Request, extra_headers: Headers) -> Answer:
         """Handle a request, converting every error into an error response."""
         try:
-            return await self._handler.handle(_request(request, notes))
+            return await self._handler.handle(_request(request, extra_headers))
         except ApiError as error:
             return _error(error, request)
         except HttpError as error:
@@ -153,15 +153,15 @@ class HttpServer:
             )
 
     async def _send(
-        self, request: http.Request, reply: Reply, response: Answer, notes: Headers
+        self, request: http.Request, reply: Reply, response: Answer, extra_headers: Headers
     ) -> None:
         match response:
             case Response():
-                await _send_response(request, reply, response, notes)
+                await _send_response(request, reply, response, extra_headers)
             case Stream():
-                await _send_stream(reply, response, notes)
+                await _send_stream(reply, response, extra_headers)
             case Events():
-                headers = (*response.headers, *notes)
+                headers = (*response.headers, *extra_headers)
                 await Broadcast(reply, replace(response, headers=headers), self._fan_out).run()
             case Upgrade():
                 opening = HttpOpening(
@@ -170,7 +170,7 @@ class HttpServer:
                     is_secure=self._is_secure,
                     message_bytes_max=BODY_BYTES_MAX,
                 )
-                await _run_upgrade(opening, response, notes)
+                await _run_upgrade(opening, response, extra_headers)
 
 
 def _request(request: http.Request, notes: Headers) -> Request:
@@ -199,10 +199,10 @@ def _error(error: ApiError, request: http.Request) -> Response:
 
 
 async def _send_response(
-    request: http.Request, reply: Reply, response: Response, notes: Headers
+    request: http.Request, reply: Reply, response: Response, extra_headers: Headers
 ) -> None:
     body = response.body
-    headers = (*notes, *response.headers, ("Content-Type", response.content_type))
+    headers = (*extra_headers, *response.headers, ("Content-Type", response.content_type))
     size = len(body) if isinstance(body, bytes) else body.size
     if size >= GZIP_BYTES_MIN and _wants_gzip(request, response):
         headers += (("Content-Encoding", "gzip"), ("Vary", "Accept-Encoding"))
@@ -227,23 +227,23 @@ def _wants_gzip(request: http.Request, response: Response) -> bool:
     return is_plain and accepts_gzip(request.header("accept-encoding"))
 
 
-async def _send_stream(reply: Reply, response: Stream, notes: Headers) -> None:
+async def _send_stream(reply: Reply, response: Stream, extra_headers: Headers) -> None:
     async with aclosing(response.chunks) as chunks:
-        headers = [*notes, *response.headers, ("Content-Type", response.content_type)]
+        headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
         reply.start(response.status, headers)
         async for chunk in chunks:
             await reply.write(chunk)
         reply.end()
 
 
-async def _run_upgrade(opening: HttpOpening, response: Upgrade, notes: Headers) -> None:
+async def _run_upgrade(opening: HttpOpening, response: Upgrade, extra_headers: Headers) -> None:
     request, reply = opening.request, opening.reply
     try:
         await response.run(opening)
     except ApiError as error:
         if reply.is_started:
             raise
-        await _send_response(request, reply, _error(error, request), notes)
+        await _send_response(request, reply, _error(error, request), extra_headers)
     except Disconnected:
         log.debug("client disconnected", path=request.path)
     await opening.close()

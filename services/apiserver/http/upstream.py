@@ -64,7 +64,7 @@ class Exchange:
         """Bytes received after the headers of a 101 Switching Protocols response."""
 
     @property
-    def is_answered(self) -> bool:
+    def has_response(self) -> bool:
         """Whether any response bytes have arrived."""
         return self._head_bytes > 0
 

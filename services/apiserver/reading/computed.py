@@ -18,16 +18,16 @@ from ..core.watching.selection import Selection
 from ..storage import paths
 from .reader import Listed, ListOptions
 
-Make = Callable[[Selection], Awaitable[Sequence[Json]]]
+Provider = Callable[[Selection], Awaitable[Sequence[Json]]]
 """Returns at least the selected objects; extra ones are filtered out afterwards."""
 
 
 class Computed:
     """The reader for virtual resources."""
 
-    def __init__(self, makers: Mapping[tuple[str, str], Make]) -> None:
+    def __init__(self, providers: Mapping[tuple[str, str], Provider]) -> None:
         """`providers` computes the objects of each resource, by group and plural."""
-        self._makers = makers
+        self._providers = providers
 
     async def get(
         self, served: ResourceType, namespace: str, name: str, resource_version: str = ""
@@ -39,7 +39,7 @@ class Computed:
         self, served: ResourceType, namespace: str, name: str, resource_version: str = ""
     ) -> Entry:
         """Return one object. Raises NotFound."""
-        found = await self._make(served.resource, Selection(namespace, name))
+        found = await self._compute(served.resource, Selection(namespace, name))
         if not found:
             raise errors.not_found(served.resource, name)
         return found[0]
@@ -48,11 +48,11 @@ class Computed:
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
         """Return the selected objects."""
-        return Listed(tuple(cut([*await self._make(served.resource, selection)])), 0)
+        return Listed(tuple(cut([*await self._compute(served.resource, selection)])), 0)
 
-    async def _make(self, resource: Resource, selection: Selection) -> Sequence[Entry]:
+    async def _compute(self, resource: Resource, selection: Selection) -> Sequence[Entry]:
         fields_of = strategies.for_resource(resource.group, resource.plural).selectable_fields
-        made = await self._makers[resource.group, resource.plural](selection)
+        objects = await self._providers[resource.group, resource.plural](selection)
         entries = [
             Entry(
                 paths.key(resource, trees.namespace_of(obj), trees.name_of(obj)),
@@ -61,6 +61,6 @@ class Computed:
                 0,
                 fields_of,
             )
-            for obj in made
+            for obj in objects
         ]
         return sorted(filter(selection.matches, entries), key=lambda entry: entry.key)

@@ -17,27 +17,29 @@ from ..core.writing import versions
 class ConvertedFields:
     """Applies a field selector to converted objects. Raises Unconverted for others."""
 
-    def __init__(self, served: CustomResource, wanted: FieldSelector, fields_of: FieldsOf) -> None:
+    def __init__(
+        self, served: CustomResource, selector: FieldSelector, fields_of: FieldsOf
+    ) -> None:
         self._served = served
-        self._wanted = wanted
+        self._selector = selector
         self._fields_of = fields_of
 
     def match(self, entry: Entry) -> bool:
         """Return whether an object is selected."""
         fields = self._fields_of(orjson.loads(versions.json_of(entry, self._served)))
-        return self._wanted.matches(lambda name: fields.get(name, ""))
+        return self._selector.matches(lambda name: fields.get(name, ""))
 
-    def seen(self, told: Delivery) -> Delivery | None:
+    def filter_event(self, event: Delivery) -> Delivery | None:
         """Translate an event for a watcher with this selector; None if it is filtered out."""
-        is_selected = self.match(told.entry)
-        if told.previous is None:
-            return told if is_selected else None
-        was_selected = self.match(told.previous)
+        is_selected = self.match(event.entry)
+        if event.previous is None:
+            return event if is_selected else None
+        was_selected = self.match(event.previous)
         if is_selected:
-            return told if was_selected else Delivery("ADDED", told.entry)
-        return self._gone(told.previous, told.entry.revision) if was_selected else None
+            return event if was_selected else Delivery("ADDED", event.entry)
+        return self._deleted_event(event.previous, event.entry.revision) if was_selected else None
 
-    def _gone(self, previous: Entry, revision: int) -> Delivery:
+    def _deleted_event(self, previous: Entry, revision: int) -> Delivery:
         tree = orjson.loads(versions.json_of(previous, self._served))
         tree["metadata"]["resourceVersion"] = str(revision)
         entry = previous.at(revision)
@@ -53,5 +55,5 @@ def split(
         return selection, None
     if selection.by_fields is None or versions.stored_as(served) == served.resource:
         return selection, None
-    chosen = ConvertedFields(served, selection.by_fields, fields_of)
-    return replace(selection, by_fields=None), chosen
+    converted = ConvertedFields(served, selection.by_fields, fields_of)
+    return replace(selection, by_fields=None), converted

@@ -13,7 +13,7 @@ from ..core.writing import versions
 from ..custom.conversions import ensure_converted
 from ..storage.cache import Caches
 from .converted_fields import split
-from .watching import Tally, Watch, WatchItem, WatchOptions
+from .watching import EventCounter, Watch, WatchItem, WatchOptions
 
 log = get_logger("watching")
 
@@ -23,7 +23,7 @@ class ConvertedWatch(Watch):
 
     _served: ResourceType
     _pending: list[WatchItem]
-    _is_asking = False
+    _is_converting = False
     _is_broken = False
 
     def __init__(
@@ -36,15 +36,15 @@ class ConvertedWatch(Watch):
         *,
         wants_state: bool,
         length_s: float,
-        tally: Tally,
+        tally: EventCounter,
     ) -> None:
         """Raises Gone if the events after the revision are no longer available."""
         fields_of = caches.fields_of(versions.stored_as(served))
-        wide, self._fields = split(served, selection, fields_of)
+        stored_selection, self._fields = split(served, selection, fields_of)
         super().__init__(
             caches,
             served,
-            wide,
+            stored_selection,
             options,
             after,
             wants_state=wants_state,
@@ -82,33 +82,35 @@ class ConvertedWatch(Watch):
     def _converted(self) -> Sequence[WatchItem]:
         ready: list[WatchItem] = []
         count = 0
-        for told in self._pending:
-            seen: WatchItem | None = told
-            if isinstance(told, Delivery):
+        for item in self._pending:
+            filtered: WatchItem | None = item
+            if isinstance(item, Delivery):
                 try:
-                    versions.json_of(told.entry, self._served)
+                    versions.json_of(item.entry, self._served)
                     if self._fields is not None:
-                        seen = self._fields.seen(told)
+                        filtered = self._fields.filter_event(item)
                 except Unconverted as missing:
-                    if not self._is_asking:
-                        self._is_asking = True
-                        missing.converter.tasks.create_task(self._ask(), name="converted-watch")
+                    if not self._is_converting:
+                        self._is_converting = True
+                        missing.converter.tasks.create_task(
+                            self._convert_pending(), name="converted-watch"
+                        )
                     break
             count += 1
-            if seen is not None:
-                ready.append(seen)
+            if filtered is not None:
+                ready.append(filtered)
         del self._pending[:count]
         return ready
 
-    async def _ask(self) -> None:
-        changes = [told for told in self._pending if isinstance(told, Delivery)]
-        entries = [told.entry for told in changes]
+    async def _convert_pending(self) -> None:
+        changes = [item for item in self._pending if isinstance(item, Delivery)]
+        entries = [item.entry for item in changes]
         if self._fields is not None:
-            entries += [told.previous for told in changes if told.previous is not None]
+            entries += [item.previous for item in changes if item.previous is not None]
         try:
             await ensure_converted(entries, self._served)
         except ApiError as error:
             log.warning("watch ended", resource=self.resource.plural, why=error.message)
             self._is_broken = True
-        self._is_asking = False
+        self._is_converting = False
         self._watcher.wake()

@@ -105,26 +105,26 @@ class Snapshots:
     """An LRU cache of the snapshots of paginated lists."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[tuple[Resource, int], Ordered] = OrderedDict()
+        self._snapshots: OrderedDict[tuple[Resource, int], Ordered] = OrderedDict()
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
         """Store a resource's snapshot at a revision."""
-        self._kept[resource, revision] = objects
-        self._kept.move_to_end((resource, revision))
-        if len(self._kept) > SNAPSHOTS_MAX:
-            self._kept.popitem(last=False)
+        self._snapshots[resource, revision] = objects
+        self._snapshots.move_to_end((resource, revision))
+        if len(self._snapshots) > SNAPSHOTS_MAX:
+            self._snapshots.popitem(last=False)
 
     def find(self, resource: Resource, revision: int) -> Ordered | None:
         """Return the snapshot at a revision; None if it was evicted."""
-        found = self._kept.get((resource, revision))
+        found = self._snapshots.get((resource, revision))
         if found is not None:
-            self._kept.move_to_end((resource, revision))
+            self._snapshots.move_to_end((resource, revision))
         return found
 
     def forget(self, before: int) -> None:
         """Drop snapshots older than a revision, so that lists expire with compaction."""
-        for key in [key for key in self._kept if key[1] < before]:
-            del self._kept[key]
+        for key in [key for key in self._snapshots if key[1] < before]:
+            del self._snapshots[key]
 
 
 def expired(start: str) -> Gone:

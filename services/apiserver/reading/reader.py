@@ -99,7 +99,7 @@ class Reader:
         self, served: ResourceType, namespace: str, name: str, resource_version: str = ""
     ) -> Entry:
         """Return one object as it is stored. Raises NotFound."""
-        await self._reach(resource_version)
+        await self._wait_for_version(resource_version)
         stored = versions.stored_as(served)
         self._caches.unreadable.check(stored, namespace, name)
         entry = self._caches.of(stored).get(paths.key(stored, namespace, name))
@@ -131,7 +131,7 @@ class Reader:
         stored = versions.stored_as(served)
         prefix = paths.collection(stored, selection.namespace)
         if options.continue_:
-            return await self._continued(stored, prefix, selection, options)
+            return await self._list_continued(stored, prefix, selection, options)
         wants_page = options.limit > 0 and not options.match
         version = options.resource_version
         if options.match == EXACT or (wants_page and version not in ("", "0")):
@@ -141,10 +141,10 @@ class Reader:
                 return await self._list_store(stored, prefix, "", revision, selection, options)
             except CompactedError:
                 raise Gone("The resourceVersion for the provided list is too old.") from None
-        await self._reach(version)
+        await self._wait_for_version(version)
         return self._list_cache(stored, prefix, selection, options)
 
-    async def _continued(
+    async def _list_continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
     ) -> Listed:
         """Return a later page, from the first page's revision if that is still available."""
@@ -152,9 +152,11 @@ class Reader:
         if token.revision == NEWEST:
             await self._caches.fresh()
             return self._list_cache(stored, prefix, selection, options, token.start)
-        kept = self._snapshots.find(stored, token.revision)
-        if kept is not None:
-            found = page(kept, prefix, selection, options.limit, token.start, options.page_bytes)
+        snapshot = self._snapshots.find(stored, token.revision)
+        if snapshot is not None:
+            found = page(
+                snapshot, prefix, selection, options.limit, token.start, options.page_bytes
+            )
             return _listed(found, token.revision)
         try:
             return await self._list_store(
@@ -163,7 +165,7 @@ class Reader:
         except CompactedError:
             raise expired(token.start) from None
 
-    async def _reach(self, resource_version: str) -> None:
+    async def _wait_for_version(self, resource_version: str) -> None:
         if resource_version == "":
             await self._caches.fresh()
         elif resource_version != "0":
@@ -207,10 +209,14 @@ class Reader:
                         continue
                     items.append(entry)
                     size += len(entry.raw)
-                    left = found.count - index - 1
-                    if limit > 0 and left and (len(items) == limit or size >= options.page_bytes):
+                    items_left = found.count - index - 1
+                    if (
+                        limit > 0
+                        and items_left
+                        and (len(items) == limit or size >= options.page_bytes)
+                    ):
                         following = item.key[len(prefix) :] + "\0"
-                        remaining = left if selection.takes_all else None
+                        remaining = items_left if selection.takes_all else None
                         return _listed(Page(items, following, remaining), revision)
         return _listed(Page(items, "", None), revision)
 

@@ -25,10 +25,10 @@ from ..storage.cache import Caches
 NODES: Final = Resource("", "v1", "Node", "nodes", namespaced=False)
 PODS: Final = Resource("", "v1", "Pod", "pods", namespaced=True)
 
-ANSWER_S: Final = 5.0
+TIMEOUT_S: Final = 5.0
 """Timeout per node agent; a slower node has no metrics."""
 
-_Answer = tuple[Sequence[str], pb.UsageReply]
+_AgentReply = tuple[Sequence[str], pb.UsageReply]
 """The node names of an agent, and its reply."""
 
 log = get_logger("resource_metrics")
@@ -46,11 +46,13 @@ class ResourceMetrics:
         """Return the NodeMetrics of the selected nodes."""
         found = self._caches.of(NODES).select(paths.prefix(NODES), selection)
         nodes = {entry.name: entry.tree() for entry in found}
-        answers = await self._ask(dict.fromkeys(nodes, ()))
+        replies = await self._query(dict.fromkeys(nodes, ()))
         now = self._clock.now()
         return [
-            metrics.of_node(nodes[name], metrics.Window(now, reply.window_s), _taken(usage))
-            for names, reply in answers
+            metrics.of_node(
+                nodes[name], metrics.Window(now, reply.window_s), _resource_usage(usage)
+            )
+            for names, reply in replies
             for name, usage in _by_name(names, reply)
         ]
 
@@ -65,47 +67,47 @@ class ResourceMetrics:
             if node and trees.text(pod, "status.phase") == "Running":
                 pods[uid] = pod
                 by_node.setdefault(node, []).append(uid)
-        answers = await self._ask(by_node)
+        replies = await self._query(by_node)
         now = self._clock.now()
         return [
             metrics.of_pod(
                 pods[pod.uid],
                 metrics.Window(now, reply.window_s),
-                {name: _taken(usage) for name, usage in pod.containers.items()},
+                {name: _resource_usage(usage) for name, usage in pod.containers.items()},
             )
-            for _, reply in answers
+            for _, reply in replies
             for pod in reply.pods
         ]
 
-    async def _ask(self, pods_of: Mapping[str, Iterable[str]]) -> Sequence[_Answer]:
+    async def _query(self, pods_of: Mapping[str, Iterable[str]]) -> Sequence[_AgentReply]:
         """Query node agents for node or pod usage, skipping those that do not respond."""
-        served: dict[str, list[str]] = {}
+        by_address: dict[str, list[str]] = {}
         for name in pods_of:
             try:
-                served.setdefault(await self._nodes.address(name), []).append(name)
+                by_address.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:
                 log.warning("cannot get metrics from a node", node=name, why=str(error))
         async with asyncio.TaskGroup() as tasks:
-            asked = [
+            queries = [
                 tasks.create_task(
-                    self._ask_one(
+                    self._query_agent(
                         address, names, chain.from_iterable(pods_of[name] for name in names)
                     )
                 )
-                for address, names in served.items()
+                for address, names in by_address.items()
             ]
-        return [answer for task in asked if (answer := task.result()) is not None]
+        return [result for task in queries if (result := task.result()) is not None]
 
-    async def _ask_one(
+    async def _query_agent(
         self, address: str, names: Sequence[str], uids: Iterable[str]
-    ) -> _Answer | None:
+    ) -> _AgentReply | None:
         request = pb.UsageRequest(pod_uids=uids)
         if not request.pod_uids:
             request.nodes.extend(names)
         try:
             async with self._nodes.connection(address, names[0]) as channel:
                 agent = pb_grpc.NodeAgentStub(channel)
-                return names, await agent.Usage(request, timeout=ANSWER_S)
+                return names, await agent.Usage(request, timeout=TIMEOUT_S)
         except ApiError as error:
             log.warning(
                 "cannot get metrics from nodes", node=names[0], of=len(names), why=str(error)
@@ -118,5 +120,5 @@ def _by_name(names: Sequence[str], reply: pb.UsageReply) -> Iterable[tuple[str, 
     return reply.nodes.items() or ((names[0], reply.node),)
 
 
-def _taken(usage: pb.Usage) -> metrics.ResourceUsage:
+def _resource_usage(usage: pb.Usage) -> metrics.ResourceUsage:
     return metrics.ResourceUsage(usage.cpu_nanocores, usage.memory_bytes)

@@ -34,21 +34,23 @@ def selection(
 def _checked(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
     """Validate a field selector and translate its fields to the storage version's paths."""
     strategy, resource = strategies.of(served), served.resource
-    known = {_NAME, *strategy.selectable_fields({})}
+    supported = {_NAME, *strategy.selectable_fields({})}
     if resource.namespaced:
-        known.add(_NAMESPACE)
+        supported.add(_NAMESPACE)
     for term in parsed.terms:
-        if term.field not in known:
-            raise BadRequest(_unknown(term.field, strategy, resource))
+        if term.field not in supported:
+            raise BadRequest(_unsupported_field_message(term.field, strategy, resource))
     if versions.stored_as(served) == resource:
         return parsed
-    called = strategy.field_paths
+    stored_paths = strategy.field_paths
     return FieldSelector(
-        tuple(replace(term, field=called.get(term.field, term.field)) for term in parsed.terms)
+        tuple(
+            replace(term, field=stored_paths.get(term.field, term.field)) for term in parsed.terms
+        )
     )
 
 
-def _unknown(field: str, strategy: Strategy, resource: Resource) -> str:
+def _unsupported_field_message(field: str, strategy: Strategy, resource: Resource) -> str:
     """Return a kind's error message for an unsupported field selector."""
     if strategy.field_paths is Strategy.field_paths:
         return f'"{field}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"'

@@ -25,7 +25,7 @@ BOOKMARK_S = 60.0
 WATCH_MIN_S = 1800
 """A watch without a timeout ends after a random time between this and twice this."""
 
-INITIAL_PIECE = 250
+INITIAL_BATCH_SIZE = 250
 """Initial events sent per batch, yielding to other tasks in between."""
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
@@ -62,7 +62,7 @@ WatchItem = Delivery | Bookmark
 Batch = list[WatchItem]
 
 
-class Tally:
+class EventCounter:
     """A counter of sent events."""
 
     __slots__ = ("count",)
@@ -87,7 +87,7 @@ class Watch:
         *,
         wants_state: bool,
         length_s: float,
-        tally: Tally,
+        tally: EventCounter,
     ) -> None:
         """Raises Gone if the events after the revision are no longer available."""
         stored = versions.stored_as(served)
@@ -96,12 +96,12 @@ class Watch:
         self._caches = caches
         self._cache = caches.of(stored)
         self._after = after
-        self._known = after  # the last revision that the client is known to have
-        self._tally = tally
+        self._bookmarked = after  # the last revision that the client is known to have
+        self._counter = tally
         prefix = paths.collection(stored, selection.namespace)
-        self._begins_with_state = wants_state
+        self._sends_initial_events = wants_state
         self._initial = list(self._cache.select(prefix, selection)) if wants_state else []
-        self._watcher = self._cache.watch(selection, after, _nobody)
+        self._watcher = self._cache.watch(selection, after, _no_wake)
         loop = asyncio.get_running_loop()
         self.deadline = loop.time() + length_s
         """In the event loop's time."""
@@ -109,13 +109,15 @@ class Watch:
     async def prepare(self, served: ResourceType) -> None:
         """Wait until the initial state can be sent; a no-op unless it needs conversion."""
 
-    def beginning(self) -> Iterator[Batch]:
+    def initial_batches(self) -> Iterator[Batch]:
         """Yield the initial events in batches, then the initial-events-end bookmark."""
         initial, self._initial = self._initial, []
-        self._tally.count += len(initial)
-        for start in range(0, len(initial), INITIAL_PIECE):
-            yield [Delivery("ADDED", entry) for entry in initial[start : start + INITIAL_PIECE]]
-        if self._begins_with_state and self.options.bookmarks:
+        self._counter.count += len(initial)
+        for start in range(0, len(initial), INITIAL_BATCH_SIZE):
+            yield [
+                Delivery("ADDED", entry) for entry in initial[start : start + INITIAL_BATCH_SIZE]
+            ]
+        if self._sends_initial_events and self.options.bookmarks:
             yield [Bookmark(self._after, ends_initial=True)]
 
     def listen(self, wake: Callable[[], None]) -> None:
@@ -125,13 +127,13 @@ class Watch:
 
     def take(self) -> Sequence[WatchItem]:
         """Return the events since the last call."""
-        told = self._watcher.take()
-        self._tally.count += len(told)
+        events = self._watcher.take()
+        self._counter.count += len(events)
         if self._watcher.owes_progress:
             self._watcher.owes_progress = False
-            if self._caches.revision > self._known:
-                return [*told, *self._progress()]
-        return told
+            if self._caches.revision > self._bookmarked:
+                return [*events, *self._progress()]
+        return events
 
     @property
     def is_cut(self) -> bool:
@@ -147,32 +149,32 @@ class Watch:
             return ()
         if self._caches.revision < self._after:  # the client comes from a server that is ahead
             return ()
-        self._known = self._caches.revision
-        return (Bookmark(self._known),)
+        self._bookmarked = self._caches.revision
+        return (Bookmark(self._bookmarked),)
 
     def close(self) -> None:
         """Unregister the watch from the cache."""
-        self._watcher.wake = _nobody
+        self._watcher.wake = _no_wake
         self._cache.unwatch(self._watcher)
 
     async def batches(self) -> AsyncGenerator[Sequence[WatchItem], None]:
         """Yield all events in batches, at the consumer's pace; close the watch at the end."""
         loop = asyncio.get_running_loop()
-        woken = asyncio.Event()
+        wake = asyncio.Event()
         try:
-            for batch in self.beginning():
+            for batch in self.initial_batches():
                 yield batch
-            self.listen(woken.set)
+            self.listen(wake.set)
             while True:
                 try:
                     async with asyncio.timeout_at(min(self.deadline, loop.time() + BOOKMARK_S)):
-                        await woken.wait()
+                        await wake.wait()
                 except TimeoutError:
                     yield self.bookmark()
                     if loop.time() >= self.deadline:
                         return
                     continue
-                woken.clear()
+                wake.clear()
                 yield self.take()
                 if self.is_cut:
                     return
@@ -180,7 +182,7 @@ class Watch:
             self.close()
 
 
-def _nobody() -> None:
+def _no_wake() -> None:
     """The wake callback while the initial events are being sent, and after close."""
 
 
@@ -190,12 +192,12 @@ class Watches:
     def __init__(self, caches: Caches, rng: random.Random | None = None) -> None:
         self._caches = caches
         self._rng = rng or random.Random()
-        self._tallies: dict[Resource, Tally] = {}
+        self._counters: dict[Resource, EventCounter] = {}
 
     @property
-    def told(self) -> Mapping[Resource, int]:
+    def event_counts(self) -> Mapping[Resource, int]:
         """The number of events sent to all watchers, by resource."""
-        return {resource: tally.count for resource, tally in self._tallies.items()}
+        return {resource: tally.count for resource, tally in self._counters.items()}
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""
@@ -214,18 +216,18 @@ class Watches:
             continue_=options.continue_,
             send_initial_events=options.send_initial_events,
         )
-        after, wants_state = await self._beginning(options)
+        after, wants_state = await self._start_point(options)
         self._caches.check_watchable()
         if wants_state:
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
         length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
-        make = Watch
+        watch_class = Watch
         if isinstance(served, CustomResource) and served.definition.uses_webhook:
             from .converted_watching import ConvertedWatch
 
-            make = ConvertedWatch
-        watch = make(
+            watch_class = ConvertedWatch
+        watch = watch_class(
             self._caches,
             served,
             selection,
@@ -233,12 +235,12 @@ class Watches:
             after,
             wants_state=wants_state,
             length_s=length_s,
-            tally=self._tallies.setdefault(served.resource, Tally()),
+            tally=self._counters.setdefault(served.resource, EventCounter()),
         )
         await watch.prepare(served)
         return watch
 
-    async def _beginning(self, options: WatchOptions) -> tuple[int, bool]:
+    async def _start_point(self, options: WatchOptions) -> tuple[int, bool]:
         """Return the start revision, and whether to send initial events."""
         version = options.resource_version
         if version == "":
@@ -253,25 +255,25 @@ class Watches:
         return revision, False
 
 
-def raw_of(told: WatchItem, served: ResourceType) -> bytes:
+def raw_of(item: WatchItem, served: ResourceType) -> bytes:
     """Return the JSON of an event's object, in the served version."""
-    if isinstance(told, Bookmark):
-        return orjson.dumps(told.tree(served.resource))
-    return versions.json_of(told.entry, served)
+    if isinstance(item, Bookmark):
+        return orjson.dumps(item.tree(served.resource))
+    return versions.json_of(item.entry, served)
 
 
-def type_of(told: WatchItem) -> str:
+def type_of(item: WatchItem) -> str:
     """Return ADDED, MODIFIED, DELETED or BOOKMARK."""
-    return "BOOKMARK" if isinstance(told, Bookmark) else told.type
+    return "BOOKMARK" if isinstance(item, Bookmark) else item.type
 
 
-def frame_of(told: WatchItem, served: ResourceType) -> bytes:
+def frame_of(item: WatchItem, served: ResourceType) -> bytes:
     """Return an event's line in a JSON watch stream; all watchers share the encoded line."""
-    if not isinstance(told, Delivery):
-        return _frame(told, raw_of(told, served))
-    raw = versions.json_of(told.entry, served)
-    return told.frame if raw is told.entry.raw else _frame(told, raw)
+    if not isinstance(item, Delivery):
+        return _frame(item, raw_of(item, served))
+    raw = versions.json_of(item.entry, served)
+    return item.frame if raw is item.entry.raw else _frame(item, raw)
 
 
-def _frame(told: WatchItem, raw: bytes) -> bytes:
-    return b'{"type":"%b","object":%b}\n' % (type_of(told).encode(), raw)
+def _frame(item: WatchItem, raw: bytes) -> bytes:
+    return b'{"type":"%b","object":%b}\n' % (type_of(item).encode(), raw)

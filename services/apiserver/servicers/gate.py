@@ -62,7 +62,7 @@ class Call:
 
     def responded(self, code: int, body: bytes = b"") -> None:
         """Record the response, with the status code that REST would have."""
-        self.recording.answered(code)
+        self.recording.record_response(code)
         if self._auditor is not None:
             self._auditor.record_rpc_response(code, body)
 
@@ -161,13 +161,13 @@ class Gate:
             yield call
             await call.send_headers()
         except ApiError as error:
-            recording.answered(error.http_code)
+            recording.record_response(error.http_code)
             if call.event is not None:
                 call.event.record_response(error.http_code, error.to_status())
             await call.send_headers()
             raise
         except Exception:
-            recording.answered(Internal.http_code)
+            recording.record_response(Internal.http_code)
             raise
         finally:
             recording.end()

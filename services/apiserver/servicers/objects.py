@@ -129,9 +129,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 await call.start_stream()
                 async with aclosing(watch.batches()) as batches:
                     async for batch in batches:
-                        for told in batch:
+                        for item in batch:
                             yield pb.WatchEvent(
-                                type=type_of(told), object=payload.of_told(told, target.served)
+                                type=type_of(item), object=payload.of_event(item, target.served)
                             )
 
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
@@ -140,8 +140,10 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         async with self._write(request, "create", context, body) as (call, target):
             payload, options = payload_of(request.payload, target), _options(request.options)
             if target.served.resource.namespaced and not target.namespace:  # admission needs it
-                sent = read(body, payload.media_type, target.served.type, options.validation)
-                namespace = trees.at(sent.tree, "metadata.namespace")
+                request_body = read(
+                    body, payload.media_type, target.served.type, options.validation
+                )
+                namespace = trees.at(request_body.tree, "metadata.namespace")
                 target = replace(target, namespace=namespace if isinstance(namespace, str) else "")
             written = await self._operations.create(
                 target, body, options, call.user, payload.media_type
@@ -288,8 +290,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         check_segments(ref)
         served = await self._operations.find(ref.group, ref.version, ref.resource)
         check_scope(ref, verb, served)
-        is_homeless = served.resource.namespaced and not ref.namespace
-        if is_homeless and self._requires_namespace and verb not in ("list", "watch"):
+        lacks_namespace = served.resource.namespaced and not ref.namespace
+        if lacks_namespace and self._requires_namespace and verb not in ("list", "watch"):
             raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
         call.received(body, is_patch=verb == "patch")
         if warning := deprecation_warning(served):

@@ -31,7 +31,7 @@ class Payload(Protocol):
         """Encode a cache entry in the served version."""
         ...
 
-    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
+    def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
         """Encode the object of a watch event."""
         ...
 
@@ -45,8 +45,8 @@ class _Json:
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return json_of(served).of(entry)
 
-    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
-        return raw_of(told, served)
+    def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
+        return raw_of(item, served)
 
 
 class _Head(msgspec.Struct, rename="camel", gc=False):
@@ -61,8 +61,8 @@ class _Metadata(_Json):
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return msgspec.json.encode(self._decoder.decode(super().of_entry(entry, served)))
 
-    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
-        return msgspec.json.encode(self._decoder.decode(super().of_told(told, served)))
+    def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
+        return msgspec.json.encode(self._decoder.decode(super().of_event(item, served)))
 
 
 class _Protobuf:
@@ -76,10 +76,10 @@ class _Protobuf:
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return protobuf_of(served).body(entry)
 
-    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
-        if isinstance(told, Bookmark):
-            return self.of_json(raw_of(told, served))
-        return self.of_entry(told.entry, served)
+    def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
+        if isinstance(item, Bookmark):
+            return self.of_json(raw_of(item, served))
+        return self.of_entry(item.entry, served)
 
 
 _PAYLOADS: Final[Mapping[int, Payload]] = {
@@ -89,11 +89,11 @@ _PAYLOADS: Final[Mapping[int, Payload]] = {
 }
 
 
-def payload_of(wanted: int, target: Target | None = None) -> Payload:
+def payload_of(requested: int, target: Target | None = None) -> Payload:
     """Return the requested payload encoding. Raises BadRequest, NotAcceptable."""
-    if wanted == pb.PAYLOAD_PROTOBUF and target is not None and not target.has_protobuf:
+    if requested == pb.PAYLOAD_PROTOBUF and target is not None and not target.has_protobuf:
         raise NotAcceptable("custom resources have no protobuf encoding: use PAYLOAD_JSON")
-    found = _PAYLOADS.get(wanted)
+    found = _PAYLOADS.get(requested)
     if found is None:
-        raise BadRequest(f"payload: Unsupported value: {wanted}: supported values: 0, 1, 2")
+        raise BadRequest(f"payload: Unsupported value: {requested}: supported values: 0, 1, 2")
     return found

@@ -68,14 +68,16 @@ class CustomCalls:
         return grpc.unary_unary_rpc_method_handler(getattr(self, action))
 
     def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
-        given = request.resource
-        if not (given.version and given.resource):
+        resource_ref = request.resource
+        if not (resource_ref.version and resource_ref.resource):
             raise BadRequest("resource.version and resource.resource are required")
-        ref = pb.ResourceRef(group=given.group, version=given.version, resource=given.resource)
-        ref.subresource, ref.namespace, ref.name = given.subresource, namespace, name
+        ref = pb.ResourceRef(
+            group=resource_ref.group, version=resource_ref.version, resource=resource_ref.resource
+        )
+        ref.subresource, ref.namespace, ref.name = resource_ref.subresource, namespace, name
         return ref
 
-    def _written(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
+    def _parse_write(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
         """Return the target and the body of a request that carries an object."""
         request = self._parse(raw)
         return self._ref(request, request.namespace, request.name), request.json.encode()
@@ -94,15 +96,15 @@ class CustomCalls:
         """Return one object."""
         request = self._parse(raw)
         ref = self._ref(request, request.namespace, _required_name(request))
-        asked = pb.GetRequest(
+        forwarded = pb.GetRequest(
             ref=ref, resource_version=request.resourceVersion, payload=self.payload
         )
-        return self._response(await self._objects.Get(asked, context))
+        return self._response(await self._objects.Get(forwarded, context))
 
     async def List(self, raw: bytes, context: Context) -> bytes:
         """Return a page of objects."""
         request = self._parse(raw)
-        asked = pb.ListRequest(
+        forwarded = pb.ListRequest(
             ref=self._ref(request, request.namespace),
             selection=_selection(request),
             resource_version=request.resourceVersion,
@@ -110,8 +112,8 @@ class CustomCalls:
             limit=request.limit,
             payload=self.payload,
         )
-        setattr(asked, "continue", getattr(request, "continue"))
-        reply = await self._objects.List(asked, context)
+        setattr(forwarded, "continue", getattr(request, "continue"))
+        reply = await self._objects.List(forwarded, context)
         metadata = descriptors.message_class("kube.meta.v1.ListMeta")(
             resourceVersion=reply.resource_version,
             remainingItemCount=reply.remaining_item_count or None,
@@ -123,7 +125,7 @@ class CustomCalls:
     async def Watch(self, raw: bytes, context: Context) -> AsyncIterator[bytes]:
         """Stream changes."""
         request = self._parse(raw)
-        asked = pb.WatchRequest(
+        forwarded = pb.WatchRequest(
             ref=self._ref(request, request.namespace, request.name),
             selection=_selection(request),
             resource_version=request.resourceVersion,
@@ -132,29 +134,29 @@ class CustomCalls:
             timeout_seconds=request.timeoutSeconds,
             payload=self.payload,
         )
-        async with aclosing(self._objects.Watch(asked, context)) as events:
+        async with aclosing(self._objects.Watch(forwarded, context)) as events:
             async for event in events:
                 kind, item = delimited(event.type.encode()), delimited(self._item(event.object))
                 yield b"".join((_FIELD_1, kind, _FIELD_2, item))
 
     async def Create(self, raw: bytes, context: Context) -> bytes:
         """Create an object or a subresource."""
-        ref, body = self._written(raw, is_create=True)
+        ref, body = self._parse_write(raw, is_create=True)
         options, _ = write_options(context)
-        asked = pb.CreateRequest(ref=ref, object=body, options=options, payload=self.payload)
-        return self._response(await self._objects.Create(asked, context))
+        forwarded = pb.CreateRequest(ref=ref, object=body, options=options, payload=self.payload)
+        return self._response(await self._objects.Create(forwarded, context))
 
     async def Update(self, raw: bytes, context: Context) -> bytes:
         """Replace an object or a subresource."""
-        ref, body = self._written(raw)
+        ref, body = self._parse_write(raw)
         _required_name(ref)
         options, _ = write_options(context)
-        asked = pb.UpdateRequest(ref=ref, object=body, options=options, payload=self.payload)
-        return self._response(await self._objects.Update(asked, context))
+        forwarded = pb.UpdateRequest(ref=ref, object=body, options=options, payload=self.payload)
+        return self._response(await self._objects.Update(forwarded, context))
 
     async def Apply(self, raw: bytes, context: Context) -> bytes:
         """Server-side apply an object."""
-        ref, body = self._written(raw)
+        ref, body = self._parse_write(raw)
         return await self._patch(ref, pb.PATCH_TYPE_APPLY, body, context)
 
     async def Patch(self, raw: bytes, context: Context) -> bytes:
@@ -166,29 +168,29 @@ class CustomCalls:
     async def _patch(self, ref: pb.ResourceRef, kind: Any, body: bytes, context: Context) -> bytes:
         _required_name(ref)
         options, force = write_options(context, is_apply=kind == pb.PATCH_TYPE_APPLY)
-        asked = pb.PatchRequest(
+        forwarded = pb.PatchRequest(
             ref=ref, type=kind, patch=body, options=options, force=force, payload=self.payload
         )
-        return self._response(await self._objects.Patch(asked, context))
+        return self._response(await self._objects.Patch(forwarded, context))
 
     async def Delete(self, raw: bytes, context: Context) -> bytes:
         """Delete an object."""
         request = self._parse(bounded(raw))
         ref = self._ref(request, request.namespace, _required_name(request))
         options = _delete_options(request, context)
-        asked = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
-        return self._deleted(await self._objects.Delete(asked, context))
+        forwarded = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
+        return self._deleted(await self._objects.Delete(forwarded, context))
 
     async def DeleteCollection(self, raw: bytes, context: Context) -> bytes:
         """Delete the selected objects."""
         request = self._parse(bounded(raw))
-        asked = pb.DeleteCollectionRequest(
+        forwarded = pb.DeleteCollectionRequest(
             ref=self._ref(request, request.namespace),
             selection=_selection(request),
             options=_delete_options(request, context),
             payload=self.payload,
         )
-        return self._response(await self._objects.DeleteCollection(asked, context))
+        return self._response(await self._objects.DeleteCollection(forwarded, context))
 
 
 class BuiltInCalls(CustomCalls):
@@ -223,7 +225,7 @@ class BuiltInCalls(CustomCalls):
             name=name,
         )
 
-    def _written(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
+    def _parse_write(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
         metadata = self._parse_head(raw).metadata
         name = "" if is_create and not self._method.subresource else _required_name(metadata)
         type_ = self._method.type

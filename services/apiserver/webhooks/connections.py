@@ -65,13 +65,13 @@ class Open:
         self.idle_since_s = 0.0
         self.is_sound = False
         """Another request may follow."""
-        self.is_answered = False
+        self.has_response = False
         self._pipe = pipe
         self._stack = stack
 
     async def ask(self, call: Call) -> WebhookResponse:
         """Send a request and return the answer. Raises Unavailable, Disconnected."""
-        self.is_sound = self.is_answered = False
+        self.is_sound = self.has_response = False
         exchange = Exchange(self._pipe, call.method)
         try:
             await exchange.send_request(call.target, call.fields, call.body)
@@ -83,7 +83,7 @@ class Open:
                 if size > ANSWER_BYTES_MAX:
                     raise Unavailable(f"the response has more than {ANSWER_BYTES_MAX} bytes")
         finally:
-            self.is_answered = exchange.is_answered
+            self.has_response = exchange.has_response
         self.is_sound = exchange.is_reusable
         kinds = [value for name, value in head.fields if name.lower() == "content-type"]
         return WebhookResponse(head.status, "".join(kinds[:1]), b"".join(pieces))
@@ -108,7 +108,7 @@ class Connections:
             try:
                 return await found.ask(call)
             except (Disconnected, Unavailable):
-                if found.is_answered or not found.is_used:
+                if found.has_response or not found.is_used:
                     raise  # else it has ended while nobody used it
             finally:
                 await self._give_back(found)

@@ -38,7 +38,7 @@ async def external(upstream: Upstream) -> AsyncGenerator[Connection, None]:
         except OSError as error:
             raise ProxyError(f"proxyconnect {proxy_host}:{proxy_port}: {error}") from None
         exchange = Exchange(pipe, "CONNECT")
-        await exchange.ask(authority, fields)
+        await exchange.send_request(authority, fields)
         status = (await exchange.head()).status
         if not 200 <= status < 300:
             raise ProxyError(refusal(status))

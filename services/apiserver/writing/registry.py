@@ -26,7 +26,7 @@ from ..core.resource import Requester
 from ..core.warnings import object_warnings
 from ..core.writing import deletion, meta, scale, versions
 from ..decision_runner import run_decision
-from ..request_notes import if_refused
+from ..request_notes import warn_on_error
 from ..wire.decode import FieldValidation, normalised
 from .apply_configurations import check_made, inconvertible
 from .patches import Patch, PatchRequest
@@ -111,7 +111,7 @@ class Registry:
                 partial(self._preparer.new, new, served, namespace, options, entries)
             )
             warnings = _warnings(served, new)
-            with if_refused(warnings):
+            with warn_on_error(warnings):
                 try:
                     outcome = await self._store_new(new, served, stages, asked, version)
                 except AlreadyExists:
@@ -420,7 +420,7 @@ class Registry:
             return decision
 
         try:
-            with if_refused(warnings, advised):
+            with warn_on_error(warnings, advised):
                 outcome: Outcome = await self._transactor.write(
                     versions.stored_as(served),
                     namespace,

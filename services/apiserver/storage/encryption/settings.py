@@ -8,7 +8,7 @@ from pybernetes.component.logs import get_logger
 
 from ...core import encryption_settings
 from ...core.encryption_settings import Encrypted
-from ...settings_file import load, refuse, state_of
+from ...settings_file import load, raise_if_invalid, state_of
 from .transformer import Transformer
 
 LOOKED_AT_S: Final = 1.0
@@ -26,7 +26,7 @@ def read(file: Path) -> list[Encrypted]:
         encryption_settings.VERSIONS,
         encryption_settings.FIELDS,
     )
-    refuse(str(file), list(encryption_settings.check(tree)))
+    raise_if_invalid(str(file), list(encryption_settings.check(tree)))
     return encryption_settings.read(tree)
 
 

@@ -43,7 +43,7 @@ async def nothing() -> Any:
 def recorded(request: Any, answer: Any, recorder: Recorder | None = None) -> tuple[str, ...]:
     recorder = recorder or Recorder(SERVED, time.monotonic)
     recording = recorder.begin(request)
-    recording.answered(answer)
+    recording.record_response(answer)
     recording.end()
     assert recorder.inflight == {"mutating": 0, "readOnly": 0}
     (series,) = recorder.series()
@@ -97,7 +97,7 @@ def test_grpc_calls_for_what_is_not_served_add_one_series_only() -> None:
     for number in range(50):
         access = access_to("get", f"g{number}", "v1", "things", "", "x", f"sub{number}")
         recording = CallRecording(recorder, access, is_dry_run=False)
-        recording.answered(404)
+        recording.record_response(404)
         recording.end()
     assert [(it.key, it.codes) for it in recorder.series()] == [
         (("GET", "", "", "", "", "resource", ""), {404: 50})
@@ -113,7 +113,7 @@ async def test_the_sli_excludes_the_time_in_an_apf_queue() -> None:
     async def request() -> None:
         recording = CallRecording(recorder, access, is_dry_run=False)
         await control.begin(flow, user, access)
-        recording.answered(200)
+        recording.record_response(200)
         recording.end()
 
     await control.begin(flow, user, access, 1)
@@ -132,7 +132,7 @@ def test_streams_are_counted_apart_from_requests_in_flight() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     recording = recorder.begin(FakeRequest("GET", "/api/v1/pods"))  # type: ignore[arg-type]
     assert recorder.inflight["readOnly"] == 1
-    recording.answered(Stream(nothing()))
+    recording.record_response(Stream(nothing()))
     (series,) = recorder.series()
     assert (recorder.inflight["readOnly"], series.running) == (0, 1)
     recording.end()
@@ -158,7 +158,7 @@ def _took_s(recorder: Recorder, request: Any, rounds: int) -> float:
     began = time.perf_counter()
     for _ in range(rounds):
         recording = recorder.begin(request)
-        recording.answered(OK)
+        recording.record_response(OK)
         recording.end()
     return time.perf_counter() - began
 

@@ -89,7 +89,7 @@ async def test_what_comes_after_switching_is_kept() -> None:
 async def test_a_request_is_written_as_asked_and_a_smuggled_line_is_refused() -> None:
     pipe = Played()
     exchange = Exchange(pipe, "GET")
-    await exchange.ask("/a?b", [("Host", "x")])
+    await exchange.send_request("/a?b", [("Host", "x")])
     assert pipe.written == b"GET /a?b HTTP/1.1\r\nHost: x\r\n\r\n"
     with pytest.raises(ValueError, match="line break"):
-        await exchange.ask("/", [("X", "a\r\nY: b")])
+        await exchange.send_request("/", [("X", "a\r\nY: b")])
