@@ -37,7 +37,7 @@ class ApiServices(Strategy):
     )
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """The name says what is served."""
+        """Require the name to be `<version>.<group>`."""
         version, group = trees.text(obj, "spec.version"), trees.text(obj, "spec.group")
         name = trees.name_of(obj)
         if name != f"{version}.{group}" and not names.path_segment(name):
@@ -45,7 +45,7 @@ class ApiServices(Strategy):
             yield checks.invalid("metadata.name", name, detail)
 
     def validate(self, obj: Json) -> Causes:
-        """Numbers are in their ranges, and who serves it can be found and trusted."""
+        """Validate the group, version, priorities, Service reference and TLS settings."""
         spec = trees.members(obj, "spec")
         version, group = spec.get("version") or "", spec.get("group") or ""
         if group:
@@ -78,7 +78,7 @@ class ApiServices(Strategy):
             yield checks.invalid("spec.insecureSkipTLSVerify", True, detail)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Conditions hold, do not, or are unknown."""
+        """Require each condition's status to be True, False or Unknown."""
         for path, found in trees.indexed(new, "status.conditions"):
             if subresource == "status" and found.get("status") not in _STATUSES:
                 yield checks.not_supported(f"{path}.status", found.get("status") or "", _STATUSES)

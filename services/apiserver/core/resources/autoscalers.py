@@ -48,11 +48,11 @@ class HorizontalPodAutoscalers(Strategy):
     columns = autoscaler_columns.COLUMNS
 
     def default(self, obj: Json) -> None:
-        """Scale by CPU, and by the standard rules, unless told otherwise."""
+        """Default minReplicas, the CPU metric and the scaling behavior."""
         spec = trees.ensure(obj, "spec")
         spec.setdefault("minReplicas", 1)
         if obj.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
-            return  # the rest it cannot say; conversion fills it in
+            return  # v1 lacks the other fields; conversion defaults them
         if not spec.get("metrics"):
             spec["metrics"] = [convert.default_metric()]
         behavior = spec.get("behavior")
@@ -63,7 +63,6 @@ class HorizontalPodAutoscalers(Strategy):
                     rule.setdefault(member, copy.deepcopy(value))
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         spec = trees.members(obj, "spec")
         least, most = spec.get("minReplicas"), spec.get("maxReplicas") or 0
         yield from checks.at_least("spec.minReplicas", least, 1)
@@ -80,11 +79,11 @@ class HorizontalPodAutoscalers(Strategy):
                 yield from _validate_scaling(found, f"spec.behavior.{key}")
 
     def validate_create(self, obj: Json) -> Causes:
-        """The target names its API group."""
+        """Require an API group in scaleTargetRef."""
         yield from _validate_target_group(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A new kind of target names its API group; replica counts are not negative."""
+        """Require an API group if the target's type changes, and non-negative replica counts."""
         if _target_type(new) != _target_type(old):
             yield from _validate_target_group(new)
         for key in ("currentReplicas", "desiredReplicas") if subresource == "status" else ():

@@ -1,8 +1,7 @@
 """certificates.k8s.io/v1 CertificateSigningRequest (CSR).
 
-Approval and signature have endpoints of their own: `approval` decides, and no decision is taken
-back; `status` brings the certificate.
-
+The `approval` subresource approves or denies a CSR, irreversibly; the `status` subresource sets the
+issued certificate.
 Source: Kubernetes pkg/registry/certificates, pkg/apis/certificates/validation.
 """
 
@@ -23,7 +22,7 @@ from ..tables import columns as cols
 
 EXPIRATION_S_MIN: Final = 600
 SIGNER_BYTES_MAX: Final = 571
-"""A domain, a namespace and a name, with a slash and a dot between them."""
+"""The length of `<domain>/<namespace>.<name>`."""
 
 _DECISIONS: Final = ("Approved", "Denied")
 _FINAL: Final = (*_DECISIONS, "Failed")
@@ -83,7 +82,7 @@ class CertificateSigningRequests(Strategy):
     )
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Nothing is decided yet, and who asks is for the server to say."""
+        """Clear the status, and set the requester fields from the authenticated user."""
         super().prepare_for_create(obj, ctx)
         spec = trees.ensure(obj, "spec")
         for key in _ASKER:
@@ -94,7 +93,7 @@ class CertificateSigningRequests(Strategy):
             spec.update((key, value) for key, value in said.items() if value)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep everything but what this endpoint is for; say when conditions came."""
+        """Reset the fields that this endpoint may not change, and timestamp the conditions."""
         if ctx.subresource not in ("approval", "status"):
             for key in ("spec", "status"):
                 keep(new, old, key)
@@ -111,7 +110,7 @@ class CertificateSigningRequests(Strategy):
             status["conditions"] = _dated(listed, before, ctx.now)
 
     def validate(self, obj: Json) -> Causes:
-        """A request that can be read, for a signer that is named, and decisions that agree."""
+        """Validate the PEM request, usages, signerName, expiration and conditions."""
         spec = trees.members(obj, "spec")
         request = spec.get("request") or ""
         if fault := certificate_rules.request_fault(base64.b64decode(request)):
@@ -134,7 +133,7 @@ class CertificateSigningRequests(Strategy):
         yield from _status(trees.members(obj, "status"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A decision stays as it was made, and so does a certificate."""
+        """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
         after, before = trees.members(new, "status"), trees.members(old, "status")
         if subresource == "status":
             yield from _status(after)
@@ -177,7 +176,7 @@ def _signer(field: str, name: str) -> Causes:
 
 
 def _labels(field: str, name: str, rule: checks.NameRule) -> Causes:
-    """Each part between dots must follow a rule; the first that does not is enough."""
+    """Validate each dot-separated label, stopping at the first invalid one."""
     for label in name.split("."):
         if messages := rule(label):
             for message in messages:
@@ -210,7 +209,7 @@ def _of_type(status: Json, kind: str) -> list[Json]:
 
 
 def _with_decisions(listed: list[Any], before: list[Any]) -> list[Any]:
-    """Return conditions of which the decisions are as they were, whatever is said of them now."""
+    """Return the conditions with Approved and Denied reset to their old values."""
     decided = {found.get("type"): found for found in before if found.get("type") in _DECISIONS}
     return [decided.get(found.get("type"), found) for found in listed]
 

@@ -15,7 +15,7 @@ from ..rules.checks import Causes
 from ..tables import columns as cols
 
 BYTES_MAX = 1024 * 1024
-"""Of all values of one object together. As Kubernetes."""
+"""Limit on the total size of an object's values, as in Kubernetes."""
 
 _FROZEN = "field is immutable when `immutable` is set"
 _SSH = "kubernetes.io/ssh-auth"
@@ -51,7 +51,7 @@ class ConfigMaps(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Keys must make file names and be distinct; the whole must not be huge."""
+        """Require valid, unique keys and a total size within the limit."""
         data, binary = trees.members(obj, "data"), trees.members(obj, "binaryData")
         yield from _validate_keys("data", data)
         yield from _validate_keys("binaryData", binary)
@@ -63,7 +63,7 @@ class ConfigMaps(Strategy):
             yield checks.too_long(checks.WHOLE, BYTES_MAX)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """An immutable map stays as it is, immutable too."""
+        """Forbid changing the data or the `immutable` flag of an immutable ConfigMap."""
         yield from _validate_immutable(new, old, ("data", "binaryData"))
 
 
@@ -86,7 +86,7 @@ class Secrets(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Move stringData into data; the type is Opaque unless said otherwise."""
+        """Move stringData into data, and default the type to Opaque."""
         if not obj.get("type"):
             obj["type"] = "Opaque"
         plain = obj.pop("stringData", None)
@@ -96,13 +96,13 @@ class Secrets(Strategy):
                 data[key] = base64.b64encode(value.encode()).decode()
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep the type if the update does not say one."""
+        """Keep the old type if the update omits it."""
         super().prepare_for_update(new, old, ctx)
         if not new.get("type"):
             new["type"] = old.get("type", "Opaque")
 
     def validate(self, obj: Json) -> Causes:
-        """Keys must make file names; some types need certain keys."""
+        """Require valid keys, a size within the limit, and the keys that the type needs."""
         data = trees.members(obj, "data")
         yield from _validate_keys("data", data)
         if sum(_decoded_length(value) for value in data.values()) > BYTES_MAX:
@@ -121,7 +121,7 @@ class Secrets(Strategy):
             yield checks.required(f"metadata.annotations[{_ACCOUNT_NAME}]")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The type stays; an immutable secret stays as it is."""
+        """The type is immutable, and so is the data of an immutable Secret."""
         yield from checks.immutable("type", new.get("type"), old.get("type"))
         yield from _validate_immutable(new, old, ("data",))
 

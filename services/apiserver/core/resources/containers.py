@@ -45,7 +45,7 @@ _NO_EPHEMERAL = "cannot be set for an Ephemeral Container"
 
 @dataclass(frozen=True, slots=True)
 class _PodContext:
-    """What a container's rules have to know of its pod."""
+    """The pod-level settings that container validation depends on."""
 
     volumes: Mapping[str, Json]
     claims: frozenset[str]
@@ -68,9 +68,9 @@ class _PodContext:
 
 
 def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
-    """Yield what is wrong with the containers of a pod spec at `field`.
+    """Validate all containers of the pod spec at `field`.
 
-    `volumes` are the volumes of the spec by name, those without a fault.
+    `volumes` are the spec's valid volumes, by name.
     """
     around = _PodContext.of(spec, volumes)
     yield from _validate_ordinary(spec, field, around)
@@ -79,7 +79,7 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 
 
 def validate_files(spec: Json, field: str) -> Causes:
-    """Yield which variables are taken from files of volumes that are no place for them."""
+    """Check that each env fileKeyRef refers to an emptyDir volume."""
     volumes = {each.get("name") or "": each for each in trees.items(spec, "volumes")}
     for listed in VISITED:
         for path, container in trees.indexed(spec, listed, f"{field}."):
@@ -87,7 +87,7 @@ def validate_files(spec: Json, field: str) -> Causes:
 
 
 def validate_images(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the images of a pod, though not of a template for pods."""
+    """Validate container images; this applies to pods but not to pod templates."""
     for listed in ("containers", "initContainers"):
         for path, container in trees.indexed(spec, listed, f"{field}."):
             yield from _validate_image(container, path)
@@ -123,8 +123,8 @@ def _validate_initial(spec: Json, field: str, around: _PodContext) -> Causes:
             yield checks.duplicate(f"{path}.name", name)
         elif name:
             seen.add(name)
-        # They run one after the other, so that each may use the ports of the others. Kubernetes
-        # reports a conflict as that of the first.
+        # Init containers run one at a time, so they may share host ports. Kubernetes reports a
+        # conflict at index 0.
         yield from _validate_host_ports(container, f"{field}.initContainers[0]", set())
         if container.get("restartPolicy") == "Always":
             yield from _validate_care(container, path, around)

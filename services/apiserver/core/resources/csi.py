@@ -47,7 +47,7 @@ class VolumeAttachments(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """One volume, one node, and the driver that brings them together."""
+        """Require an attacher, a node and exactly one volume source."""
         spec = trees.members(obj, "spec")
         yield from checks.driver("spec.attacher", spec.get("attacher") or "")
         source = trees.members(spec, "source")
@@ -66,7 +66,7 @@ class VolumeAttachments(Strategy):
             yield from checks.named(field, name, names.dns1123_subdomain)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What is attached where, stays; what is said of it is short."""
+        """The spec is immutable; status metadata and error messages are limited in size."""
         if subresource == "status":
             yield from _attached(trees.members(new, "status"))
         spec = trees.members(new, "spec")
@@ -126,10 +126,10 @@ class CsiDrivers(Strategy):
     )
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Generations are counted from the first change on."""
+        """Leave the generation unset; it is counted from the first update."""
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with policies, tokens and modes."""
+        """Validate fsGroupPolicy, token requests, lifecycle modes and the update period."""
         spec = trees.members(obj, "spec")
         yield from checks.one_of("spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _GROUP_POLICIES)
         requests = trees.items(spec, "tokenRequests")
@@ -152,9 +152,9 @@ class CsiDrivers(Strategy):
             )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """How volumes come to pods, stays."""
+        """attachRequired and volumeLifecycleModes are immutable."""
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
-        # Kubernetes spells the field's path like this.
+        # The misspelled field path matches Kubernetes.
         yield from checks.immutable(
             "spec.attachedRequired", after.get("attachRequired"), before.get("attachRequired")
         )
@@ -191,7 +191,7 @@ class CsiNodes(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Each driver once, with the name that it has for the node."""
+        """Require unique drivers, each with a nodeID and valid topology keys."""
         seen: set[str] = set()
         for path, driver in trees.indexed(obj, "spec.drivers"):
             name, node_id = driver.get("name") or "", driver.get("nodeID") or ""
@@ -215,7 +215,7 @@ class CsiNodes(Strategy):
                 yield from checks.named(path, key, names.qualified_name)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A driver that stays, stays as it is; how much it can take may change."""
+        """Existing driver entries are immutable, except for `allocatable`."""
         before = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
         for driver in trees.items(new, "spec.drivers"):
             known = before.get(driver.get("name"), driver)
@@ -240,7 +240,7 @@ class CsiStorageCapacities(Strategy):
     needs_resource_version = True
 
     def validate(self, obj: Json) -> Causes:
-        """So much of a class, in a part of the cluster."""
+        """Validate nodeTopology, storageClassName and capacity."""
         yield from checks.label_selector("nodeTopology", obj.get("nodeTopology"))
         yield from checks.named(
             "storageClassName", obj.get("storageClassName"), names.dns1123_subdomain
@@ -250,6 +250,6 @@ class CsiStorageCapacities(Strategy):
             yield checks.invalid("capacity", capacity, "must be greater than or equal to 0")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What the driver was asked, stays."""
+        """nodeTopology and storageClassName are immutable."""
         for key in ("nodeTopology", "storageClassName"):
             yield from checks.immutable(key, new.get(key), old.get(key))

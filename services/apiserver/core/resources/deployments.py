@@ -32,7 +32,7 @@ class Deployments(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults and the rolling update's shares."""
+        """Default the pod template and the rolling update's maxUnavailable and maxSurge."""
         default_template(obj)
         strategy = trees.ensure(trees.ensure(obj, "spec"), "strategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
@@ -41,14 +41,15 @@ class Deployments(Strategy):
             rolling.setdefault("maxSurge", _SHARE)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Count a change of annotations too: rollouts copy them to their ReplicaSets."""
+        """Also bump the generation if annotations change, since rollouts copy them to
+        ReplicaSets.
+        """
         super().prepare_for_update(new, old, ctx)
         generation = trees.count(old, "metadata.generation")
         if not ctx.subresource and trees.annotations_of(new) != trees.annotations_of(old):
             new["metadata"]["generation"] = generation + 1
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from workloads.validate_counts(obj, "replicas")
         yield from workloads.validate_selector(obj, "deployment")
         yield from workloads.validate_pods(obj, "ReplicaSet")
@@ -63,7 +64,7 @@ class Deployments(Strategy):
             )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The selector stays; a report makes sense."""
+        """The selector is immutable; a status update must have consistent replica counts."""
         if subresource == "status":
             numbers = ("updatedReplicas", "readyReplicas", "availableReplicas")
             status = trees.members(new, "status")

@@ -15,7 +15,7 @@ from ..tables import columns as cols
 from .requirements import is_extended
 
 CONSUMERS_MAX: Final = 256
-"""Of one claim."""
+"""Maximum number of reservedFor entries in one ResourceClaim."""
 
 
 class DeviceClasses(Strategy):
@@ -25,7 +25,7 @@ class DeviceClasses(Strategy):
     columns = (cols.NAME, cols.AGE)
 
     def validate(self, obj: Json) -> Causes:
-        """Selectors that say something, and settings for a driver."""
+        """Validate the selectors, driver configuration and extendedResourceName."""
         spec = trees.members(obj, "spec")
         yield from device_rules.selectors("spec.selectors", trees.items(spec, "selectors"))
         yield from device_rules.configurations("spec.config", trees.items(spec, "config"))
@@ -47,11 +47,11 @@ class ResourceClaims(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """One device is asked for unless another number is."""
+        """Default the count of ExactCount requests to 1."""
         _default_requests(trees.members(obj, "spec"))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Forget what drivers said of devices that are given back."""
+        """Drop the status of devices that were deallocated."""
         super().prepare_for_update(new, old, ctx)
         returned = _given(old) - _given(new)
         status = trees.members(new, "status")
@@ -63,11 +63,11 @@ class ResourceClaims(Strategy):
                 del status["devices"]
 
     def validate(self, obj: Json) -> Causes:
-        """Requests for devices of some class."""
+        """Validate the device requests."""
         yield from device_rules.claim("spec", trees.members(obj, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What is asked for stays, and so does what was given."""
+        """The spec and an existing allocation are immutable; validate status changes."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
         if subresource != "status":
             return
@@ -109,11 +109,11 @@ class ResourceClaimTemplates(Strategy):
     columns = (cols.NAME, cols.AGE)
 
     def default(self, obj: Json) -> None:
-        """As for claims."""
+        """Apply the ResourceClaim defaults to the template."""
         _default_requests(trees.members(obj, "spec.spec"))
 
     def validate(self, obj: Json) -> Causes:
-        """As for claims."""
+        """Validate the template's metadata and ResourceClaim spec."""
         template = trees.members(obj, "spec")
         yield from checks.labels("spec.metadata.labels", trees.labels_of(template))
         yield from checks.annotation_keys(
@@ -122,7 +122,7 @@ class ResourceClaimTemplates(Strategy):
         yield from device_rules.claim("spec.spec", trees.members(template, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Claims that were made would not follow."""
+        """The spec is immutable, since existing ResourceClaims would not be updated."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
 
 

@@ -42,7 +42,7 @@ class PodDisruptionBudgets(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """One of the two shares, well-formed."""
+        """Allow only one of minAvailable and maxUnavailable, as a valid number or percentage."""
         spec = trees.members(obj, "spec")
         least, most = spec.get("minAvailable"), spec.get("maxUnavailable")
         if least is not None and most is not None:
@@ -62,7 +62,7 @@ class PodDisruptionBudgets(Strategy):
         yield from checks.one_of("spec.unhealthyPodEvictionPolicy", policy, _EVICTION_POLICIES)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A status counts pods."""
+        """Validate the conditions and pod counts of a status update."""
         if subresource == "status":
             status = trees.members(new, "status")
             yield from condition_rules.conditions("status.conditions", status.get("conditions"))

@@ -16,11 +16,11 @@ POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _SERVERS_MAX = 3
 _SEARCHES_MAX = 32
 _SEARCHES_LENGTH_MAX = 2048
-_HOSTNAME_LENGTH_MAX = 64  # as the kernel has it
+_HOSTNAME_LENGTH_MAX = 64  # the kernel's limit
 
 
 def validate_dns(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the dnsConfig of a pod spec, given its dnsPolicy."""
+    """Validate a pod's dnsConfig against its dnsPolicy."""
     config, field = spec.get("dnsConfig"), f"{field}.dnsConfig"
     if spec.get("dnsPolicy") == "None":
         if config is None:
@@ -53,7 +53,7 @@ def validate_dns(spec: Json, field: str) -> Causes:
 
 
 def validate_hostname_override(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the hostnameOverride of a pod spec, if there is one."""
+    """Validate a pod's hostnameOverride, if set."""
     name, field = spec.get("hostnameOverride"), f"{field}.hostnameOverride"
     if name is None:
         return
@@ -66,7 +66,7 @@ def validate_hostname_override(spec: Json, field: str) -> Causes:
 
 
 def validate_aliases(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the hostAliases of a pod spec."""
+    """Validate a pod's hostAliases."""
     for path, alias in trees.indexed(spec, "hostAliases", f"{field}."):
         yield from ips.address(f"{path}.ip", alias.get("ip") or "")
         for place, name in trees.indexed(alias, "hostnames", f"{path}."):

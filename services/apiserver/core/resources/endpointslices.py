@@ -23,7 +23,7 @@ ENDPOINTS_MAX: Final = 1000
 ADDRESSES_MAX: Final = 100
 PORTS_MAX: Final = 20_000
 HINTS_MAX: Final = 8
-"""To zones, and to nodes."""
+"""Maximum number of zone hints, and of node hints, per endpoint."""
 
 _ADDRESS_TYPES: Final = ("FQDN", "IPv4", "IPv6")
 _TOPOLOGY: Final = "deprecatedTopology"
@@ -60,28 +60,28 @@ class EndpointSlices(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Ports speak TCP and are unnamed unless they say otherwise."""
+        """Default each port's name to "" and its protocol to TCP."""
         for port in trees.items(obj, "ports"):
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Where an endpoint is, is said by its node and its zone."""
+        """Drop deprecatedTopology, which nodeName and zone replace."""
         super().prepare_for_create(obj, ctx)
         _drop_topology(obj)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Where an endpoint is, is said by its node and its zone, once somebody touches them."""
+        """Drop deprecatedTopology if the endpoints change."""
         super().prepare_for_update(new, old, ctx)
         if new.get("endpoints") != old.get("endpoints"):
             _drop_topology(new)
 
     def wanted(self, obj: Json) -> Json:
-        """Return all but the metadata; of them, the labels."""
+        """Count label changes towards the generation too."""
         return super().wanted(obj) | {"labels": trees.labels_of(obj)}
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with ports and endpoints."""
+        """Validate the addressType, ports and endpoints."""
         type_ = trees.text(obj, "addressType")
         yield from checks.chosen("addressType", type_, _ADDRESS_TYPES)
         yield from _slice_ports(obj)
@@ -93,7 +93,7 @@ class EndpointSlices(Strategy):
             yield from _endpoint(path, endpoint, type_)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The kind of address stays."""
+        """addressType is immutable."""
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 
@@ -170,7 +170,7 @@ def _address(field: str, index: int, address: str, type_: str) -> Causes:
 
 
 def _domain(field: str, name: str) -> Causes:
-    """A name must be of two labels at least; the first fault is enough."""
+    """Require an FQDN of at least two labels; report only the first error."""
     if not name:
         yield checks.required(field)
         return
@@ -208,13 +208,13 @@ class Endpoints(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Ports speak TCP unless they say otherwise."""
+        """Default each port's protocol to TCP."""
         for subset in trees.items(obj, "subsets"):
             for port in trees.items(subset, "ports"):
                 port.setdefault("protocol", "TCP")
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the subsets."""
+        """Validate the subsets."""
         for path, subset in trees.indexed(obj, "subsets"):
             if not subset.get("addresses") and not subset.get("notReadyAddresses"):
                 yield checks.required(path, "must specify `addresses` or `notReadyAddresses`")

@@ -21,7 +21,7 @@ RESOURCES = (
     "requests.ephemeral-storage",
     "requests.memory",
 )
-"""The amounts of a container that its environment and its files may show, hugepages aside."""
+"""The container resources that the downward API can expose, apart from hugepages."""
 
 _FIELDS = (
     "metadata.name",
@@ -61,7 +61,7 @@ _DIVISORS: dict[str, tuple[Collection[str], str]] = {
 
 
 def validate_environment(container: Json, field: str) -> Causes:
-    """Yield what is wrong with `env` and `envFrom` of a container."""
+    """Validate a container's `env` and `envFrom`."""
     for path, variable in trees.indexed(container, "env", f"{field}."):
         name = variable.get("name") or ""
         if not name:
@@ -77,7 +77,7 @@ def validate_environment(container: Json, field: str) -> Causes:
 
 
 def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
-    """Yield which variables of a container are taken from files that no emptyDir of its pod has."""
+    """Check that each of a container's fileKeyRefs refers to an emptyDir volume."""
     for path, variable in trees.indexed(container, "env", f"{field}."):
         source = trees.at(variable, "valueFrom.fileKeyRef")
         if not isinstance(source, dict):
@@ -92,7 +92,7 @@ def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Jso
 def validate_field_reference(
     reference: Json, field: str, supported: Collection[str] = _FIELDS
 ) -> Causes:
-    """Yield what is wrong with a fieldRef to one of the supported fields of a pod."""
+    """Validate a fieldRef against the supported pod fields."""
     version, path = reference.get("apiVersion", "v1"), reference.get("fieldPath") or ""
     if not version:
         yield checks.required(f"{field}.apiVersion")
@@ -115,7 +115,7 @@ def validate_field_reference(
 
 
 def validate_resource_reference(reference: Json, field: str, *, is_file: bool = False) -> Causes:
-    """Yield what is wrong with a resourceFieldRef, of a variable or of a file in a volume."""
+    """Validate a resourceFieldRef of an env variable or of a downward API file."""
     resource = reference.get("resource") or ""
     if is_file and not reference.get("containerName"):
         yield checks.required(f"{field}.containerName")
@@ -133,7 +133,7 @@ def validate_resource_reference(reference: Json, field: str, *, is_file: bool = 
 
 
 def _split(path: str) -> tuple[str, str | None]:
-    """Part `metadata.labels['a']` into the field and the key; None without a key."""
+    """Split `metadata.labels['a']` into field and key; the key is None without a subscript."""
     whole, opened, subscript = path.removesuffix("']").partition("['")
     if path.endswith("']") and opened and whole:
         return whole, subscript
@@ -215,5 +215,5 @@ def _validate_all_of(source: Json, path: str, field: str) -> Causes:
 
 
 def _as_prefix(name: str) -> str:
-    """Return a name whose last hyphen, which a prefix may end with, is no fault."""
+    """Mask a trailing hyphen, which is valid in a name prefix."""
     return f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name

@@ -1,6 +1,6 @@
 """Events, which are one stored kind in two versions: v1 and events.k8s.io/v1.
 
-What is stored is v1; `..convert` makes the other. The rules here look at events as stored.
+Events are stored as v1, and `..convert` produces the other version. Validation runs on the v1 form.
 Source: Kubernetes pkg/registry/core/event/strategy.go, pkg/apis/core/validation/events.go.
 """
 
@@ -23,7 +23,7 @@ from ..writing import convert
 WORD_BYTES_MAX: Final = 128
 NOTE_BYTES_MAX: Final = 1024
 SERIES_MIN: Final = 2
-"""One event is no series."""
+"""A series needs at least two occurrences."""
 
 _TYPES: Final = ("Normal", "Warning")
 _SETTLED: Final = {
@@ -76,13 +76,13 @@ def _count(event: Json) -> int:
 
 
 class Events(Strategy):
-    """v1 Event: written by many for long, so that little is asked of it."""
+    """v1 Event, validated leniently for compatibility with old clients."""
 
     says_all = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     controller_field: ClassVar[str] = "reportingComponent"
-    """What errors call the component that reports."""
+    """The name of the reporting component's field in error messages."""
     field_paths = selectable(
         *(f"involvedObject.{key}" for key in _OBJECT), "reason", "reportingComponent", "type"
     )
@@ -104,7 +104,9 @@ class Events(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """An event stands where what it is about stands; newer ones say who did what."""
+        """Check the namespace against involvedObject's, and the reporting fields if eventTime is
+        set.
+        """
         about, own = trees.text(obj, "involvedObject.namespace"), trees.namespace_of(obj)
         is_new = bool(obj.get("eventTime"))
         if about:
@@ -119,13 +121,13 @@ class Events(Strategy):
             yield from _reported(obj, self.controller_field)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Return the fields that events are selected by."""
+        """Add the `source` field selector."""
         source = trees.text(obj, "source.component") or trees.text(obj, "reportingComponent")
         return {**super().selectable_fields(obj), "source": source}
 
 
 def _reported(event: Json, controller_field: str) -> Causes:
-    """Yield what is wrong with the parts that events have had since they have an eventTime."""
+    """Validate the fields that are required on events with an eventTime."""
     controller = event.get("reportingComponent")
     if not controller:
         yield checks.required(controller_field)
@@ -151,9 +153,9 @@ def _of_stored(column: Column) -> Column:
 
 
 class NewEvents(Events):
-    """events.k8s.io/v1 Event: the same, selected by other names, and judged more strictly.
+    """events.k8s.io/v1 Event, with different field selectors and stricter validation.
 
-    Errors call its fields as v1 does, as in Kubernetes.
+    As in Kubernetes, errors use the v1 field names.
     """
 
     name_rule = staticmethod(names.dns1123_subdomain)
@@ -167,11 +169,11 @@ class NewEvents(Events):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """As for any event."""
+        """Validate the event in its v1 form."""
         yield from super().validate(_as_stored(obj))
 
     def validate_create(self, obj: Json) -> Causes:
-        """What the old way of counting needed must not be there."""
+        """Require eventTime and a valid type, and forbid the deprecated fields."""
         event = _as_stored(obj)
         yield from _series(event)
         if not event.get("eventTime"):
@@ -183,7 +185,7 @@ class NewEvents(Events):
                 yield checks.invalid(key, "", "needs to be unset")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """An event may go on; what it says stays."""
+        """Only the series may change; the other fields are immutable."""
         after, before = _as_stored(new), _as_stored(old)
         if after.get("series") != before.get("series"):
             yield from _series(after)
@@ -192,7 +194,7 @@ class NewEvents(Events):
                 yield checks.invalid(shown, _shown(key, after.get(key)), checks.IMMUTABLE)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Return the fields that events are selected by."""
+        """Read the selectable fields from the v1 form."""
         return Strategy.selectable_fields(self, _as_stored(obj))
 
 
@@ -206,7 +208,7 @@ def _series(event: Json) -> Causes:
 
 
 def _shown(key: str, value: Any) -> Any:
-    """Return a member as Kubernetes' own types have it."""
+    """Return a field's value in the form of Kubernetes' internal types."""
     if key in ("involvedObject", "related") and value is not None:
         return checks.internal(
             value,
