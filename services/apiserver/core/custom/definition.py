@@ -73,10 +73,9 @@ class Definition:
         "_objects",
         "accepted",
         "annotations",
-        "converter",
-        "uses_webhook",
         "changed_at",
         "conditions",
+        "converter",
         "finalizers",
         "generation",
         "group",
@@ -87,6 +86,7 @@ class Definition:
         "raw",
         "revision",
         "uid",
+        "uses_webhook",
         "versions",
     )
 

@@ -52,7 +52,7 @@ def metadata_type() -> Type:
 
 
 def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True) -> Shape:
-    """Return a schema's shape; `preserves_unknown`: an enclosing schema preserves_unknown unknown fields."""
+    """Return a schema's shape; `preserves_unknown` is inherited from enclosing schemas."""
     preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
     type_, items = schema.get("type") or "", schema.get("items")
     if type_ == "array" and isinstance(items, dict):

@@ -56,14 +56,14 @@ class ApiServices(Strategy):
         yield from checks.named("spec.version", version, names.dns1035_label)
         yield from _within("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
         yield from _within("versionPriority", spec, VERSION_PRIORITY_MAX)
-        bundle, skips = spec.get("caBundle"), bool(spec.get("insecureSkipTLSVerify"))
+        bundle, skips_verify = spec.get("caBundle"), bool(spec.get("insecureSkipTLSVerify"))
         service = spec.get("service")
         if service is None:
             if bundle:
                 size = f"{len(base64.b64decode(bundle))} bytes"
                 detail = "local APIServices may not have a caBundle"
                 yield checks.invalid("spec.caBundle", size, detail)
-            if skips:
+            if skips_verify:
                 detail = "local APIServices may not have insecureSkipTLSVerify"
                 yield checks.invalid("spec.insecureSkipTLSVerify", True, detail)
             return
@@ -73,7 +73,7 @@ class ApiServices(Strategy):
         port = service.get("port") or 0
         for message in names.port_number(port):
             yield checks.invalid("spec.service.port", port, f"port is not valid: {message}")
-        if skips and bundle:
+        if skips_verify and bundle:
             detail = "may not be true if caBundle is present"
             yield checks.invalid("spec.insecureSkipTLSVerify", True, detail)
 
@@ -84,10 +84,10 @@ class ApiServices(Strategy):
                 yield checks.not_supported(f"{path}.status", found.get("status") or "", _STATUSES)
 
 
-def _within(key: str, spec: Json, largest: int) -> Causes:
+def _within(key: str, spec: Json, maximum: int) -> Causes:
     value = spec.get(key) or 0
-    if not 0 < value <= largest:
-        yield checks.invalid(f"spec.{key}", value, f"must be positive and less than {largest}")
+    if not 0 < value <= maximum:
+        yield checks.invalid(f"spec.{key}", value, f"must be positive and less than {maximum}")
 
 
 def _service(obj: Json) -> str:

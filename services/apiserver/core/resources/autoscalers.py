@@ -21,11 +21,11 @@ TYPES: Final = ("ContainerResource", "External", "Object", "Pods", "Resource")
 
 _SOURCES = ("object", "external", "pods", "resource", "containerResource")
 _TARGETS = ("Utilization", "Value", "AverageValue")
-_SELECTIONS = ("Disabled", "Max", "Min")
-_STEPS = ("Percent", "Pods")
+_SELECT_POLICIES = ("Disabled", "Max", "Min")
+_POLICY_TYPES = ("Percent", "Pods")
 _WINDOW_MAX_S = 3600
 _PERIOD_MAX_S = 1800
-_UNIT_OR_SHARE = "a target raw value {} a target utilization"
+_VALUE_OR_UTILIZATION = "a target raw value {} a target utilization"
 _SCALE_UP: Json = {
     "stabilizationWindowSeconds": 0,
     "selectPolicy": "Max",
@@ -57,20 +57,20 @@ class HorizontalPodAutoscalers(Strategy):
             spec["metrics"] = [convert.default_metric()]
         behavior = spec.get("behavior")
         if isinstance(behavior, dict):
-            for key, standard in (("scaleUp", _SCALE_UP), ("scaleDown", _SCALE_DOWN)):
+            for key, defaults in (("scaleUp", _SCALE_UP), ("scaleDown", _SCALE_DOWN)):
                 rule = trees.ensure(behavior, key)
-                for member, value in standard.items():
+                for member, value in defaults.items():
                     rule.setdefault(member, copy.deepcopy(value))
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(obj, "spec")
-        least, most = spec.get("minReplicas"), spec.get("maxReplicas") or 0
-        yield from checks.at_least("spec.minReplicas", least, 1)
-        if most < 1:
-            yield checks.invalid("spec.maxReplicas", most, "must be greater than 0")
-        if least is not None and most < least:
+        min_replicas, max_replicas = spec.get("minReplicas"), spec.get("maxReplicas") or 0
+        yield from checks.at_least("spec.minReplicas", min_replicas, 1)
+        if max_replicas < 1:
+            yield checks.invalid("spec.maxReplicas", max_replicas, "must be greater than 0")
+        if min_replicas is not None and max_replicas < min_replicas:
             text = "must be greater than or equal to `minReplicas`"
-            yield checks.invalid("spec.maxReplicas", most, text)
+            yield checks.invalid("spec.maxReplicas", max_replicas, text)
         yield from _validate_reference(trees.members(spec, "scaleTargetRef"), "spec.scaleTargetRef")
         for path, metric in trees.indexed(spec, "metrics", "spec."):
             yield from _validate_metric(metric, path)
@@ -117,22 +117,22 @@ def _validate_metric(metric: Json, field: str) -> Causes:
         yield checks.required(f"{field}.type", "must specify a metric source type")
     if kind not in TYPES:
         yield checks.not_supported(f"{field}.type", kind, TYPES)
-    given = [key for key in _SOURCES if metric.get(key) is not None]
-    if given:
-        yield from _validate_source(given[0], metric[given[0]], f"{field}.{given[0]}")
-    wanted = kind[:1].lower() + kind[1:]
-    if kind in TYPES and wanted not in given:
+    sources = [key for key in _SOURCES if metric.get(key) is not None]
+    if sources:
+        yield from _validate_source(sources[0], metric[sources[0]], f"{field}.{sources[0]}")
+    expected = kind[:1].lower() + kind[1:]
+    if kind in TYPES and expected not in sources:
         text = "must populate information for the given metric source"
-        yield checks.required(f"{field}.{wanted}", text)
-    for key in given if len(given) > 1 else ():
-        if key != wanted:
+        yield checks.required(f"{field}.{expected}", text)
+    for key in sources if len(sources) > 1 else ():
+        if key != expected:
             text = "must populate the given metric source only"
             yield checks.forbidden(f"{field}.{key}", text)
 
 
 def _validate_source(kind: str, source: Json, field: str) -> Causes:
     target, path = trees.members(source, "target"), f"{field}.target"
-    value, average, share = (
+    value, average, utilization = (
         target.get(key) is not None for key in ("value", "averageValue", "averageUtilization")
     )
     if kind == "object":
@@ -154,35 +154,35 @@ def _validate_source(kind: str, source: Json, field: str) -> Causes:
     elif kind == "external" and value == average:
         text = "a target value for metric {} a per-pod target"
         if value:
-            shown = f"may not set both {text.format('and')}"
-            yield checks.forbidden(f"{path}.value", shown)
+            detail = f"may not set both {text.format('and')}"
+            yield checks.forbidden(f"{path}.value", detail)
         else:
             yield checks.required(f"{path}.averageValue", f"must set either {text.format('or')}")
     elif kind == "pods" and not average:
         yield checks.required(f"{path}.averageValue", "must specify a positive target averageValue")
-    elif kind in ("resource", "containerResource") and share == average:
-        if share:
-            shown = f"may not set both {_UNIT_OR_SHARE.format('and')}"
-            yield checks.forbidden(f"{path}.averageValue", shown)
+    elif kind in ("resource", "containerResource") and utilization == average:
+        if utilization:
+            detail = f"may not set both {_VALUE_OR_UTILIZATION.format('and')}"
+            yield checks.forbidden(f"{path}.averageValue", detail)
         else:
-            shown = f"must set either {_UNIT_OR_SHARE.format('or')}"
-            yield checks.required(f"{path}.averageUtilization", shown)
+            detail = f"must set either {_VALUE_OR_UTILIZATION.format('or')}"
+            yield checks.required(f"{path}.averageUtilization", detail)
 
 
 def _validate_names(kind: str, source: Json, field: str) -> Causes:
-    is_of_one = kind == "containerResource"
+    is_container_metric = kind == "containerResource"
     if not source.get("name"):
         yield checks.required(f"{field}.name", "must specify a resource name")
-    elif is_of_one:
+    elif is_container_metric:
         yield from validate_of_containers(source["name"], f"{field}.name")
-    if is_of_one and not source.get("container"):
+    if is_container_metric and not source.get("container"):
         yield checks.required(f"{field}.container", "must specify a container")
-    elif is_of_one:
+    elif is_container_metric:
         yield from checks.named(f"{field}.container", source["container"], names.dns1123_label)
 
 
 def _validate_target(target: Json, field: str) -> Causes:
-    kind, share = target.get("type") or "", target.get("averageUtilization")
+    kind, utilization = target.get("type") or "", target.get("averageUtilization")
     if not kind:
         yield checks.required(f"{field}.type", "must specify a metric target type")
     if kind not in _TARGETS:
@@ -192,8 +192,8 @@ def _validate_target(target: Json, field: str) -> Causes:
         amount = target.get(key)
         if amount is not None and quantity.parse(amount) <= 0:
             yield checks.invalid(f"{field}.{key}", str(amount), "must be positive")
-    if share is not None and share < 1:
-        yield checks.invalid(f"{field}.averageUtilization", share, "must be greater than 0")
+    if utilization is not None and utilization < 1:
+        yield checks.invalid(f"{field}.averageUtilization", utilization, "must be greater than 0")
 
 
 def _validate_scaling(scaling: Json, field: str) -> Causes:
@@ -204,14 +204,14 @@ def _validate_scaling(scaling: Json, field: str) -> Causes:
     if window is not None and window > _WINDOW_MAX_S:
         text = f"must be less than or equal to {_WINDOW_MAX_S}"
         yield checks.invalid(f"{field}.stabilizationWindowSeconds", window, text)
-    if selection is not None and selection not in _SELECTIONS:
-        yield checks.not_supported(f"{field}.selectPolicy", selection, _SELECTIONS)
+    if selection is not None and selection not in _SELECT_POLICIES:
+        yield checks.not_supported(f"{field}.selectPolicy", selection, _SELECT_POLICIES)
     if not scaling.get("policies"):
         yield checks.required(f"{field}.policies", "must specify at least one Policy")
     for path, policy in trees.indexed(scaling, "policies", f"{field}."):
         kind, period = policy.get("type") or "", policy.get("periodSeconds") or 0
-        if kind not in _STEPS:
-            yield checks.not_supported(f"{path}.type", kind, _STEPS)
+        if kind not in _POLICY_TYPES:
+            yield checks.not_supported(f"{path}.type", kind, _POLICY_TYPES)
         yield from checks.positive(f"{path}.value", policy.get("value") or 0)
         yield from checks.positive(f"{path}.periodSeconds", period)
         if period > _PERIOD_MAX_S:

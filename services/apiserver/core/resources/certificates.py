@@ -26,7 +26,7 @@ SIGNER_BYTES_MAX: Final = 571
 
 _DECISIONS: Final = ("Approved", "Denied")
 _FINAL: Final = (*_DECISIONS, "Failed")
-_ASKER: Final = ("username", "uid", "groups", "extra")
+_REQUESTER_FIELDS: Final = ("username", "uid", "groups", "extra")
 _LEGACY_SIGNER: Final = "kubernetes.io/legacy-unknown"
 _USAGES: Final = (
     "any",
@@ -85,12 +85,12 @@ class CertificateSigningRequests(Strategy):
         """Clear the status, and set the requester fields from the authenticated user."""
         super().prepare_for_create(obj, ctx)
         spec = trees.ensure(obj, "spec")
-        for key in _ASKER:
+        for key in _REQUESTER_FIELDS:
             spec.pop(key, None)
         if (user := ctx.user) is not None:
-            said: Json = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
-            said["extra"] = {key: list(values) for key, values in user.extra}
-            spec.update((key, value) for key, value in said.items() if value)
+            user_info: Json = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
+            user_info["extra"] = {key: list(values) for key, values in user.extra}
+            spec.update((key, value) for key, value in user_info.items() if value)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and timestamp the conditions."""
@@ -99,15 +99,18 @@ class CertificateSigningRequests(Strategy):
                 keep(new, old, key)
             return
         self.keep_all_but_status(new, old)
-        status, kept = new["status"], trees.members(old, "status")
-        listed, before = trees.items(status, "conditions"), trees.items(kept, "conditions")
+        status, old_status = new["status"], trees.members(old, "status")
+        conditions, before = (
+            trees.items(status, "conditions"),
+            trees.items(old_status, "conditions"),
+        )
         if ctx.subresource == "approval":
-            new["status"] = status = {**kept}
+            new["status"] = status = {**old_status}
             status.pop("conditions", None)
         else:
-            listed = _with_decisions(listed, before)
-        if listed:
-            status["conditions"] = _dated(listed, before, ctx.now)
+            conditions = _with_decisions(conditions, before)
+        if conditions:
+            status["conditions"] = _with_timestamps(conditions, before, ctx.now)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the PEM request, usages, signerName, expiration and conditions."""
@@ -208,22 +211,22 @@ def _of_type(status: Json, kind: str) -> list[Json]:
     return [found for found in trees.items(status, "conditions") if found.get("type") == kind]
 
 
-def _with_decisions(listed: list[Any], before: list[Any]) -> list[Any]:
+def _with_decisions(conditions: list[Any], before: list[Any]) -> list[Any]:
     """Return the conditions with Approved and Denied reset to their old values."""
     decided = {found.get("type"): found for found in before if found.get("type") in _DECISIONS}
-    return [decided.get(found.get("type"), found) for found in listed]
+    return [decided.get(found.get("type"), found) for found in conditions]
 
 
-def _dated(listed: list[Any], before: list[Any], now: datetime) -> list[Any]:
-    known = {(found.get("type"), found.get("status")): found for found in before}
-    moment = timestamps.format(now)
-    dated = []
-    for found in listed:
-        old = known.get((found.get("type"), found.get("status"))) or {}
-        since = old.get("lastTransitionTime") or moment
-        given = {key: value for key, value in found.items() if value is not None}
-        dated.append({"lastUpdateTime": moment, "lastTransitionTime": since} | given)
-    return dated
+def _with_timestamps(conditions: list[Any], before: list[Any], now: datetime) -> list[Any]:
+    old_by_key = {(found.get("type"), found.get("status")): found for found in before}
+    timestamp = timestamps.format(now)
+    result = []
+    for found in conditions:
+        old = old_by_key.get((found.get("type"), found.get("status"))) or {}
+        since = old.get("lastTransitionTime") or timestamp
+        set_fields = {key: value for key, value in found.items() if value is not None}
+        result.append({"lastUpdateTime": timestamp, "lastTransitionTime": since} | set_fields)
+    return result
 
 
 def _duration(obj: Json) -> str:

@@ -28,8 +28,8 @@ _RESTART_ACTIONS = ("Restart", "RestartAllContainers")
 _EXIT_CODE_OPERATORS = ("In", "NotIn")
 _RESTART_RULES_MAX = 20
 _EXIT_CODES_MAX = 255
-_NOT_INITIAL = ("lifecycle", *PROBES)
-_NOT_EPHEMERAL = (
+_FORBIDDEN_IN_INIT = ("lifecycle", *PROBES)
+_FORBIDDEN_IN_EPHEMERAL = (
     "ports",
     "resources",
     "resizePolicy",
@@ -72,48 +72,48 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 
     `volumes` are the spec's valid volumes, by name.
     """
-    around = _PodContext.of(spec, volumes)
-    yield from _validate_ordinary(spec, field, around)
-    yield from _validate_initial(spec, field, around)
-    yield from _validate_ephemeral(spec, field, around)
+    pod = _PodContext.of(spec, volumes)
+    yield from _validate_regular(spec, field, pod)
+    yield from _validate_init(spec, field, pod)
+    yield from _validate_ephemeral(spec, field, pod)
 
 
 def validate_files(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
     volumes = {each.get("name") or "": each for each in trees.items(spec, "volumes")}
-    for listed in VISITED:
-        for path, container in trees.indexed(spec, listed, f"{field}."):
+    for list_name in VISITED:
+        for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield from validate_file_volumes(container, path, volumes)
 
 
 def validate_images(spec: Json, field: str) -> Causes:
     """Validate container images; this applies to pods but not to pod templates."""
-    for listed in ("containers", "initContainers"):
-        for path, container in trees.indexed(spec, listed, f"{field}."):
+    for list_name in ("containers", "initContainers"):
+        for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield from _validate_image(container, path)
 
 
-def _validate_ordinary(spec: Json, field: str, around: _PodContext) -> Causes:
+def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
     if not trees.items(spec, "containers"):
         yield checks.required(f"{field}.containers")
     seen: set[str] = set()
     ports: set[str] = set()
     for path, container in trees.indexed(spec, "containers", f"{field}."):
-        yield from _validate_common(container, path, around)
+        yield from _validate_common(container, path, pod)
         name = container.get("name") or ""
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         seen.add(name)
-        yield from _validate_care(container, path, around)
+        yield from _validate_lifecycle_and_probes(container, path, pod)
         yield from _validate_restarts(container, path)
     for path, container in trees.indexed(spec, "containers", f"{field}."):
         yield from _validate_host_ports(container, path, ports)
 
 
-def _validate_initial(spec: Json, field: str, around: _PodContext) -> Causes:
+def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
     seen = _names_of(spec, "containers")
     for path, container in trees.indexed(spec, "initContainers", f"{field}."):
-        yield from _validate_common(container, path, around)
+        yield from _validate_common(container, path, pod)
         if container.get("restartPolicy") is not None:
             yield from _validate_restarts(container, path)
         elif container.get("restartPolicyRules"):
@@ -127,23 +127,23 @@ def _validate_initial(spec: Json, field: str, around: _PodContext) -> Causes:
         # conflict at index 0.
         yield from _validate_host_ports(container, f"{field}.initContainers[0]", set())
         if container.get("restartPolicy") == "Always":
-            yield from _validate_care(container, path, around)
+            yield from _validate_lifecycle_and_probes(container, path, pod)
             continue
-        for key in _NOT_INITIAL:
+        for key in _FORBIDDEN_IN_INIT:
             if container.get(key) is not None:
                 text = "may not be set for init containers without restartPolicy=Always"
                 yield checks.forbidden(f"{path}.{key}", text)
-        for place, policy in trees.indexed(container, "resizePolicy", f"{path}."):
+        for item_path, policy in trees.indexed(container, "resizePolicy", f"{path}."):
             if policy.get("restartPolicy") == "RestartContainer":
                 text = "must not be set to 'RestartContainer' for non-sidecar initContainers"
-                yield checks.invalid(f"{place}.restartPolicy", "RestartContainer", text)
+                yield checks.invalid(f"{item_path}.restartPolicy", "RestartContainer", text)
 
 
-def _validate_ephemeral(spec: Json, field: str, around: _PodContext) -> Causes:
+def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
     others = _names_of(spec, "containers") | _names_of(spec, "initContainers")
     seen = set(others)
     for path, container in trees.indexed(spec, "ephemeralContainers", f"{field}."):
-        yield from _validate_common(container, path, around)
+        yield from _validate_common(container, path, pod)
         yield from _validate_image(container, path)
         name, target = container.get("name") or "", container.get("targetContainerName")
         if name in seen:
@@ -151,21 +151,21 @@ def _validate_ephemeral(spec: Json, field: str, around: _PodContext) -> Causes:
         seen.add(name)
         if target and target not in others:
             yield checks.not_found(f"{path}.targetContainerName", target)
-        for key in _NOT_EPHEMERAL:
+        for key in _FORBIDDEN_IN_EPHEMERAL:
             found = container.get(key)
             if found is not None if key in _POINTERS else found:
                 yield checks.forbidden(f"{path}.{key}", _NO_EPHEMERAL)
-        for place, mount in trees.indexed(container, "volumeMounts", f"{path}."):
+        for item_path, mount in trees.indexed(container, "volumeMounts", f"{path}."):
             for key in ("subPath", "subPathExpr"):
                 if mount.get(key):
-                    yield checks.forbidden(f"{place}.{key}", _NO_EPHEMERAL)
+                    yield checks.forbidden(f"{item_path}.{key}", _NO_EPHEMERAL)
 
 
-def _names_of(spec: Json, listed: str) -> set[str]:
-    return {container.get("name") or "" for container in trees.items(spec, listed)}
+def _names_of(spec: Json, list_name: str) -> set[str]:
+    return {container.get("name") or "" for container in trees.items(spec, list_name)}
 
 
-def _validate_common(container: Json, field: str, around: _PodContext) -> Causes:
+def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
     name = container.get("name") or ""
     if not name:
         yield checks.required(f"{field}.name")
@@ -177,14 +177,14 @@ def _validate_common(container: Json, field: str, around: _PodContext) -> Causes
     yield from checks.one_of(f"{field}.{key}", container.get(key), _TERMINATION_MESSAGE_POLICIES)
     yield from _validate_ports(container, field)
     yield from validate_environment(container, field)
-    yield from validate_mounts(container, field, around.volumes)
+    yield from validate_mounts(container, field, pod.volumes)
     yield from checks.one_of(
         f"{field}.imagePullPolicy", container.get("imagePullPolicy"), _PULL_POLICIES
     )
-    yield from validate_resources(container.get("resources"), f"{field}.resources", around.claims)
-    yield from validate_resize_policy(container, field, around.restart_policy)
+    yield from validate_resources(container.get("resources"), f"{field}.resources", pod.claims)
+    yield from validate_resize_policy(container, field, pod.restart_policy)
     yield from validate_security(
-        container.get("securityContext"), f"{field}.securityContext", host_users=around.host_users
+        container.get("securityContext"), f"{field}.securityContext", host_users=pod.host_users
     )
 
 
@@ -196,9 +196,9 @@ def _validate_image(container: Json, field: str) -> Causes:
         )
 
 
-def _validate_care(container: Json, field: str, around: _PodContext) -> Causes:
+def _validate_lifecycle_and_probes(container: Json, field: str, pod: _PodContext) -> Causes:
     yield from validate_lifecycle(
-        container.get("lifecycle"), f"{field}.lifecycle", around.grace_s, around.operating_system
+        container.get("lifecycle"), f"{field}.lifecycle", pod.grace_s, pod.operating_system
     )
     for kind in PROBES:
         yield from validate_probe(container.get(kind), f"{field}.{kind}", kind)
@@ -226,26 +226,26 @@ def _validate_ports(container: Json, field: str) -> Causes:
         yield from checks.one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
 
 
-def _validate_host_ports(container: Json, field: str, taken: set[str]) -> Causes:
+def _validate_host_ports(container: Json, field: str, used_ports: set[str]) -> Causes:
     for path, port in trees.indexed(container, "ports", f"{field}."):
         number = port.get("hostPort")
         if not number:
             continue
         key = f"{port.get('protocol') or 'TCP'}/{port.get('hostIP') or ''}/{number}"
-        if key in taken:
+        if key in used_ports:
             yield checks.duplicate(f"{path}.hostPort", key)
-        taken.add(key)
+        used_ports.add(key)
 
 
 def _validate_restarts(container: Json, field: str) -> Causes:
-    policy, given = container.get("restartPolicy"), trees.items(container, "restartPolicyRules")
+    policy, rules = container.get("restartPolicy"), trees.items(container, "restartPolicyRules")
     if policy is not None:
         if policy not in _RESTART_POLICIES:
             yield checks.not_supported(f"{field}.restartPolicy", policy, _RESTART_POLICIES)
-    elif given:
+    elif rules:
         yield checks.required(f"{field}.restartPolicy", _NO_RESTART_POLICY)
-    if len(given) > _RESTART_RULES_MAX:
-        yield checks.too_many(f"{field}.restartPolicyRules", len(given), _RESTART_RULES_MAX)
+    if len(rules) > _RESTART_RULES_MAX:
+        yield checks.too_many(f"{field}.restartPolicyRules", len(rules), _RESTART_RULES_MAX)
     for path, rule in trees.indexed(container, "restartPolicyRules", f"{field}."):
         yield from _validate_restart_rule(rule, path)
 

@@ -68,11 +68,11 @@ class VolumeAttachments(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable; status metadata and error messages are limited in size."""
         if subresource == "status":
-            yield from _attached(trees.members(new, "status"))
+            yield from _validate_attachment_status(trees.members(new, "status"))
         spec = trees.members(new, "spec")
         if spec != old.get("spec"):
             source = trees.members(spec, "source")
-            shown = {
+            value = {
                 "Attacher": spec.get("attacher") or "",
                 "Source": {
                     "PersistentVolumeName": source.get("persistentVolumeName"),
@@ -80,10 +80,10 @@ class VolumeAttachments(Strategy):
                 },
                 "NodeName": spec.get("nodeName") or "",
             }
-            yield checks.invalid("spec", shown, checks.IMMUTABLE)
+            yield checks.invalid("spec", value, checks.IMMUTABLE)
 
 
-def _attached(status: Json) -> Causes:
+def _validate_attachment_status(status: Json) -> Causes:
     if trees.bytes_of(trees.members(status, "attachmentMetadata")) > METADATA_BYTES_MAX:
         yield checks.too_long("status.attachmentMetadata", METADATA_BYTES_MAX)
     for key in ("attachError", "detachError"):
@@ -218,10 +218,10 @@ class CsiNodes(Strategy):
         """Existing driver entries are immutable, except for `allocatable`."""
         before = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
         for driver in trees.items(new, "spec.drivers"):
-            known = before.get(driver.get("name"), driver)
-            shown = _identity(driver)
-            if shown != _identity(known):
-                yield checks.invalid("spec.drivers", shown, checks.IMMUTABLE)
+            old_driver = before.get(driver.get("name"), driver)
+            value = _identity(driver)
+            if value != _identity(old_driver):
+                yield checks.invalid("spec.drivers", value, checks.IMMUTABLE)
 
 
 def _identity(driver: Json) -> Json:

@@ -10,8 +10,8 @@ from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template
 
-_SHARE = "25%"
-_KINDS = ("Recreate", "RollingUpdate")
+_DEFAULT_PERCENT = "25%"
+_STRATEGY_TYPES = ("Recreate", "RollingUpdate")
 
 
 class Deployments(Strategy):
@@ -37,8 +37,8 @@ class Deployments(Strategy):
         strategy = trees.ensure(trees.ensure(obj, "spec"), "strategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
             rolling = trees.ensure(strategy, "rollingUpdate")
-            rolling.setdefault("maxUnavailable", _SHARE)
-            rolling.setdefault("maxSurge", _SHARE)
+            rolling.setdefault("maxUnavailable", _DEFAULT_PERCENT)
+            rolling.setdefault("maxSurge", _DEFAULT_PERCENT)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also bump the generation if annotations change, since rollouts copy them to
@@ -77,9 +77,9 @@ class Deployments(Strategy):
 
 def _validate_strategy(strategy: Json, field: str) -> Causes:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
-    if kind not in _KINDS:
-        shown = {"Type": kind or "", "RollingUpdate": rolling}
-        yield checks.not_supported(field, shown, _KINDS)
+    if kind not in _STRATEGY_TYPES:
+        value = {"Type": kind or "", "RollingUpdate": rolling}
+        yield checks.not_supported(field, value, _STRATEGY_TYPES)
     elif kind == "Recreate":
         if rolling is not None:
             text = "may not be specified when strategy `type` is 'Recreate'"

@@ -53,11 +53,13 @@ class ResourceClaims(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Drop the status of devices that were deallocated."""
         super().prepare_for_update(new, old, ctx)
-        returned = _given(old) - _given(new)
+        deallocated = _allocated_devices(old) - _allocated_devices(new)
         status = trees.members(new, "status")
-        if ctx.subresource == "status" and returned and trees.items(status, "devices"):
+        if ctx.subresource == "status" and deallocated and trees.items(status, "devices"):
             status["devices"] = [
-                told for told in status["devices"] if _identity(told) not in returned
+                device_status
+                for device_status in status["devices"]
+                if _identity(device_status) not in deallocated
             ]
             if not status["devices"]:
                 del status["devices"]
@@ -72,35 +74,35 @@ class ResourceClaims(Strategy):
         if subresource != "status":
             return
         after, before = trees.members(new, "status"), trees.members(old, "status")
-        given, had = after.get("allocation"), before.get("allocation")
+        allocation, old_allocation = after.get("allocation"), before.get("allocation")
         field, consumers = "status.reservedFor", trees.items(after, "reservedFor")
         yield from device_rules.each(
             field, consumers, _consumer, key="uid", items_max=CONSUMERS_MAX
         )
-        if consumers and given is None:
+        if consumers and allocation is None:
             yield checks.forbidden(field, "may not be specified when `allocated` is not set")
         elif trees.text(new, "metadata.deletionTimestamp"):
-            known = trees.items(before, "reservedFor")
-            if any(consumer not in known for consumer in consumers):
+            old_consumers = trees.items(before, "reservedFor")
+            if any(consumer not in old_consumers for consumer in consumers):
                 yield checks.forbidden(
                     field,
                     "new entries may not be added while `deallocationRequested` or "
                     "`deletionTimestamp` are set",
                 )
-        if had is not None and given is not None:
-            yield from checks.immutable("status.allocation", given, had)
-        elif given is not None:
+        if old_allocation is not None and allocation is not None:
+            yield from checks.immutable("status.allocation", allocation, old_allocation)
+        elif allocation is not None:
             requests = device_rules.names_of(trees.items(new, "spec.devices.requests"))
             yield from device_rules.each(
                 "status.allocation.devices.results",
-                trees.items(given, "devices.results"),
+                trees.items(allocation, "devices.results"),
                 lambda path, found: device_rules.result(path, found, requests),
             )
-        devices = _given(new)
-        for path, told in trees.indexed(new, "status.devices"):
-            if _identity(told) not in devices:
-                shown = "/".join(filter(None, _identity(told)))
-                yield checks.invalid(path, shown, "must be an allocated device in the claim")
+        devices = _allocated_devices(new)
+        for path, device_status in trees.indexed(new, "status.devices"):
+            if _identity(device_status) not in devices:
+                device_id = "/".join(filter(None, _identity(device_status)))
+                yield checks.invalid(path, device_id, "must be an allocated device in the claim")
 
 
 class ResourceClaimTemplates(Strategy):
@@ -133,7 +135,7 @@ def _default_requests(spec: Json) -> None:
                 each["count"] = each.get("count") or 1
 
 
-def _given(claim: Json) -> set[tuple[str, ...]]:
+def _allocated_devices(claim: Json) -> set[tuple[str, ...]]:
     return set(map(_identity, trees.items(claim, "status.allocation.devices.results")))
 
 

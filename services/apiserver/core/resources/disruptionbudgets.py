@@ -29,12 +29,12 @@ class PodDisruptionBudgets(Strategy):
         cols.NAME,
         cols.made(
             "Min Available",
-            lambda obj: _share(obj, "minAvailable"),
+            lambda obj: _budget_cell(obj, "minAvailable"),
             "Pods that must remain available.",
         ),
         cols.made(
             "Max Unavailable",
-            lambda obj: _share(obj, "maxUnavailable"),
+            lambda obj: _budget_cell(obj, "maxUnavailable"),
             "Pods that may be unavailable.",
         ),
         cols.number("Allowed Disruptions", "status.disruptionsAllowed"),
@@ -44,19 +44,21 @@ class PodDisruptionBudgets(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Allow only one of minAvailable and maxUnavailable, as a valid number or percentage."""
         spec = trees.members(obj, "spec")
-        least, most = spec.get("minAvailable"), spec.get("maxUnavailable")
-        if least is not None and most is not None:
-            given = {
-                "MinAvailable": least,
+        min_available, max_unavailable = spec.get("minAvailable"), spec.get("maxUnavailable")
+        if min_available is not None and max_unavailable is not None:
+            value = {
+                "MinAvailable": min_available,
                 "Selector": spec.get("selector"),
-                "MaxUnavailable": most,
+                "MaxUnavailable": max_unavailable,
                 "UnhealthyPodEvictionPolicy": spec.get("unhealthyPodEvictionPolicy"),
             }
             yield checks.invalid(
-                "spec", given, "minAvailable and maxUnavailable cannot be both set"
+                "spec", value, "minAvailable and maxUnavailable cannot be both set"
             )
-        yield from workloads.validate_share("spec.minAvailable", least, at_most_all=True)
-        yield from workloads.validate_share("spec.maxUnavailable", most, at_most_all=True)
+        yield from workloads.validate_share("spec.minAvailable", min_available, at_most_all=True)
+        yield from workloads.validate_share(
+            "spec.maxUnavailable", max_unavailable, at_most_all=True
+        )
         yield from checks.label_selector("spec.selector", spec.get("selector"))
         policy = spec.get("unhealthyPodEvictionPolicy")
         yield from checks.one_of("spec.unhealthyPodEvictionPolicy", policy, _EVICTION_POLICIES)
@@ -70,6 +72,6 @@ class PodDisruptionBudgets(Strategy):
                 yield from checks.at_least(f"status.{key}", status.get(key), 0)
 
 
-def _share(obj: Json, key: str) -> str:
+def _budget_cell(obj: Json, key: str) -> str:
     found = trees.at(obj, f"spec.{key}")
     return "N/A" if found is None else str(found)

@@ -69,5 +69,5 @@ def validate_aliases(spec: Json, field: str) -> Causes:
     """Validate a pod's hostAliases."""
     for path, alias in trees.indexed(spec, "hostAliases", f"{field}."):
         yield from ips.address(f"{path}.ip", alias.get("ip") or "")
-        for place, name in trees.indexed(alias, "hostnames", f"{path}."):
-            yield from checks.named(place, name, names.dns1123_subdomain)
+        for item_path, name in trees.indexed(alias, "hostnames", f"{path}."):
+            yield from checks.named(item_path, name, names.dns1123_subdomain)

@@ -30,20 +30,20 @@ _TOPOLOGY: Final = "deprecatedTopology"
 
 
 def _ports(endpoint_slice: Json) -> str:
-    shown = [
+    texts = [
         str(port.get("port") or port.get("name") or "*")
         for port in trees.items(endpoint_slice, "ports")
     ]
-    return cols.first_few(shown, cols.UNSET)
+    return cols.first_few(texts, cols.UNSET)
 
 
 def _addresses(endpoint_slice: Json) -> str:
-    shown = [
+    texts = [
         address
         for endpoint in trees.items(endpoint_slice, "endpoints")
         for address in endpoint.get("addresses") or ()
     ]
-    return cols.first_few(shown, cols.UNSET)
+    return cols.first_few(texts, cols.UNSET)
 
 
 class EndpointSlices(Strategy):
@@ -139,16 +139,16 @@ def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
         yield from checks.named(f"{path}.hostname", endpoint["hostname"], names.dns1123_label)
     hints = trees.members(endpoint, "hints")
     for key, rule in (("forZones", names.label_value), ("forNodes", names.dns1123_subdomain)):
-        listed = trees.items(hints, key)
-        if len(listed) > HINTS_MAX:
-            yield checks.too_many(f"{path}.hints.{key}", len(listed), HINTS_MAX)
+        entries = trees.items(hints, key)
+        if len(entries) > HINTS_MAX:
+            yield checks.too_many(f"{path}.hints.{key}", len(entries), HINTS_MAX)
             return
-        yield from _hints(f"{path}.hints.{key}", listed, rule)
+        yield from _hints(f"{path}.hints.{key}", entries, rule)
 
 
-def _hints(field: str, listed: list[Any], rule: Callable[[str], names.Messages]) -> Causes:
+def _hints(field: str, entries: list[Any], rule: Callable[[str], names.Messages]) -> Causes:
     seen: set[str] = set()
-    for index, hint in enumerate(listed):
+    for index, hint in enumerate(entries):
         name = hint.get("name") or ""
         if name in seen:
             yield checks.duplicate(f"{field}[{index}].name", name)
@@ -188,12 +188,12 @@ def _domain(field: str, name: str) -> Causes:
 
 
 def _endpoints(endpoints: Json) -> str:
-    shown: list[str] = []
+    texts: list[str] = []
     for subset in trees.items(endpoints, "subsets"):
         hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
         ports = [port.get("port") for port in subset.get("ports") or ()]
-        shown += [f"{host}:{port}" for port in ports for host in hosts] or hosts
-    return cols.first_few(shown, cols.NONE)
+        texts += [f"{host}:{port}" for port in ports for host in hosts] or hosts
+    return cols.first_few(texts, cols.NONE)
 
 
 class Endpoints(Strategy):
@@ -218,19 +218,19 @@ class Endpoints(Strategy):
         for path, subset in trees.indexed(obj, "subsets"):
             if not subset.get("addresses") and not subset.get("notReadyAddresses"):
                 yield checks.required(path, "must specify `addresses` or `notReadyAddresses`")
-            for listed in ("addresses", "notReadyAddresses"):
-                for place, address in trees.indexed(subset, listed, f"{path}."):
-                    yield from _old_address(place, address)
-            is_only = len(trees.items(subset, "ports")) == 1
-            for place, port in trees.indexed(subset, "ports", f"{path}."):
-                if port.get("name") or not is_only:
+            for list_name in ("addresses", "notReadyAddresses"):
+                for item_path, address in trees.indexed(subset, list_name, f"{path}."):
+                    yield from _endpoints_address(item_path, address)
+            is_single_port = len(trees.items(subset, "ports")) == 1
+            for item_path, port in trees.indexed(subset, "ports", f"{path}."):
+                if port.get("name") or not is_single_port:
                     name = port.get("name")
-                    yield from checks.unless_empty(f"{place}.name", name, names.dns1123_label)
-                yield from checks.port(f"{place}.port", port.get("port") or 0)
-                yield from _protocols(place, port)
+                    yield from checks.unless_empty(f"{item_path}.name", name, names.dns1123_label)
+                yield from checks.port(f"{item_path}.port", port.get("port") or 0)
+                yield from _protocols(item_path, port)
 
 
-def _old_address(path: str, address: Json) -> Causes:
+def _endpoints_address(path: str, address: Json) -> Causes:
     ip = address.get("ip") or ""
     yield from ips.address(f"{path}.ip", ip)
     if address.get("hostname"):

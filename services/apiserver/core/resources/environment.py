@@ -73,7 +73,7 @@ def validate_environment(container: Json, field: str) -> Causes:
             yield from _validate_source(source, f"{path}.valueFrom")
             yield from _validate_choice(variable, source, f"{path}.valueFrom")
     for path, source in trees.indexed(container, "envFrom", f"{field}."):
-        yield from _validate_all_of(source, path, f"{field}.envFrom")
+        yield from _validate_env_from(source, path, f"{field}.envFrom")
 
 
 def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
@@ -100,13 +100,13 @@ def validate_field_reference(
     if not path:
         yield checks.required(f"{field}.fieldPath")
         return
-    whole, subscript = _split(path)
-    problem = _conversion_problem(version, path, whole, is_subscripted=subscript is not None)
+    base, subscript = _split(path)
+    problem = _conversion_problem(version, path, base, is_subscripted=subscript is not None)
     if problem:
         text = f"error converting fieldPath: {problem}"
         yield checks.invalid(f"{field}.fieldPath", path, text)
     elif subscript is not None:
-        key = subscript.lower() if whole == "metadata.annotations" else subscript
+        key = subscript.lower() if base == "metadata.annotations" else subscript
         yield from checks.named(field, key, names.qualified_name)
     else:
         path = "spec.nodeName" if path == "spec.host" else path
@@ -134,20 +134,20 @@ def validate_resource_reference(reference: Json, field: str, *, is_file: bool = 
 
 def _split(path: str) -> tuple[str, str | None]:
     """Split `metadata.labels['a']` into field and key; the key is None without a subscript."""
-    whole, opened, subscript = path.removesuffix("']").partition("['")
-    if path.endswith("']") and opened and whole:
-        return whole, subscript
+    base, opened, subscript = path.removesuffix("']").partition("['")
+    if path.endswith("']") and opened and base:
+        return base, subscript
     return path, None
 
 
-def _conversion_problem(version: str, path: str, whole: str, *, is_subscripted: bool) -> str:
+def _conversion_problem(version: str, path: str, base: str, *, is_subscripted: bool) -> str:
     if version != "v1":
         return f"unsupported pod version: {version}"
     if is_subscripted:
-        is_known = whole in _SUBSCRIPTED
-        return "" if is_known else f"field label does not support subscript: {path}"
-    is_known = path in _CONVERTED or path == "spec.host"
-    return "" if is_known else f"field label not supported: {path}"
+        is_supported = base in _SUBSCRIPTED
+        return "" if is_supported else f"field label does not support subscript: {path}"
+    is_supported = path in _CONVERTED or path == "spec.host"
+    return "" if is_supported else f"field label not supported: {path}"
 
 
 def _validate_source(source: Json, field: str) -> Causes:
@@ -185,32 +185,32 @@ def _validate_file(source: Json, field: str) -> Causes:
 
 
 def _validate_choice(variable: Json, source: Json, field: str) -> Causes:
-    given = sum(source.get(kind) is not None for kind in _SOURCES)
-    if not given:
+    source_count = sum(source.get(kind) is not None for kind in _SOURCES)
+    if not source_count:
         yield checks.invalid(field, "", _NO_SOURCE)
     elif variable.get("value"):
         yield checks.invalid(field, "", "may not be specified when `value` is not empty")
-    elif given > 1:
+    elif source_count > 1:
         yield checks.invalid(field, "", _TOO_MANY)
 
 
-def _validate_all_of(source: Json, path: str, field: str) -> Causes:
+def _validate_env_from(source: Json, path: str, field: str) -> Causes:
     if source.get("prefix"):
         yield from checks.named(f"{path}.prefix", source["prefix"], names.env_var_name)
-    given = 0
+    source_count = 0
     for kind in ("configMapRef", "secretRef"):
         if (found := source.get(kind)) is None:
             continue
-        given += 1
+        source_count += 1
         name = found.get("name") or ""
         if not name:
             yield checks.required(f"{path}.{kind}.name")
         else:
             for message in names.dns1123_subdomain(_as_prefix(name)):
                 yield checks.invalid(f"{path}.{kind}.name", name, message)
-    if not given:
+    if not source_count:
         yield checks.invalid(field, "", "must specify one of: `configMapRef` or `secretRef`")
-    elif given > 1:
+    elif source_count > 1:
         yield checks.invalid(field, "", _TOO_MANY)
 
 

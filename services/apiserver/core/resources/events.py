@@ -26,7 +26,7 @@ SERIES_MIN: Final = 2
 """A series needs at least two occurrences."""
 
 _TYPES: Final = ("Normal", "Warning")
-_SETTLED: Final = {
+_IMMUTABLE_FIELDS: Final = {
     key: "reportingController" if key == "reportingComponent" else key
     for key in (
         "involvedObject",
@@ -107,18 +107,18 @@ class Events(Strategy):
         """Check the namespace against involvedObject's, and the reporting fields if eventTime is
         set.
         """
-        about, own = trees.text(obj, "involvedObject.namespace"), trees.namespace_of(obj)
+        involved_ns, event_ns = trees.text(obj, "involvedObject.namespace"), trees.namespace_of(obj)
         is_new = bool(obj.get("eventTime"))
-        if about:
-            fits = is_new or about == own
+        if involved_ns:
+            is_valid = is_new or involved_ns == event_ns
         else:
-            fits = own == "default" or (is_new and own == "kube-system")
-        if not fits:
+            is_valid = event_ns == "default" or (is_new and event_ns == "kube-system")
+        if not is_valid:
             yield checks.invalid(
-                "involvedObject.namespace", about, "does not match event.namespace"
+                "involvedObject.namespace", involved_ns, "does not match event.namespace"
             )
         if is_new:
-            yield from _reported(obj, self.controller_field)
+            yield from _validate_reporting(obj, self.controller_field)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `source` field selector."""
@@ -126,7 +126,7 @@ class Events(Strategy):
         return {**super().selectable_fields(obj), "source": source}
 
 
-def _reported(event: Json, controller_field: str) -> Causes:
+def _validate_reporting(event: Json, controller_field: str) -> Causes:
     """Validate the fields that are required on events with an eventTime."""
     controller = event.get("reportingComponent")
     if not controller:
@@ -135,11 +135,11 @@ def _reported(event: Json, controller_field: str) -> Causes:
     for key in ("reportingInstance", "action", "reason"):
         if not event.get(key):
             yield checks.required(key)
-        yield from _short(key, event, WORD_BYTES_MAX)
-    yield from _short("message", event, NOTE_BYTES_MAX)
+        yield from _max_length(key, event, WORD_BYTES_MAX)
+    yield from _max_length("message", event, NOTE_BYTES_MAX)
 
 
-def _short(key: str, event: Json, bytes_max: int) -> Causes:
+def _max_length(key: str, event: Json, bytes_max: int) -> Causes:
     if len((event.get(key) or "").encode()) > bytes_max:
         yield checks.invalid(key, "", f"can have at most {bytes_max} characters")
 
@@ -189,9 +189,11 @@ class NewEvents(Events):
         after, before = _as_stored(new), _as_stored(old)
         if after.get("series") != before.get("series"):
             yield from _series(after)
-        for key, shown in _SETTLED.items():
+        for key, field_name in _IMMUTABLE_FIELDS.items():
             if (after.get(key) or None) != (before.get(key) or None):
-                yield checks.invalid(shown, _shown(key, after.get(key)), checks.IMMUTABLE)
+                yield checks.invalid(
+                    field_name, _internal_form(key, after.get(key)), checks.IMMUTABLE
+                )
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Read the selectable fields from the v1 form."""
@@ -207,7 +209,7 @@ def _series(event: Json) -> Causes:
             yield checks.required("series.lastObservedTime")
 
 
-def _shown(key: str, value: Any) -> Any:
+def _internal_form(key: str, value: Any) -> Any:
     """Return a field's value in the form of Kubernetes' internal types."""
     if key in ("involvedObject", "related") and value is not None:
         return checks.internal(
