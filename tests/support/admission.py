@@ -1,7 +1,6 @@
-"""Runs admission plugins without a server, on given objects and writes.
+"""Runs admission plugins without an API server, on given objects and requests.
 
-objects = Objects(priority_class)
-pod = await admitted(Priority(objects), "Pod", spec={"priorityClassName": "high"})
+Example: `await admitted(Priority(Objects(cls)), "Pod", spec={"priorityClassName": "high"})`
 """
 
 import itertools
@@ -19,7 +18,7 @@ from pybernetes.services.apiserver.storage import paths
 
 
 class Objects:
-    """Caches that hold what a test puts into them."""
+    """Watch caches that the test populates."""
 
     def __init__(self, *trees: Json) -> None:
         self._caches: dict[tuple[str, str], WatchCache] = {}
@@ -32,11 +31,11 @@ class Objects:
         return self._caches.setdefault((resource.group, resource.plural), WatchCache())
 
     async def fresh(self) -> int:
-        """Nobody else writes."""
+        """Return immediately: these caches are never stale."""
         return 0
 
     def put(self, tree: Json) -> None:
-        """Let an object be there, or be this one from now on."""
+        """Add or replace an object."""
         resource, meta = resource_of(tree["apiVersion"], tree["kind"]), tree["metadata"]
         namespace = meta.get("namespace", "")
         key, revision = paths.key(resource, namespace, meta["name"]), next(self._revisions)
@@ -55,7 +54,7 @@ def resource_of(api_version: str, kind: str) -> Resource:
 def asked(
     kind: str, api_version: str = "v1", *, old: Json | None = None, **parts: Any
 ) -> Attributes:
-    """Return the creation of an object in the namespace `default`, or the change of `old`."""
+    """Return the attributes of a create in namespace `default`, or of an update of `old`."""
     resource = resource_of(api_version, kind)
     metadata = {"name": "web", **parts.pop("metadata", {})}
     return Attributes(
@@ -71,7 +70,7 @@ def asked(
 
 
 async def admitted(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> Json:
-    """Return an object as a plugin completes it."""
+    """Return an object as mutated by the plugin."""
     attributes = asked(kind, api_version, **parts)
     assert attributes.new is not None
     if plugin.handles(attributes.verb, attributes.resource, attributes.subresource):
@@ -80,7 +79,7 @@ async def admitted(plugin: Any, kind: str, api_version: str = "v1", **parts: Any
 
 
 async def refusal(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
-    """Return why a plugin refuses a write, "" if it does not."""
+    """Return the plugin's rejection message, or "" if it admits the request."""
     attributes = asked(kind, api_version, **parts)
     if not plugin.handles(attributes.verb, attributes.resource, attributes.subresource):
         return ""

@@ -19,12 +19,12 @@ JSON_PATCH = "application/json-patch+json"
 APPLY = "application/apply-patch+yaml"
 
 JUDGED = {"apiservices": "Available", "customresourcedefinitions": "Established"}
-"""Kinds that the API server looks after itself, and what it says of their objects."""
+"""Kinds whose status the API server writes itself, and the condition that it sets."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What the server said to one request."""
+    """The response to one request."""
 
     status: int
     body: Any
@@ -33,14 +33,14 @@ class Answer:
 
     @property
     def causes(self) -> list[tuple[str, str, str]]:
-        """The field, the reason and the text of every complaint."""
+        """The field, reason and message of each cause in the Status."""
         found = self.body.get("details", {}).get("causes", [])
         return [(each.get("field", ""), each["reason"], each["message"]) for each in found]
 
 
 @dataclass
 class ApiSession:
-    """Requests by one user; those that must succeed have methods of their own."""
+    """A user's API session. The methods named after HTTP verbs assert success."""
 
     server: ApiServerProcess
     user: str | None = ADMIN
@@ -56,7 +56,7 @@ class ApiSession:
         content_type: str = JSON,
         accept: str = JSON,
     ) -> Answer:
-        """Send one request; the answer may be a refusal."""
+        """Send one request and return the response, whatever its status."""
         if self._connection is not None and is_over(self._connection):
             self.close()
         if self._connection is None:
@@ -73,17 +73,17 @@ class ApiSession:
         return Answer(response.status, parsed, warnings, found)
 
     def get(self, path: str, accept: str = JSON) -> Any:
-        """Read what must be there."""
+        """GET and assert success."""
         return self._granted("GET", path, accept=accept)
 
     def post(self, path: str, body: Any) -> Any:
-        """Create what must be accepted; return it as it stays."""
+        """POST and assert success; return the object once the server has written its status."""
         made = self._granted("POST", path, body)
-        is_judged = path.rpartition("/")[2] in JUDGED  # what is dry has a query
+        is_judged = path.rpartition("/")[2] in JUDGED  # false for dry runs, which have a query
         return self.judged(f"{path}/{made['metadata']['name']}") if is_judged else made
 
     def judged(self, path: str) -> Any:
-        """Return an object; of some kinds once the server has written its status by itself."""
+        """Return an object, waiting for the server's own condition if its kind has one."""
         wanted = JUDGED.get(path.split("/")[-2])
         while True:
             found = self.get(path)
@@ -92,25 +92,24 @@ class ApiSession:
                 return found
 
     def put(self, path: str, body: Any) -> Any:
-        """Replace what must be accepted."""
+        """PUT and assert success."""
         return self._granted("PUT", path, body)
 
     def patch(self, path: str, body: Any, content_type: str = MERGE) -> Any:
-        """Patch what must be accepted."""
+        """PATCH and assert success."""
         return self._granted("PATCH", path, body, content_type=content_type)
 
     def delete(self, path: str, body: Any = None) -> Any:
-        """Delete what must be there."""
+        """DELETE and assert success."""
         return self._granted("DELETE", path, body)
 
     def refused(self, status: int, method: str, path: str, body: Any = None, **media: str) -> Any:
-        """Ask for what must be refused with a status; return the Status object."""
+        """Send a request that must fail with `status`; return the Status object."""
         answer = self.ask(method, path, body, **media)
         assert answer.status == status, (method, path, answer)
         return answer.body
 
     def close(self) -> None:
-        """End the connection."""
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -122,7 +121,7 @@ class ApiSession:
 
 
 def version_of(obj: Any) -> int:
-    """Return the version of an object, or of a list."""
+    """Return the resourceVersion of an object or a list."""
     return int(obj["metadata"]["resourceVersion"])
 
 

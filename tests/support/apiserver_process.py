@@ -30,7 +30,7 @@ COMMAND_S = 60.0
 ADMIN, BOB = "kubernetes-admin", "bob"
 BOB_TOKEN = "bobs-secret-token"
 REUSED_AFTER = (200, 201, 409, 422)
-"""With these statuses the server has read the whole request, and keeps the connection."""
+"""Statuses after which the server has read the whole request and keeps the connection open."""
 
 
 @dataclass
@@ -41,13 +41,13 @@ class ApiServerProcess:
     engine: str
     certificates: dict[str, TlsFiles] = field(default_factory=dict)
     disabled_plugins: str = "ServiceAccount"
-    """Without a controller no namespace gets the account that pods need."""
+    """Pods need a default ServiceAccount, which nothing creates without a controller."""
     flags: tuple[str, ...] = ()
-    """More of the API server's."""
+    """Additional API server flags."""
     store_flags: tuple[str, ...] = field(default=(), kw_only=True)
     _running: dict[str, subprocess.Popen[bytes] | Forked] = field(default_factory=dict)
     _idle: list[HTTPConnection] = field(default_factory=list, init=False)
-    """The administrator's connections: a TLS handshake costs as much as ten requests."""
+    """The administrator's connection pool: a TLS handshake costs as much as ten requests."""
 
     def __post_init__(self) -> None:
         self.store_port, self.peer_port = free_port(), free_port()
@@ -74,7 +74,7 @@ class ApiServerProcess:
         return other
 
     def start_store(self) -> None:
-        """Start the store on what it left behind."""
+        """Start the store, reusing any existing data."""
         client, peer = f"127.0.0.1:{self.store_port}", f"127.0.0.1:{self.peer_port}"
         data = str(self.directory / "store")
         if self.engine == "etcd":
@@ -105,14 +105,15 @@ class ApiServerProcess:
             *(f"--etcd-servers=127.0.0.1:{self.store_port}", f"--advertise-port={self.port}"),
             f"--disable-admission-plugins={self.disabled_plugins}",
             *(f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"),
-            "--enable-priority-and-fairness=false",  # it writes objects, which others count
+            # APF creates objects that would skew tests' counts
+            "--enable-priority-and-fairness=false",
             *self.flags,
         ]
         self._start("apiserver", command)
         self._wait_for_port("apiserver", self.port)
 
     def kill(self, name: str) -> None:
-        """End `store` or `apiserver` as a crash would."""
+        """Kill `store` or `apiserver` with SIGKILL."""
         process = self._running.pop(name)
         process.send_signal(signal.SIGKILL)
         process.wait(10)
@@ -123,30 +124,30 @@ class ApiServerProcess:
         return self._running[name].pid
 
     def signal(self, name: str, number: signal.Signals) -> None:
-        """Send `store` or `apiserver` a signal that does not end it, such as SIGSTOP."""
+        """Send `store` or `apiserver` a non-fatal signal, such as SIGSTOP."""
         self._running[name].send_signal(number)
 
     def stop(self, name: str) -> int:
-        """End `store` or `apiserver` in order; return its exit code."""
+        """Stop `store` or `apiserver` gracefully; return its exit code."""
         self._close_idle()
         process = self._running.pop(name)
         process.terminate()
         return process.wait(20)
 
     def stop_all(self) -> None:
-        """End what still runs."""
+        """Kill all remaining processes."""
         for name in list(self._running):
             self.kill(name)
         self._close_idle()
 
     def log(self, name: str) -> str:
-        """Return what a process has said."""
+        """Return the log of a process."""
         return (self.directory / f"{name}.log").read_text()
 
     def kubectl(
         self, *arguments: str, stdin: Any = None, user: str = ADMIN, fails: bool = False
     ) -> str:
-        """Run kubectl; return its output, or with `fails` what it complained of."""
+        """Run kubectl and return its stdout; with `fails`, expect failure and return stderr."""
         text = stdin if isinstance(stdin, str) or stdin is None else yaml.safe_dump(stdin)
         done = subprocess.run(
             ["kubectl", *arguments],
@@ -164,7 +165,7 @@ class ApiServerProcess:
         return done.stdout
 
     def environment(self, user: str = ADMIN) -> dict[str, str]:
-        """Return the environment in which kubectl is a user of this server."""
+        """Return the environment for running kubectl as `user`."""
         config = self.directory / f"kubeconfig-{user}"
         home = self.directory / "home"
         environment = {**os.environ, "KUBECONFIG": str(config), "HOME": str(home)}
@@ -188,7 +189,7 @@ class ApiServerProcess:
         return environment
 
     def connect(self, user: str | None = ADMIN, timeout_s: float = 20) -> HTTPConnection:
-        """Return a connection of a user; None: of nobody known."""
+        """Return a connection authenticated as `user`, or an anonymous one for None."""
         files = self.certificates[user or ADMIN]
         if user is None:
             context = ssl.create_default_context(cafile=str(files.ca))
@@ -205,7 +206,7 @@ class ApiServerProcess:
         user: str | None = ADMIN,
         headers: dict[str, str] | None = None,
     ) -> tuple[int, Any]:
-        """Send one request; return the status, and the body as JSON if it is."""
+        """Send one request; return the status and the body, decoded if it is JSON."""
         response, raw = self.exchange(method, path, body, user=user, headers=headers)
         is_json = "json" in (response.getheader("content-type") or "")
         return response.status, orjson.loads(raw) if is_json and raw else raw.decode()
@@ -231,13 +232,13 @@ class ApiServerProcess:
         return response, raw
 
     def add_namespace(self, name: str) -> None:
-        """Make a namespace, with the service account that a controller would give it."""
+        """Create a namespace and its default ServiceAccount."""
         for path, made in (
             ("/api/v1/namespaces", name),
             (f"/api/v1/namespaces/{name}/serviceaccounts", "default"),
         ):
             status, answer = self.request("POST", path, {"metadata": {"name": made}})
-            assert status in (201, 409), answer  # it may be there already
+            assert status in (201, 409), answer  # it may already exist
 
     @contextmanager
     def watch(self, path: str, timeout_s: float = 10) -> Iterator[Iterator[tuple[str, Any]]]:
@@ -250,7 +251,7 @@ class ApiServerProcess:
             connection.close()
 
     def _take_idle(self) -> HTTPConnection | None:
-        with suppress(IndexError):  # none is left; several threads may ask
+        with suppress(IndexError):  # the pool is empty; other threads may take from it concurrently
             while is_over(connection := self._idle.pop()):
                 connection.close()
             return connection
@@ -276,12 +277,12 @@ class ApiServerProcess:
             with socket.socket() as probe:
                 if probe.connect_ex(("127.0.0.1", port)) == 0:
                     return
-            time.sleep(0.005)  # there is no event to wait for in another process
+            time.sleep(0.005)  # another process's startup can only be polled
         raise AssertionError(f"{name} did not listen within {START_S} s: {self.log(name)}")
 
 
 def is_over(connection: HTTPConnection) -> bool:
-    """Say whether the server has ended an idle connection: nothing else comes unasked."""
+    """Return whether the server closed an idle connection, the only reason it can be readable."""
     return connection.sock is not None and bool(select([connection.sock], (), (), 0)[0])
 
 
@@ -300,7 +301,7 @@ def _events(response: HTTPResponse) -> Iterator[tuple[str, Any]]:
 
 
 def engines() -> list[str]:
-    """Return the stores that can be started here."""
+    """Return the store engines available on this machine."""
     found = ["etcd"] if shutil.which("etcd") else []
     if (ROOT / "services" / "store" / "app.py").exists():
         found.append("pybernetes")
@@ -311,7 +312,7 @@ def engines() -> list[str]:
 def running_apiserver(
     directory: Path, engine: str, *, with_accounts: bool = False
 ) -> Iterator[ApiServerProcess]:
-    """Start both, and end both. `with_accounts`: pods need one, as they do in a cluster."""
+    """Run a store and an API server. `with_accounts` enables ServiceAccount admission."""
     server = ApiServerProcess(directory, engine)
     if with_accounts:
         server.disabled_plugins = ""

@@ -20,7 +20,7 @@ def pod_tree(
     phase: str = "Pending",
     **spec: Any,
 ) -> Json:
-    """Return a pod of one container; further arguments are fields of its spec, in JSON's names."""
+    """Return a pod with one container; extra arguments are spec fields by their JSON names."""
     container = {"name": "main", "image": "app", "resources": {"requests": dict(requests or {})}}
     metadata: Json = {"name": name, "namespace": namespace, "labels": dict(labels or {})}
     if uid:

@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 
 @cache
 def private_key() -> ec.EllipticCurvePrivateKey:
-    """Return the key for which all of them ask."""
+    """Return the private key shared by all CSRs."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
@@ -27,7 +27,7 @@ def request_tree(
     hosts: Sequence[str] = (),
     **spec: object,
 ) -> Json:
-    """Return a CertificateSigningRequest; `hosts` are names and addresses."""
+    """Return a CertificateSigningRequest; `hosts` are DNS names and IP addresses."""
     names = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
     names.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name(names))

@@ -1,12 +1,11 @@
 """A simulated cluster for controller tests: objects with preconditions, and injected faults.
 
-    world = World(Loop(ReplicaSet, passes_of_replicasets), nodes=ready_nodes)
-    world.create(ReplicaSet, tree)
-    world.settle(Faults(crashes=[2, 0], lags=[3]))
+Create a `World` with some `Loop`s, add objects, then call `world.settle(Faults(crashes=[2, 0],
+lags=[3]))`.
 
-Each pass of a loop may be cut off after any number of writes, as by a crash, and may see each kind
-as it was some writes ago, as in a cache. As in the shell, a loop looks at an object again only when
-the caches have seen what it wrote for it, and begins with all there is after a crash.
+Each reconcile may crash after any number of writes, and its cache of each kind may lag by some
+writes. As in the real controller runtime, an object is reconciled again only once the caches
+reflect the writes made for it, and a crashed controller restarts from a fresh list.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -34,7 +33,7 @@ from pybernetes.services.controller.core.actions import (
 from pybernetes.services.controller.core.ownership import adoption_patch
 
 ROUNDS_MAX = 300
-"""A world that is not quiet by then never will be."""
+"""A world that has not converged after this many rounds never will."""
 NAMESPACE = "default"
 
 Where = tuple[str, str]
@@ -42,24 +41,24 @@ Where = tuple[str, str]
 
 
 class Conflict(Exception):
-    """A precondition did not hold, or the name is taken."""
+    """A precondition failed, or the name already exists."""
 
 
 class View:
-    """The world as a loop sees it."""
+    """Read access to the cluster state, as a controller has it."""
 
     now: datetime
 
     def objects_of(self, plural: str) -> dict[Where, Json]:
-        """Return all objects, of which those of `plural` are as they are seen."""
+        """Return a snapshot of all objects, which is valid for the kind `plural`."""
         raise NotImplementedError
 
     def revision_of(self, kind: type[Any]) -> int:
-        """Return how new the objects of a kind are."""
+        """Return the revision of this view of a kind."""
         raise NotImplementedError
 
     def all(self, kind: type[Any]) -> list[Any]:
-        """Return every object of a kind, in the order in which they were made."""
+        """Return every object of a kind, in creation order."""
         plural = kind.resource.plural
         return [
             msgspec.convert(tree, kind)
@@ -68,20 +67,20 @@ class View:
         ]
 
     def get(self, kind: type[Any], name: str) -> Any:
-        """Return one object; None if there is none."""
+        """Return an object, or None if it does not exist."""
         plural = kind.resource.plural
         tree = self.objects_of(plural).get((plural, name))
         return None if tree is None else msgspec.convert(tree, kind)
 
     def one(self, kind: type[Any], name: str) -> Any:
-        """Return one object, which is there."""
+        """Return an object that must exist."""
         found = self.get(kind, name)
         assert found is not None, f"{kind.resource.plural} {name!r} is gone"
         return found
 
 
 class Caches(View):
-    """The world as it was, for each kind at another moment."""
+    """A stale view, in which each kind may be at a different revision."""
 
     def __init__(self, world: "World", seen: dict[str, int], lags: Iterator[int]) -> None:
         self.now = world.now
@@ -92,7 +91,7 @@ class Caches(View):
         self._at: dict[str, int] = {}
 
     def objects_of(self, plural: str) -> dict[Where, Json]:
-        """Return the objects as the cache of this kind has them."""
+        """Return the snapshot that the cache of this kind has reached."""
         latest = self._world.revision
         if plural not in self._at:
             late = latest - next(self._lags, 0)
@@ -110,23 +109,25 @@ class Caches(View):
 
 @dataclass(frozen=True, slots=True)
 class Loop:
-    """A control loop: what it does about one object of its kind."""
+    """A controller: a kind and the function that reconciles one object of it."""
 
     kind: type[Any]
     reconcile: Callable[[View, Any], Iterator[Action]]
 
 
 class Faults:
-    """What goes wrong, pass by pass; nothing when the lists end."""
+    """The faults to inject into successive reconciles; none once the lists are exhausted."""
 
     def __init__(self, crashes: Iterable[int] = (), lags: Iterable[int] = ()) -> None:
-        """`crashes`: writes until a pass is cut off; `lags`: how many writes late a cache is."""
+        """`crashes`: writes before each reconcile crashes; `lags`: writes that a cache is
+        behind.
+        """
         self.crashes = iter(crashes)
         self.lags = iter(lags)
 
 
 def ready_nodes(world: "World") -> int:
-    """Run every pod, and end those that are deleted; an image named `broken` never gets ready."""
+    """Make pods ready and finish terminating ones; the image `broken` never becomes ready."""
     changed = 0
     for pod in world.all(Pod):
         if pod.metadata.deletion_timestamp is not None:
@@ -139,11 +140,11 @@ def ready_nodes(world: "World") -> int:
 
 @dataclass
 class World(View):
-    """The truth, and the loops that act on it."""
+    """The authoritative cluster state and the controllers that act on it."""
 
     loops: tuple[Loop, ...]
     nodes: Callable[["World"], int] = ready_nodes
-    """Plays the nodes for a moment; returns how much it changed."""
+    """Simulates one step of the nodes; returns the number of changes."""
     objects: dict[Where, Json] = field(default_factory=dict)
     now: datetime = datetime(2026, 1, 1, tzinfo=UTC)
     revision: int = 0
@@ -151,14 +152,14 @@ class World(View):
     past: list[dict[Where, Json]] = field(default_factory=lambda: [{}])
     """The objects at each revision."""
     listed: int = 0
-    """The revision at which the loops last began anew."""
+    """The revision at which the controllers last restarted and relisted."""
     reached: dict[str, int] = field(default_factory=dict)
-    """How far the cache of each kind has come: it may stand still, and never goes back."""
+    """The revision of each kind's cache, which may stall but never goes back."""
     _seen: dict[tuple[int, str], dict[str, int]] = field(default_factory=dict)
-    """For each object of each loop: the revision that the cache of each kind must have reached."""
+    """Per controller and object: the minimum revision of each kind's cache."""
 
     def objects_of(self, plural: str) -> dict[Where, Json]:
-        """Return the objects as they are."""
+        """Return the current objects."""
         return self.objects
 
     def revision_of(self, kind: type[Any]) -> int:
@@ -166,7 +167,7 @@ class World(View):
         return self.revision
 
     def create(self, kind: type[Any], tree: Json) -> None:
-        """Store a new object. Raises Conflict if there is one of its name."""
+        """Store a new object. Raises Conflict if the name exists."""
         self.made += 1
         meta = {"namespace": NAMESPACE, **tree["metadata"]}
         name = meta.get("name") or f"{meta['generateName']}{self.made:05}"
@@ -177,7 +178,7 @@ class World(View):
         self._put((kind.resource.plural, name), {**tree, "metadata": meta})
 
     def edit(self, kind: type[Any], name: str, change: Json, *, status: bool = False) -> None:
-        """Merge a change into an object; one that was only waiting for its finalizers goes."""
+        """Apply a merge patch; a terminating object is removed with its last finalizer."""
         where = (kind.resource.plural, name)
         tree = self.objects[where]
         new = patch.merge(tree, change)
@@ -189,7 +190,7 @@ class World(View):
             self._put(where, None if is_over else new)
 
     def delete(self, kind: type[Any], name: str) -> None:
-        """Delete an object; a pod that runs ends first, finalizers are waited for."""
+        """Delete an object; running pods and objects with finalizers only become terminating."""
         where = (kind.resource.plural, name)
         tree = self.objects[where]
         meta = tree["metadata"]
@@ -201,7 +202,9 @@ class World(View):
             self._put(where, {**tree, "metadata": {**meta, "deletionTimestamp": stamp}})
 
     def end(self, pod: Pod) -> int:
-        """Let a pod that is deleted be gone, unless finalizers hold it; whether it went."""
+        """Remove a terminating pod, or fail it if it has finalizers; return the number of
+        changes.
+        """
         if pod.metadata.finalizers:
             if pods.is_terminal(pod):
                 return 0
@@ -218,7 +221,7 @@ class World(View):
         self.edit(Pod, pod.metadata.name, {"status": status}, status=True)
 
     def perform(self, action: Action) -> bool:
-        """Carry out one action; whether it was a write. Raises Conflict."""
+        """Perform one action and return whether it was a write. Raises Conflict."""
         match action:
             case Create(kind, tree):
                 self.create(kind, tree)
@@ -244,7 +247,7 @@ class World(View):
         return True
 
     def round(self, faults: Faults | None = None) -> int:
-        """Let every loop look at each of its objects once; return how much it found to do."""
+        """Reconcile every object of every controller once; return the amount of work found."""
         faults = faults or Faults()
         found = 0
         for number, loop in enumerate(self.loops):
@@ -253,7 +256,7 @@ class World(View):
         return found
 
     def settle(self, faults: Faults | None = None) -> None:
-        """Go on, a second at a time, until there is nothing left to do."""
+        """Run rounds, one simulated second apart, until no work is left."""
         for _ in range(ROUNDS_MAX):
             self.now += timedelta(seconds=1)
             if self.round(faults) + self.nodes(self) == 0:
@@ -280,7 +283,7 @@ class World(View):
                     writes_left = None if writes_left is None else writes_left - 1
         except Conflict:
             return 1
-        return found + caches.is_late  # who is late looks again
+        return found + caches.is_late  # a stale cache causes another reconcile
 
     def _put(self, where: Where, tree: Json | None) -> None:
         """Write, or remove, one object."""
@@ -303,7 +306,7 @@ def _flat(actions: Iterator[Action]) -> Iterator[Action]:
 
 
 def _kind(action: Action) -> type[Any]:
-    """Return what a write was of."""
+    """Return the kind that an action writes."""
     match action:
         case Create():
             return action.kind

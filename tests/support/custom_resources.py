@@ -13,13 +13,13 @@ ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
 def version(name: str = "v1", schema: Any = ANYTHING, **more: Any) -> dict[str, Any]:
-    """Return a version that is served; `v1` is the one that is stored."""
+    """Return a served CRD version; `v1` is the storage version."""
     made = {"name": name, "served": True, "storage": name == "v1"}
     return {**made, "schema": {"openAPIV3Schema": schema}, **more}
 
 
 def definition(plural: str, *versions: Any, group: str = GROUP, **names: Any) -> dict[str, Any]:
-    """Return a definition; its kind is the plural without its last letter."""
+    """Return a CRD; its kind is the plural without its last letter."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -36,14 +36,14 @@ def definition(plural: str, *versions: Any, group: str = GROUP, **names: Any) ->
 def resource(
     kind: str, name: str, api_version: str = "v1", group: str = GROUP, **spec: Any
 ) -> dict[str, Any]:
-    """Return an object."""
+    """Return a custom resource."""
     metadata: dict[str, Any] = {"name": name}
     place = f"{group}/{api_version}"
     return {"apiVersion": place, "kind": kind, "metadata": metadata, "spec": spec}
 
 
 def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
-    """Return a condition of a definition once it has it."""
+    """Wait until a CRD has the given condition, and return it."""
     deadline = time.monotonic() + WAIT_S
     found: Any = None
     while time.monotonic() < deadline:
@@ -51,12 +51,12 @@ def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
         said = conditions.get(found.get("status", {}).get("conditions"), wanted)
         if said is not None:
             return said
-        time.sleep(0.005)  # the server settles it by itself, and tells watchers only
+        time.sleep(0.005)  # the server sets it asynchronously, so poll
     raise AssertionError(f"{name} says {found.get('status')}, and nothing of {wanted}")
 
 
 def define(server: ApiServerProcess, plural: str, *versions: Any, **more: Any) -> str:
-    """Have a kind served; return where its objects of the namespace `default` are."""
+    """Create a CRD and wait until it is established; return its path in namespace `default`."""
     made = definition(plural, *versions, **more)
     status, answer = server.request("POST", DEFINITIONS, made)
     assert status == 201, answer

@@ -77,7 +77,7 @@ def _was_ready(pod: Pod, ready: PodCondition | None) -> bool:
     if ready is None or ready.last_transition_time is None or not containers:
         return False
     if all(each.ready for each in containers):
-        return not pod.spec.readiness_gates  # the node controller has marked it
+        return not pod.spec.readiness_gates  # the node lifecycle controller marked it not ready
     before = ready.last_transition_time - STARTUP_SKEW
     running = [each.state.running for each in containers]
     return all(each and each.started_at and each.started_at < before for each in running)

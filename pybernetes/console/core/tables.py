@@ -86,7 +86,7 @@ def cell_text(cell: object) -> str:
 
 
 class Store(Protocol):
-    """Keeps what a view needs of a collection."""
+    """Stores the rows of a collection that a view needs."""
 
     @property
     def include(self) -> str:
@@ -94,7 +94,7 @@ class Store(Protocol):
         ...
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
-        """Take the columns of the rows that follow."""
+        """Set the columns for subsequent rows."""
         ...
 
     def put(self, row: TableRow) -> Key:
@@ -102,7 +102,7 @@ class Store(Protocol):
         ...
 
     def remove(self, key: Key) -> None:
-        """Remove a row, if it is there."""
+        """Remove a row if it exists."""
         ...
 
     def keys(self) -> set[Key]:
@@ -121,7 +121,6 @@ class Objects:
         self.cells: dict[Key, list[Any]] = {}
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
-        """Take the columns of the rows that follow."""
         self.columns = columns
 
     def put(self, row: TableRow) -> Key:
@@ -133,7 +132,7 @@ class Objects:
         return key
 
     def remove(self, key: Key) -> None:
-        """Remove an object, if it is there."""
+        """Remove an object if it exists."""
         self.objects.pop(key, None)
         self.cells.pop(key, None)
 

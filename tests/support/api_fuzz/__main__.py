@@ -17,13 +17,12 @@ from .requests import Described
 from .run import Report, fuzz
 
 REST_SHARE = 0.8
-"""Of the time; the rest is for gRPC."""
+"""The share of the time spent on REST; the remainder is for gRPC."""
 
 LOGGED_BADLY = ("Traceback", "request failed", '"level":"error"')
 
 
 def main() -> int:
-    """Run from the command line."""
     parser = argparse.ArgumentParser(prog="python -m tests.support.api_fuzz")
     parser.add_argument("--seconds", type=float, default=60.0)
     parser.add_argument("--seed", default="1")
@@ -40,7 +39,7 @@ def main() -> int:
 
 
 def run(server: ApiServerProcess, *, seed: str, seconds: float) -> Report:
-    """Fuzz a server; what it logged as its own fault counts, too."""
+    """Fuzz a server; errors in its log also count as problems."""
     status, _ = server.request("POST", definition.PATH, definition.definition())
     assert status == 201
     server.kubectl("wait", "--for=condition=Established", f"crd/oddities.{definition.GROUP}")

@@ -25,7 +25,7 @@ _BYTES_MAX = 8
 
 
 def body(random: Random, type_: Type, name: str, content_type: str) -> bytes:
-    """Return the body of a write: often an object of the type, now and then anything."""
+    """Return a request body: usually an object of the type, occasionally arbitrary bytes."""
     if random.random() < 0.07:
         return random.choice(RAW)
     tree = nearly(random, type_, name)
@@ -55,12 +55,12 @@ def patch(random: Random, type_: Type, name: str) -> tuple[str, bytes]:
 
 
 def valid(type_: Type) -> Json | None:
-    """Return an object that may be made; None: there is none for this type."""
+    """Return a valid object, or None if there is no example of the type."""
     return definition.example(type_) if isinstance(type_, CustomType) else template(type_)
 
 
 def nearly(random: Random, type_: Type, name: str) -> Any:
-    """Return an object, valid or drawn at random, with a few changes."""
+    """Return a valid or random object with a few mutations."""
     tree: Any = valid(type_)
     if tree is None or (random.random() < 0.3 and not isinstance(type_, CustomType)):
         density = random.choice((0.05, 0.15, 0.3))
@@ -100,7 +100,7 @@ def _change(random: Random, tree: Any) -> None:
 
 
 def _places(tree: Any) -> Iterator[Place]:
-    """Yield every place of a tree."""
+    """Yield the location of every value in a tree."""
     keys: Any = ()
     if isinstance(tree, dict):
         keys = list(tree)
@@ -112,7 +112,7 @@ def _places(tree: Any) -> Iterator[Place]:
 
 
 def _operations(random: Random, tree: Any) -> Iterator[Any]:
-    """Yield operations of a JSON patch, on paths that there may be."""
+    """Yield random JSON Patch operations on plausible paths."""
     paths = ["", "/", "/metadata/labels/a", "/spec/containers/0/image", "/metadata/finalizers/-"]
     paths += [f"/{'/'.join(path)}" for path in _paths(tree)]
     for _ in range(random.randint(0, 4)):
@@ -142,7 +142,7 @@ def _paths(tree: Any) -> Iterator[tuple[str, ...]]:
 
 
 def _text(tree: Any) -> bytes:
-    """Return JSON; what it cannot say is said as Python's json has it, NaN and all."""
+    """Encode with Python's json module, which also emits non-standard values such as NaN."""
     return json.dumps(tree).encode()
 
 
@@ -159,7 +159,7 @@ def _on_the_wire(random: Random, type_: Type, tree: Any) -> bytes:
 
 
 def _broken(random: Random, raw: bytes) -> bytes:
-    """Return bytes as they are, mostly; or cut, or with a few of them changed."""
+    """Occasionally truncate the bytes or replace a few; usually return them unchanged."""
     drawn = random.random()
     if drawn < 0.85 or not raw:
         return raw

@@ -27,7 +27,7 @@ Call = Callable[[], Any]
 
 
 class Caller:
-    """Draws calls of one stub."""
+    """Generates random calls for one stub."""
 
     def __init__(self, stub: Any, scheme: Scheme, random: Random) -> None:
         self._stub = stub
@@ -131,7 +131,7 @@ class Caller:
 
 
 def fuzz_calls(channel: grpc.Channel, scheme: Scheme, *, seed: str, seconds: float) -> Report:
-    """Call, one after the other, until the time is over or too much is wrong."""
+    """Make calls sequentially until the deadline or PROBLEMS_MAX."""
     caller = Caller(pb_grpc.ObjectsStub(channel), scheme, Random(seed))
     report = Report()
     deadline = time.monotonic() + seconds
@@ -144,7 +144,7 @@ def fuzz_calls(channel: grpc.Channel, scheme: Scheme, *, seed: str, seconds: flo
 
 
 def _judged(call: Call, report: Report) -> Iterator[str]:
-    """Yield what is wrong with an answer."""
+    """Make a call and yield the problems with its response."""
     try:
         call()
     except grpc.RpcError as error:

@@ -60,7 +60,7 @@ _EXAMPLE: Final = {
 
 
 def definition() -> Json:
-    """Return the definition."""
+    """Return the CRD."""
     names = {"plural": "oddities", "kind": "Oddity", "shortNames": ["odd"], "categories": ["all"]}
     schema = {
         "type": "object",

@@ -15,21 +15,21 @@ from . import bodies, definition
 from .values import ACCEPTED, CONTENT_TYPES, NAMES, NAMESPACES, TEXTS, VALID_NUMBERS
 
 CUSTOM_TIMES: Final = 10
-"""So much more often than others the custom resource is asked for: it has a schema of its own."""
+"""The sampling weight of the custom resource, whose schema is handled by separate code."""
 
 METHODS: Final = ("get", "put", "post", "delete", "patch", "head", "options")
 WATCH_S: Final = "1"
-"""Every watch ends by itself after this long."""
+"""The timeoutSeconds of every watch."""
 
 _STREAMS: Final = ("/exec", "/attach", "/portforward")
 _NAMELESS: Final = "authorization.k8s.io"
 _SPARED: Final = ("/apis/networking.k8s.io/v1/servicecidrs", "delete")
-"""Without any network no Service could be made."""
+"""Never fuzzed: without a ServiceCIDR no Service could be created."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fuzzed:
-    """One request."""
+    """One fuzzed request."""
 
     method: str
     target: str
@@ -41,7 +41,7 @@ class Fuzzed:
 
 
 class Described:
-    """The operations of a document of OpenAPI v2."""
+    """The operations of an OpenAPI v2 document."""
 
     def __init__(self, document: Json, scheme: Scheme) -> None:
         self._scheme = scheme
@@ -67,7 +67,7 @@ class Described:
         ]
 
     def valid(self) -> Iterator[Fuzzed]:
-        """Yield creations of valid objects: something of everything for the others to meet."""
+        """Yield creates of valid objects of every kind, as targets for later requests."""
         for path, method, operation, _ in self._operations:
             type_ = self._type(operation)
             if method != "post" or operation["x-kubernetes-action"] != "post" or "{name}" in path:
@@ -82,12 +82,12 @@ class Described:
                     yield Fuzzed("POST", target, headers, json.dumps(example).encode())
 
     def draw(self, random: Random) -> Fuzzed:
-        """Return a request to one of them; writes come more often than they are described."""
+        """Return a random request, biased towards writes."""
         drawn = random.choices(self._operations, k=4)
         path, method, operation, parameters = next(
             (one for one in drawn if one[1] in ("post", "put", "patch")), drawn[0]
         )
-        if "/watch/" in path and random.random() < 0.9:  # a second each
+        if "/watch/" in path and random.random() < 0.9:  # each watch takes a second
             path, method, operation, parameters = drawn[-1]
         type_ = self._type(operation)
         name = random.choice(NAMES)
@@ -166,5 +166,5 @@ def _parameter(random: Random, type_: str) -> str:
 
 
 def _header(value: str) -> str:
-    """Return a value that a header can carry."""
+    """Return the value as latin-1 text, which http.client can send in a header."""
     return value.encode("utf-8").decode("latin-1")

@@ -1,6 +1,6 @@
 """Sends fuzzed requests and checks that each gets a response, and never a server error.
 
-What a server must never do: 500, a broken answer, a dropped connection, silence.
+A 500, a malformed response, a dropped connection and a timeout are all failures.
 """
 
 import gzip
@@ -22,25 +22,25 @@ from pybernetes.machinery.dataclass import dataclass
 from .requests import Described, Fuzzed
 
 CLIENTS = 4
-"""They meet at the same objects."""
+"""Concurrent clients, which contend for the same objects."""
 
 PROBLEMS_MAX = 20
-"""Of one client: then it has seen enough."""
+"""A client stops after this many problems."""
 
 UNAVAILABLE = (502, 503, 504)
-"""Fair where a request is passed on to a node, which is not there."""
+"""Expected for requests that are proxied to a node, since no node exists."""
 
 _TOO_NEW = b"ResourceVersionTooLarge"
-"""Fair, too: a version that the store has not reached is waited for."""
+"""Also expected: a read at a future resourceVersion times out."""
 
 THEIRS = (
     "This pod has more than one PodDisruptionBudget",
-    "failed to allocate a serviceIP: range is full",  # somebody deletes every ServiceCIDR
-    # applies of what is no object of the kind
+    "failed to allocate a serviceIP: range is full",  # every ServiceCIDR was deleted
+    # server-side apply of a body that does not match the schema
     "failed to create typed patch object (",
     "failed to convert new object (",
     "failed to merge config: ",
-    # strategic merge patches that make no sense
+    # malformed strategic merge patches
     "does not contain declared merge key: ",
     "expected a ",
     "list element types are not identical: ",
@@ -52,7 +52,7 @@ THEIRS = (
     "unable to find api field in struct",
     "unknown patch type: ",
 )
-"""What Kubernetes, too, says with a 500."""
+"""Errors for which Kubernetes also responds with 500."""
 _THEIRS = tuple(text.encode() for text in THEIRS)
 
 _PASSED_ON = ("/exec", "/attach", "/portforward", "/proxy", "/log")
@@ -60,16 +60,16 @@ _PASSED_ON = ("/exec", "/attach", "/portforward", "/proxy", "/log")
 
 @dataclass
 class Report:
-    """What came of it."""
+    """The results of a fuzzing run."""
 
     statuses: Counter[int] = field(default_factory=Counter)
     problems: list[str] = field(default_factory=list)
     calls: Counter[int] = field(default_factory=Counter)
-    """Statuses of gRPC."""
+    """Counts of gRPC status codes."""
 
     @property
     def requests(self) -> int:
-        """How many were sent."""
+        """The number of REST requests sent."""
         return sum(self.statuses.values())
 
 
@@ -81,7 +81,7 @@ def fuzz(
     seconds: float,
     clients: int = CLIENTS,
 ) -> Report:
-    """Let clients send requests at the same time, until it is over or too much is wrong."""
+    """Send requests from concurrent clients until the deadline or PROBLEMS_MAX."""
     deadline = time.monotonic() + seconds
     whole = Report()
     with ThreadPoolExecutor(clients) as pool:
@@ -98,7 +98,7 @@ def fuzz(
 def _client(
     connection: HTTPConnection, operations: Described, seed: str, deadline: float
 ) -> Report:
-    """Send requests, one after the other."""
+    """Send requests sequentially on one connection."""
     report = Report()
     try:
         for request in chain(operations.valid(), _drawn(operations, Random(seed))):
@@ -107,7 +107,7 @@ def _client(
             problem = _send(connection, request, report)
             if problem:
                 report.problems.append(f"{problem}: {str(request)[:2_000]}")
-                connection.close()  # the next request opens it again
+                connection.close()  # the next request reconnects
     finally:
         connection.close()
     return report
@@ -119,7 +119,7 @@ def _drawn(operations: Described, random: Random) -> Iterator[Fuzzed]:
 
 
 def _send(connection: HTTPConnection, request: Fuzzed, report: Report) -> str:
-    """Return what is wrong with the answer; "" if nothing is."""
+    """Send a request; return the problem with its response, or ""."""
     began = time.monotonic()
     try:
         connection.request(request.method, request.target, request.body, dict(request.headers))
@@ -133,7 +133,7 @@ def _send(connection: HTTPConnection, request: Fuzzed, report: Report) -> str:
 
 
 def judge(request: Fuzzed, response: HTTPResponse, body: bytes) -> str:
-    """Return what is wrong with an answer; "" if nothing is."""
+    """Return the problem with a response, or ""."""
     status = response.status
     path = request.target.partition("?")[0]
     if response.getheader("content-encoding") == "gzip":
@@ -157,7 +157,7 @@ def judge(request: Fuzzed, response: HTTPResponse, body: bytes) -> str:
 
 
 def _read(body: bytes) -> Any:
-    """Return one value, or the lines of a watch."""
+    """Parse a JSON body, or each line of a watch stream."""
     if body.startswith(b'{"type":'):
         return [orjson.loads(line) for line in body.splitlines()]
     return orjson.loads(body) if body else None

@@ -5,7 +5,7 @@ from random import Random
 from typing import Any, Final
 
 NAMES: Final = ("one", "two", "three", "web", "kube-root-ca.crt", "default")
-"""Few, so that requests meet each other's objects."""
+"""Few names, so that requests hit each other's objects."""
 
 NAMESPACES: Final = ("fuzz", "fuzz", "fuzz", "default", "none-such")
 
@@ -58,11 +58,11 @@ _LAUGHS: Final = b"a0: &a0 [x,x,x,x,x,x,x,x,x]\n" + b"".join(
     b"a%d: &a%d [%b]\n" % (level, level, b",".join([b"*a%d" % (level - 1)] * 9))
     for level in range(1, 10)
 )
-"""A few bytes of YAML that stand for billions."""
+"""A "billion laughs" YAML document."""
 
 
 def _nested(start: bytes, middle: bytes, end: bytes, depth: int) -> bytes:
-    """Return a revision whose data, of which we know nothing, is nested."""
+    """Return a ControllerRevision with deeply nested, schemaless `data`."""
     return b'{"revision":1,"data":%b}' % (start * depth + middle + end * depth)
 
 
@@ -79,7 +79,7 @@ RAW: Final = (
 
 
 def any_value(random: Random, depth: int = 0) -> Any:
-    """Return any JSON value; 10**400 stands for a number that is none."""
+    """Return a random JSON value; 10**400 represents an out-of-range number."""
     drawn = random.random()
     if drawn < 0.35:
         return random.choice(TEXTS)

@@ -1,4 +1,4 @@
-"""Which interpreter `make setup` takes, where machines have several or one."""
+"""How `make setup` selects a Python interpreter."""
 
 import json
 import os
@@ -21,7 +21,7 @@ def install(
     is_optimised: bool = False,
     makes_environments: bool = True,
 ) -> str:
-    """Put an interpreter there that says this of itself; return its path."""
+    """Create a fake interpreter that prints the given description; return its path."""
     directory.mkdir(exist_ok=True)
     place = directory / name
     about = {
