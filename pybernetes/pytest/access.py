@@ -36,10 +36,10 @@ class Access:
         self.client = connection.client
 
     @classmethod
-    async def open(cls, kubeconfig: Path, held: AsyncExitStack) -> "Access":
+    async def open(cls, kubeconfig: Path, stack: AsyncExitStack) -> "Access":
         """Return a connection that stays open until `stack` closes. Raises KubeconfigError."""
         opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
-        return cls(await held.enter_async_context(opening))
+        return cls(await stack.enter_async_context(opening))
 
     async def resource(self, name: str, api_version: str = "") -> Resource:
         """Resolve a kind, a plural or a short name to a resource. Raises LookupError."""

@@ -22,7 +22,7 @@ def in_namespace(kubeconfig: Path, directory: Path, namespace: str) -> Path:
 async def of_service_account(
     kubeconfig: Path,
     directory: Path,
-    authority: Path | None,
+    ca_dir: Path | None,
     client: ObjectsClient,
     name: str,
     namespace: str,
@@ -32,8 +32,8 @@ async def of_service_account(
     It has a client certificate if the cluster's CA directory (`ca_dir`) is available, since that
     works for both REST and gRPC. Otherwise it has a token.
     """
-    if authority is not None:
-        user = _certificate_user(authority, directory, name, namespace)
+    if ca_dir is not None:
+        user = _certificate_user(ca_dir, directory, name, namespace)
     else:
         request = {"spec": {"expirationSeconds": TOKEN_S}}
         response = await client.create_raw(

@@ -77,7 +77,7 @@ class Cluster:
         self._background = background
         self._life = life
         self._end = end
-        self._held = AsyncExitStack()
+        self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
         self._components: Components | None = None
         self.is_closed = False
@@ -118,7 +118,7 @@ class Cluster:
         if self.spec is None:
             raise ValueError("settle: requires a cluster that is running on this machine")
         if self._components is None:
-            self._components = await components_of(self.spec, self._held)
+            self._components = await components_of(self.spec, self._exit_stack)
         await settle(self._components, timeout_s)
 
     def kill(self, name: str) -> None:
@@ -163,7 +163,7 @@ class Cluster:
     async def access(self) -> Access:
         """Return the shared client connection; await it only through `run` or `arun`."""
         if self._access is None:
-            self._access = await Access.open(self.kubeconfig, self._held)
+            self._access = await Access.open(self.kubeconfig, self._exit_stack)
         return self._access
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -206,7 +206,7 @@ class Cluster:
 
     async def _close(self) -> None:
         self.is_closed = True
-        await self._held.aclose()
+        await self._exit_stack.aclose()
         if self._end is not None:
             end, self._end = self._end, None
             await end()

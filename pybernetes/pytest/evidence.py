@@ -20,7 +20,7 @@ EVENTS = "events.txt"
 OMITTED = frozenset({"events", "podmetrics"})
 
 
-def save(pyb: "Pyb", directory: Path, told: str) -> str:
+def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     """Save the artifacts; return the report text, omitting events already in `error_text`."""
     try:
         files = pyb.cluster.run(_collect(pyb._operations))
@@ -29,7 +29,7 @@ def save(pyb: "Pyb", directory: Path, told: str) -> str:
             (directory / name).write_text(text)
     except (ApiError, ClusterError, OSError) as error:
         return f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
-    lines = [] if files[EVENTS] in told else ["Events:", files[EVENTS]]
+    lines = [] if files[EVENTS] in error_text else ["Events:", files[EVENTS]]
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")

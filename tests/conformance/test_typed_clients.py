@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.api_session import JUDGED, MERGE, ApiSession
+from tests.support.api_session import MERGE, SERVER_CONDITIONS, ApiSession
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.kube_messages import closed, opened
 from tests.support.sample_kinds import SampleKind, sample_kinds
@@ -35,8 +35,8 @@ def test_kind_round_trips_through_protobuf(
     body |= {"apiVersion": kind.group_version, "kind": name}
     status, created = protobuf_request(kube, "POST", collection, body)
     assert (status, created["metadata"]["labels"]["typed"]) == (201, "true")
-    as_json = api.judged(path)
-    if kind.plural in JUDGED:  # the server has updated its status meanwhile
+    as_json = api.get_settled(path)
+    if kind.plural in SERVER_CONDITIONS:  # the server has updated its status meanwhile
         created = protobuf_request(kube, "GET", path)[1]
     assert created == protobuf_request(kube, "GET", path)[1]
     assert {**created, "status": {}} == {**as_json, "status": {}}

@@ -52,7 +52,7 @@ def test_each_scheduled_run_starts_exactly_once(
     world.settle()
     scheduled_times = {
         tree["metadata"]["uid"]: tree["metadata"]["annotations"][cronjob.SCHEDULED]
-        for past in world.past
+        for past in world.snapshots
         for (plural, _), tree in past.items()
         if plural == "jobs"
     }

@@ -103,7 +103,7 @@ class Batch:
 
     def pods_created(self) -> int:
         """Return the number of pods ever created."""
-        trees = (tree for past in self.world.past for tree in past.values())
+        trees = (tree for past in self.world.snapshots for tree in past.values())
         return len({tree["metadata"]["uid"] for tree in trees if "containers" in tree["spec"]})
 
     def run(self, faults: Faults | None = None) -> Job:

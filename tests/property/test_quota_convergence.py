@@ -49,7 +49,7 @@ class QuotaController:
         revision = int(found.metadata.resource_version)
         since = int(self._cached.metadata.resource_version) + 1 if self._cached else revision
         for moment in range(since, revision + 1):
-            new = msgspec.convert(self.world.past[moment][QUOTA], ResourceQuota)
+            new = msgspec.convert(self.world.snapshots[moment][QUOTA], ResourceQuota)
             self._charges.change(self._cached, new)
             self._cached = new
 
@@ -67,7 +67,7 @@ class QuotaController:
         for key, tree in ((QUOTA, charged), (("pods", name), pod)):
             meta = {**tree["metadata"], "resourceVersion": version}
             world.objects[key] = {**tree, "metadata": meta}
-        world.past.append(world.objects)
+        world.snapshots.append(world.objects)
 
 
 STEPS = st.lists(

@@ -132,7 +132,7 @@ def test_ordered_ready_changes_one_pod_at_a_time_with_stale_caches(
     for edit in [{}, *edits]:
         world.edit(StatefulSet, "db", edit)
         world.settle(faults)
-    for before, after in pairwise(map(pods_in, world.past)):
+    for before, after in pairwise(map(pods_in, world.snapshots)):
         assert sum(map(is_terminating, after.values())) <= 1
         for name in after.keys() - before.keys():
             earlier = [f"db-{ordinal}" for ordinal in range(int(name.removeprefix("db-")))]

@@ -102,7 +102,7 @@ def is_up(pod: Pod | None) -> bool:
 
 def pods_at(world: World, revision: int) -> Pods:
     found = {}
-    for (plural, name), tree in world.past[revision].items():
+    for (plural, name), tree in world.snapshots[revision].items():
         if plural == "pods":
             found[int(name.rpartition("-")[2])] = msgspec.convert(tree, Pod)
     return found

@@ -51,7 +51,7 @@ def resource_of(api_version: str, kind: str) -> Resource:
     return served.resource
 
 
-def asked(
+def admission_attributes(
     kind: str, api_version: str = "v1", *, old: Json | None = None, **parts: Any
 ) -> Attributes:
     """Return the attributes of a create in namespace `default`, or of an update of `old`."""
@@ -71,16 +71,16 @@ def asked(
 
 async def admitted(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> Json:
     """Return an object as mutated by the plugin."""
-    attributes = asked(kind, api_version, **parts)
+    attributes = admission_attributes(kind, api_version, **parts)
     assert attributes.new is not None
     if plugin.handles(attributes.verb, attributes.resource, attributes.subresource):
         await plugin.admit(attributes)
     return attributes.new
 
 
-async def refusal(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
+async def rejection_message(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
     """Return the plugin's rejection message, or "" if it admits the request."""
-    attributes = asked(kind, api_version, **parts)
+    attributes = admission_attributes(kind, api_version, **parts)
     if not plugin.handles(attributes.verb, attributes.resource, attributes.subresource):
         return ""
     try:

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from pybernetes.machinery.dataclass import dataclass
-from tests.support.apiserver_process import ADMIN, ApiServerProcess, is_over
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, is_closed_by_server
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
@@ -18,12 +18,12 @@ STRATEGIC = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
 APPLY = "application/apply-patch+yaml"
 
-JUDGED = {"apiservices": "Available", "customresourcedefinitions": "Established"}
+SERVER_CONDITIONS = {"apiservices": "Available", "customresourcedefinitions": "Established"}
 """Kinds whose status the API server writes itself, and the condition that it sets."""
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     """The response to one request."""
 
     status: int
@@ -55,9 +55,9 @@ class ApiSession:
         *,
         content_type: str = JSON,
         accept: str = JSON,
-    ) -> Answer:
+    ) -> Response:
         """Send one request and return the response, whatever its status."""
-        if self._connection is not None and is_over(self._connection):
+        if self._connection is not None and is_closed_by_server(self._connection):
             self.close()
         if self._connection is None:
             self._connection = self.server.connect(self.user)
@@ -70,21 +70,27 @@ class ApiSession:
         is_json = "json" in found.split(";")[0] and bool(text)
         warnings = tuple(_warning(each) for each in response.headers.get_all("warning") or ())
         parsed = orjson.loads(text) if is_json else text.decode()
-        return Answer(response.status, parsed, warnings, found)
+        return Response(response.status, parsed, warnings, found)
 
     def get(self, path: str, accept: str = JSON) -> Any:
         """GET and assert success."""
-        return self._granted("GET", path, accept=accept)
+        return self._request_ok("GET", path, accept=accept)
 
     def post(self, path: str, body: Any) -> Any:
         """POST and assert success; return the object once the server has written its status."""
-        made = self._granted("POST", path, body)
-        is_judged = path.rpartition("/")[2] in JUDGED  # false for dry runs, which have a query
-        return self.judged(f"{path}/{made['metadata']['name']}") if is_judged else made
+        created = self._request_ok("POST", path, body)
+        has_server_status = (
+            path.rpartition("/")[2] in SERVER_CONDITIONS
+        )  # false for dry runs, which have a query
+        return (
+            self.get_settled(f"{path}/{created['metadata']['name']}")
+            if has_server_status
+            else created
+        )
 
-    def judged(self, path: str) -> Any:
+    def get_settled(self, path: str) -> Any:
         """Return an object, waiting for the server's own condition if its kind has one."""
-        wanted = JUDGED.get(path.split("/")[-2])
+        wanted = SERVER_CONDITIONS.get(path.split("/")[-2])
         while True:
             found = self.get(path)
             conditions = found.get("status", {}).get("conditions", ()) if wanted else ()
@@ -93,31 +99,31 @@ class ApiSession:
 
     def put(self, path: str, body: Any) -> Any:
         """PUT and assert success."""
-        return self._granted("PUT", path, body)
+        return self._request_ok("PUT", path, body)
 
     def patch(self, path: str, body: Any, content_type: str = MERGE) -> Any:
         """PATCH and assert success."""
-        return self._granted("PATCH", path, body, content_type=content_type)
+        return self._request_ok("PATCH", path, body, content_type=content_type)
 
     def delete(self, path: str, body: Any = None) -> Any:
         """DELETE and assert success."""
-        return self._granted("DELETE", path, body)
+        return self._request_ok("DELETE", path, body)
 
     def refused(self, status: int, method: str, path: str, body: Any = None, **media: str) -> Any:
         """Send a request that must fail with `status`; return the Status object."""
-        answer = self.ask(method, path, body, **media)
-        assert answer.status == status, (method, path, answer)
-        return answer.body
+        response = self.ask(method, path, body, **media)
+        assert response.status == status, (method, path, response)
+        return response.body
 
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
-    def _granted(self, method: str, path: str, body: Any = None, **media: str) -> Any:
-        answer = self.ask(method, path, body, **media)
-        assert answer.status in (200, 201, 202), (method, path, answer)
-        return answer.body
+    def _request_ok(self, method: str, path: str, body: Any = None, **media: str) -> Any:
+        response = self.ask(method, path, body, **media)
+        assert response.status in (200, 201, 202), (method, path, response)
+        return response.body
 
 
 def version_of(obj: Any) -> int:

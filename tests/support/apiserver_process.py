@@ -53,7 +53,7 @@ class ApiServerProcess:
         self.store_port, self.peer_port = free_port(), free_port()
         self.port, self.grpc_port = free_port(), free_port()
         self.pki = self.directory / "pki"
-        authority = issuer.make_ca(self.pki)
+        ca = issuer.make_ca(self.pki)
         hosts = ["127.0.0.1", "localhost"]
         for name, groups, sans in (
             ("kube-apiserver", ["system:masters"], hosts),
@@ -61,7 +61,7 @@ class ApiServerProcess:
             (BOB, ["dev"], []),
             ("system:node:node-1", ["system:nodes"], hosts),
         ):
-            self.certificates[name] = issuer.issue(authority, name, groups, sans, self.pki)
+            self.certificates[name] = issuer.issue(ca, name, groups, sans, self.pki)
         self.tokens = self.directory / "tokens.csv"
         self.tokens.write_text(f'{BOB_TOKEN},bob,uid-1,"dev,ops"\n')
 
@@ -149,7 +149,7 @@ class ApiServerProcess:
     ) -> str:
         """Run kubectl and return its stdout; with `fails`, expect failure and return stderr."""
         text = stdin if isinstance(stdin, str) or stdin is None else yaml.safe_dump(stdin)
-        done = subprocess.run(
+        result = subprocess.run(
             ["kubectl", *arguments],
             input=text,
             env=self.environment(user),
@@ -159,10 +159,10 @@ class ApiServerProcess:
             check=False,
         )
         if fails:
-            assert done.returncode != 0, f"kubectl {arguments} succeeded: {done.stdout}"
-            return done.stderr
-        assert done.returncode == 0, f"kubectl {arguments}: {done.stderr}{done.stdout}"
-        return done.stdout
+            assert result.returncode != 0, f"kubectl {arguments} succeeded: {result.stdout}"
+            return result.stderr
+        assert result.returncode == 0, f"kubectl {arguments}: {result.stderr}{result.stdout}"
+        return result.stdout
 
     def environment(self, user: str = ADMIN) -> dict[str, str]:
         """Return the environment for running kubectl as `user`."""
@@ -233,12 +233,12 @@ class ApiServerProcess:
 
     def add_namespace(self, name: str) -> None:
         """Create a namespace and its default ServiceAccount."""
-        for path, made in (
+        for path, object_name in (
             ("/api/v1/namespaces", name),
             (f"/api/v1/namespaces/{name}/serviceaccounts", "default"),
         ):
-            status, answer = self.request("POST", path, {"metadata": {"name": made}})
-            assert status in (201, 409), answer  # it may already exist
+            status, body = self.request("POST", path, {"metadata": {"name": object_name}})
+            assert status in (201, 409), body  # it may already exist
 
     @contextmanager
     def watch(self, path: str, timeout_s: float = 10) -> Iterator[Iterator[tuple[str, Any]]]:
@@ -252,7 +252,7 @@ class ApiServerProcess:
 
     def _take_idle(self) -> HTTPConnection | None:
         with suppress(IndexError):  # the pool is empty; other threads may take from it concurrently
-            while is_over(connection := self._idle.pop()):
+            while is_closed_by_server(connection := self._idle.pop()):
                 connection.close()
             return connection
         return None
@@ -281,7 +281,7 @@ class ApiServerProcess:
         raise AssertionError(f"{name} did not listen within {START_S} s: {self.log(name)}")
 
 
-def is_over(connection: HTTPConnection) -> bool:
+def is_closed_by_server(connection: HTTPConnection) -> bool:
     """Return whether the server closed an idle connection, the only reason it can be readable."""
     return connection.sock is not None and bool(select([connection.sock], (), (), 0)[0])
 

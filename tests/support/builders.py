@@ -45,7 +45,12 @@ def node_tree(
     **allocatable: str,
 ) -> Json:
     """Return a node; taints are written `key=value:Effect`, further arguments are resources."""
-    room = {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "10Gi", "pods": "110"} | allocatable
+    resources = {
+        "cpu": "4",
+        "memory": "8Gi",
+        "ephemeral-storage": "10Gi",
+        "pods": "110",
+    } | allocatable
     spec: Json = {"taints": [_taint(text) for text in taints]}
     if unschedulable:
         spec["unschedulable"] = True
@@ -54,7 +59,7 @@ def node_tree(
         "kind": "Node",
         "metadata": {"name": name, "uid": f"uid-{name}", "labels": dict(labels or {})},
         "spec": spec,
-        "status": {"capacity": room, "allocatable": room},
+        "status": {"capacity": resources, "allocatable": resources},
     }
 
 

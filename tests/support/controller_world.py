@@ -36,7 +36,7 @@ ROUNDS_MAX = 300
 """A world that has not converged after this many rounds never will."""
 NAMESPACE = "default"
 
-Where = tuple[str, str]
+ObjectKey = tuple[str, str]
 """Plural and name: everything is in one namespace."""
 
 
@@ -49,7 +49,7 @@ class View:
 
     now: datetime
 
-    def objects_of(self, plural: str) -> dict[Where, Json]:
+    def objects_of(self, plural: str) -> dict[ObjectKey, Json]:
         """Return a snapshot of all objects, which is valid for the kind `plural`."""
         raise NotImplementedError
 
@@ -82,24 +82,26 @@ class View:
 class Caches(View):
     """A stale view, in which each kind may be at a different revision."""
 
-    def __init__(self, world: "World", seen: dict[str, int], lags: Iterator[int]) -> None:
+    def __init__(self, world: "World", min_revisions: dict[str, int], lags: Iterator[int]) -> None:
         self.now = world.now
-        self.is_late = False
+        self.is_stale = False
         self._world = world
-        self._seen = seen
+        self._min_revisions = min_revisions
         self._lags = lags
         self._at: dict[str, int] = {}
 
-    def objects_of(self, plural: str) -> dict[Where, Json]:
+    def objects_of(self, plural: str) -> dict[ObjectKey, Json]:
         """Return the snapshot that the cache of this kind has reached."""
         latest = self._world.revision
         if plural not in self._at:
-            late = latest - next(self._lags, 0)
-            reached = self._world.reached
-            known = max(reached.get(plural, 0), self._seen.get(plural, 0), self._world.listed)
-            self._at[plural] = reached[plural] = max(late, known)
-            self.is_late |= self._at[plural] < latest
-        return self._world.past[self._at[plural]]
+            lagging = latest - next(self._lags, 0)
+            reached = self._world.cache_revisions
+            minimum = max(
+                reached.get(plural, 0), self._min_revisions.get(plural, 0), self._world.listed
+            )
+            self._at[plural] = reached[plural] = max(lagging, minimum)
+            self.is_stale |= self._at[plural] < latest
+        return self._world.snapshots[self._at[plural]]
 
     def revision_of(self, kind: type[Any]) -> int:
         """Return the revision that the cache of a kind has reached."""
@@ -145,20 +147,20 @@ class World(View):
     loops: tuple[Loop, ...]
     nodes: Callable[["World"], int] = ready_nodes
     """Simulates one step of the nodes; returns the number of changes."""
-    objects: dict[Where, Json] = field(default_factory=dict)
+    objects: dict[ObjectKey, Json] = field(default_factory=dict)
     now: datetime = datetime(2026, 1, 1, tzinfo=UTC)
     revision: int = 0
-    made: int = 0
-    past: list[dict[Where, Json]] = field(default_factory=lambda: [{}])
+    created_count: int = 0
+    snapshots: list[dict[ObjectKey, Json]] = field(default_factory=lambda: [{}])
     """The objects at each revision."""
     listed: int = 0
     """The revision at which the controllers last restarted and relisted."""
-    reached: dict[str, int] = field(default_factory=dict)
+    cache_revisions: dict[str, int] = field(default_factory=dict)
     """The revision of each kind's cache, which may stall but never goes back."""
-    _seen: dict[tuple[int, str], dict[str, int]] = field(default_factory=dict)
+    _min_revisions: dict[tuple[int, str], dict[str, int]] = field(default_factory=dict)
     """Per controller and object: the minimum revision of each kind's cache."""
 
-    def objects_of(self, plural: str) -> dict[Where, Json]:
+    def objects_of(self, plural: str) -> dict[ObjectKey, Json]:
         """Return the current objects."""
         return self.objects
 
@@ -168,38 +170,43 @@ class World(View):
 
     def create(self, kind: type[Any], tree: Json) -> None:
         """Store a new object. Raises Conflict if the name exists."""
-        self.made += 1
+        self.created_count += 1
         meta = {"namespace": NAMESPACE, **tree["metadata"]}
-        name = meta.get("name") or f"{meta['generateName']}{self.made:05}"
+        name = meta.get("name") or f"{meta['generateName']}{self.created_count:05}"
         if (kind.resource.plural, name) in self.objects:
             raise Conflict(name)
-        stamp = timestamps.format(self.now + timedelta(seconds=self.made))
-        meta |= {"name": name, "uid": f"u{self.made}", "generation": 1, "creationTimestamp": stamp}
+        stamp = timestamps.format(self.now + timedelta(seconds=self.created_count))
+        meta |= {
+            "name": name,
+            "uid": f"u{self.created_count}",
+            "generation": 1,
+            "creationTimestamp": stamp,
+        }
         self._put((kind.resource.plural, name), {**tree, "metadata": meta})
 
     def edit(self, kind: type[Any], name: str, change: Json, *, status: bool = False) -> None:
         """Apply a merge patch; a terminating object is removed with its last finalizer."""
-        where = (kind.resource.plural, name)
-        tree = self.objects[where]
+        key = (kind.resource.plural, name)
+        tree = self.objects[key]
         new = patch.merge(tree, change)
         if not status and new.get("spec") != tree.get("spec"):
             new["metadata"] = {**new["metadata"], "generation": tree["metadata"]["generation"] + 1}
         if new != tree:
-            is_going = "deletionTimestamp" in new["metadata"] and kind is not Pod
-            is_over = is_going and not new["metadata"].get("finalizers")
-            self._put(where, None if is_over else new)
+            is_terminating = "deletionTimestamp" in new["metadata"] and kind is not Pod
+            is_finalized = is_terminating and not new["metadata"].get("finalizers")
+            self._put(key, None if is_finalized else new)
 
     def delete(self, kind: type[Any], name: str) -> None:
         """Delete an object; running pods and objects with finalizers only become terminating."""
-        where = (kind.resource.plural, name)
-        tree = self.objects[where]
+        key = (kind.resource.plural, name)
+        tree = self.objects[key]
         meta = tree["metadata"]
         is_running = kind is Pod and (tree.get("status") or {}).get("phase") == "Running"
         if not is_running and not meta.get("finalizers"):
-            self._put(where, None)
+            self._put(key, None)
         elif "deletionTimestamp" not in meta:
             stamp = timestamps.format(self.now)
-            self._put(where, {**tree, "metadata": {**meta, "deletionTimestamp": stamp}})
+            self._put(key, {**tree, "metadata": {**meta, "deletionTimestamp": stamp}})
 
     def end(self, pod: Pod) -> int:
         """Remove a terminating pod, or fail it if it has finalizers; return the number of
@@ -252,7 +259,7 @@ class World(View):
         found = 0
         for number, loop in enumerate(self.loops):
             for name in [obj.metadata.name for obj in self.all(loop.kind)]:
-                found += self._pass(loop, (number, name), faults)
+                found += self._reconcile(loop, (number, name), faults)
         return found
 
     def settle(self, faults: Faults | None = None) -> None:
@@ -263,41 +270,41 @@ class World(View):
                 return
         raise AssertionError("never quiet")
 
-    def _pass(self, loop: Loop, key: tuple[int, str], faults: Faults) -> int:
-        seen = self._seen.setdefault(key, {})
-        caches = Caches(self, seen, faults.lags)
+    def _reconcile(self, loop: Loop, key: tuple[int, str], faults: Faults) -> int:
+        min_revisions = self._min_revisions.setdefault(key, {})
+        caches = Caches(self, min_revisions, faults.lags)
         obj = caches.get(loop.kind, key[1])
         if obj is None:
-            return int(caches.is_late)
+            return int(caches.is_stale)
         found = 0
         writes_left = next(faults.crashes, None)
         try:
-            for action in _flat(loop.reconcile(caches, obj)):
+            for action in _flatten(loop.reconcile(caches, obj)):
                 if writes_left == 0:
                     self.listed = self.revision
                     return 1
                 before = self.revision
                 found += self.perform(action)
                 if self.revision > before:
-                    seen[_kind(action).resource.plural] = self.revision
+                    min_revisions[_kind(action).resource.plural] = self.revision
                     writes_left = None if writes_left is None else writes_left - 1
         except Conflict:
             return 1
-        return found + caches.is_late  # a stale cache causes another reconcile
+        return found + caches.is_stale  # a stale cache causes another reconcile
 
-    def _put(self, where: Where, tree: Json | None) -> None:
+    def _put(self, key: ObjectKey, tree: Json | None) -> None:
         """Write, or remove, one object."""
         self.revision += 1
         self.objects = dict(self.objects)
         if tree is None:
-            del self.objects[where]
+            del self.objects[key]
         else:
             meta = {**tree["metadata"], "resourceVersion": str(self.revision)}
-            self.objects[where] = {**tree, "metadata": meta}
-        self.past.append(self.objects)
+            self.objects[key] = {**tree, "metadata": meta}
+        self.snapshots.append(self.objects)
 
 
-def _flat(actions: Iterator[Action]) -> Iterator[Action]:
+def _flatten(actions: Iterator[Action]) -> Iterator[Action]:
     for action in actions:
         if isinstance(action, Batch):
             yield from action.actions

@@ -14,8 +14,8 @@ ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 def version(name: str = "v1", schema: Any = ANYTHING, **more: Any) -> dict[str, Any]:
     """Return a served CRD version; `v1` is the storage version."""
-    made = {"name": name, "served": True, "storage": name == "v1"}
-    return {**made, "schema": {"openAPIV3Schema": schema}, **more}
+    fields = {"name": name, "served": True, "storage": name == "v1"}
+    return {**fields, "schema": {"openAPIV3Schema": schema}, **more}
 
 
 def definition(plural: str, *versions: Any, group: str = GROUP, **names: Any) -> dict[str, Any]:
@@ -38,8 +38,8 @@ def resource(
 ) -> dict[str, Any]:
     """Return a custom resource."""
     metadata: dict[str, Any] = {"name": name}
-    place = f"{group}/{api_version}"
-    return {"apiVersion": place, "kind": kind, "metadata": metadata, "spec": spec}
+    group_version = f"{group}/{api_version}"
+    return {"apiVersion": group_version, "kind": kind, "metadata": metadata, "spec": spec}
 
 
 def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
@@ -48,19 +48,19 @@ def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
     found: Any = None
     while time.monotonic() < deadline:
         _, found = server.request("GET", f"{DEFINITIONS}/{name}")
-        said = conditions.get(found.get("status", {}).get("conditions"), wanted)
-        if said is not None:
-            return said
+        status_condition = conditions.get(found.get("status", {}).get("conditions"), wanted)
+        if status_condition is not None:
+            return status_condition
         time.sleep(0.005)  # the server sets it asynchronously, so poll
     raise AssertionError(f"{name} says {found.get('status')}, and nothing of {wanted}")
 
 
 def define(server: ApiServerProcess, plural: str, *versions: Any, **more: Any) -> str:
     """Create a CRD and wait until it is established; return its path in namespace `default`."""
-    made = definition(plural, *versions, **more)
-    status, answer = server.request("POST", DEFINITIONS, made)
-    assert status == 201, answer
-    said = condition(server, made["metadata"]["name"], "Established")
-    assert said["status"] == "True", said
-    group = made["spec"]["group"]
+    crd = definition(plural, *versions, **more)
+    status, body = server.request("POST", DEFINITIONS, crd)
+    assert status == 201, body
+    status_condition = condition(server, crd["metadata"]["name"], "Established")
+    assert status_condition["status"] == "True", status_condition
+    group = crd["spec"]["group"]
     return f"/apis/{group}/v1/namespaces/default/{plural}"

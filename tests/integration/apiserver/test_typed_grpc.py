@@ -126,7 +126,7 @@ def test_the_life_of_an_object_of_every_kind(world: World, kind: SampleKind) -> 
         return world.admin(f"{service}/{method}", request, **metadata)
 
     created = call("Create", sent)
-    over_rest = world.rest.judged(f"{kind.collection('default')}/{named['name']}")
+    over_rest = world.rest.get_settled(f"{kind.collection('default')}/{named['name']}")
     found = call("Get", named)
     assert found.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
     decoded = wire.decode(served.type, found.SerializeToString())

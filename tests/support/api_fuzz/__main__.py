@@ -13,13 +13,13 @@ from pybernetes.schema import scheme
 from ..apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 from . import definition
 from .calls import fuzz_calls
-from .requests import Described
+from .requests import Operations
 from .run import Report, fuzz
 
 REST_SHARE = 0.8
 """The share of the time spent on REST; the remainder is for gRPC."""
 
-LOGGED_BADLY = ("Traceback", "request failed", '"level":"error"')
+LOG_ERROR_MARKERS = ("Traceback", "request failed", '"level":"error"')
 
 
 def main() -> int:
@@ -45,14 +45,16 @@ def run(server: ApiServerProcess, *, seed: str, seconds: float) -> Report:
     server.kubectl("wait", "--for=condition=Established", f"crd/oddities.{definition.GROUP}")
     _, document = server.request("GET", "/openapi/v2")
     server.request("POST", "/api/v1/namespaces", {"metadata": {"name": "fuzz"}})
-    operations = Described(document, scheme.load())
+    operations = Operations(document, scheme.load())
     report = fuzz(server.connect, operations, seed=seed, seconds=seconds * REST_SHARE)
     with _channel(server) as channel:
-        called = fuzz_calls(channel, scheme.load(), seed=seed, seconds=seconds * (1 - REST_SHARE))
-    report.problems += called.problems
-    report.calls = called.statuses
+        grpc_report = fuzz_calls(
+            channel, scheme.load(), seed=seed, seconds=seconds * (1 - REST_SHARE)
+        )
+    report.problems += grpc_report.problems
+    report.calls = grpc_report.statuses
     for line in server.log("apiserver").splitlines():
-        if any(word in line for word in LOGGED_BADLY):
+        if any(word in line for word in LOG_ERROR_MARKERS):
             report.problems.append(f"logged: {json.dumps(line)[:3_000]}")
     return report
 

@@ -17,10 +17,10 @@ from . import definition
 from .templates import template
 from .values import PATCH_TYPES, RAW, any_value
 
-Place = tuple[Any, Any]
+Location = tuple[Any, Any]
 """A container and the key or index of one value in it."""
 
-_WIRE = "application/vnd.kubernetes.protobuf"
+_PROTOBUF = "application/vnd.kubernetes.protobuf"
 _BYTES_MAX = 8
 
 
@@ -28,12 +28,12 @@ def body(random: Random, type_: Type, name: str, content_type: str) -> bytes:
     """Return a request body: usually an object of the type, occasionally arbitrary bytes."""
     if random.random() < 0.07:
         return random.choice(RAW)
-    tree = nearly(random, type_, name)
-    if content_type == _WIRE and not isinstance(type_, CustomType):
-        return _broken(random, _on_the_wire(random, type_, tree))
+    tree = almost_valid(random, type_, name)
+    if content_type == _PROTOBUF and not isinstance(type_, CustomType):
+        return _maybe_corrupt(random, _to_protobuf(random, type_, tree))
     if "yaml" in content_type:
-        return _broken(random, yaml.safe_dump(_sane(tree)).encode())
-    return _broken(random, _text(tree))
+        return _maybe_corrupt(random, yaml.safe_dump(_json_round_trip(tree)).encode())
+    return _maybe_corrupt(random, _to_json(tree))
 
 
 def patch(random: Random, type_: Type, name: str) -> tuple[str, bytes]:
@@ -41,17 +41,17 @@ def patch(random: Random, type_: Type, name: str) -> tuple[str, bytes]:
     media_type = random.choice(PATCH_TYPES if random.random() < 0.1 else PATCH_TYPES[:4])
     if random.random() < 0.07:
         return media_type, random.choice(RAW)
-    tree = nearly(random, type_, name)
+    tree = almost_valid(random, type_, name)
     if "json-patch" in media_type:
-        return media_type, _broken(random, _text(list(_operations(random, tree))))
+        return media_type, _maybe_corrupt(random, _to_json(list(_operations(random, tree))))
     if "apply" in media_type:
-        return media_type, _broken(random, _text(tree))
+        return media_type, _maybe_corrupt(random, _to_json(tree))
     for _ in range(random.randint(0, 4)):
-        places = list(_places(tree))
-        if places:
-            container, key = random.choice(places)
+        locations = list(_locations(tree))
+        if locations:
+            container, key = random.choice(locations)
             del container[key]
-    return media_type, _broken(random, _text(tree))
+    return media_type, _maybe_corrupt(random, _to_json(tree))
 
 
 def valid(type_: Type) -> Json | None:
@@ -59,7 +59,7 @@ def valid(type_: Type) -> Json | None:
     return definition.example(type_) if isinstance(type_, CustomType) else template(type_)
 
 
-def nearly(random: Random, type_: Type, name: str) -> Any:
+def almost_valid(random: Random, type_: Type, name: str) -> Any:
     """Return a valid or random object with a few mutations."""
     tree: Any = valid(type_)
     if tree is None or (random.random() < 0.3 and not isinstance(type_, CustomType)):
@@ -76,15 +76,15 @@ def nearly(random: Random, type_: Type, name: str) -> Any:
         metadata.pop("resourceVersion", None)
         metadata.pop("uid", None)
     for _ in range(random.choice((0, 0, 1, 1, 2, 5))):
-        _change(random, tree)
+        _mutate(random, tree)
     return tree
 
 
-def _change(random: Random, tree: Any) -> None:
-    places = list(_places(tree))
-    if not places:
+def _mutate(random: Random, tree: Any) -> None:
+    locations = list(_locations(tree))
+    if not locations:
         return
-    container, key = random.choice(places)
+    container, key = random.choice(locations)
     match random.randrange(5):
         case 0:
             container[key] = any_value(random)
@@ -93,13 +93,13 @@ def _change(random: Random, tree: Any) -> None:
         case 2 if isinstance(container, list):
             container.append(container[key])
         case 3:
-            other, other_key = random.choice(places)
+            other, other_key = random.choice(locations)
             container[key] = json.loads(json.dumps(other[other_key]))
         case _ if isinstance(container, dict):
             container[str(any_value(random))[:300]] = any_value(random)
 
 
-def _places(tree: Any) -> Iterator[Place]:
+def _locations(tree: Any) -> Iterator[Location]:
     """Yield the location of every value in a tree."""
     keys: Any = ()
     if isinstance(tree, dict):
@@ -108,7 +108,7 @@ def _places(tree: Any) -> Iterator[Place]:
         keys = range(len(tree))
     for key in keys:
         yield tree, key
-        yield from _places(tree[key])
+        yield from _locations(tree[key])
 
 
 def _operations(random: Random, tree: Any) -> Iterator[Any]:
@@ -132,25 +132,25 @@ def _operations(random: Random, tree: Any) -> Iterator[Any]:
 def _paths(tree: Any) -> Iterator[tuple[str, ...]]:
     if isinstance(tree, dict):
         for key, value in tree.items():
-            here = key.replace("~", "~0").replace("/", "~1")
-            yield (here,)
-            yield from ((here, *rest) for rest in _paths(value))
+            segment = key.replace("~", "~0").replace("/", "~1")
+            yield (segment,)
+            yield from ((segment, *rest) for rest in _paths(value))
     elif isinstance(tree, list):
         for index, value in enumerate([*tree, None]):
             yield (str(index),)
             yield from ((str(index), *rest) for rest in _paths(value))
 
 
-def _text(tree: Any) -> bytes:
+def _to_json(tree: Any) -> bytes:
     """Encode with Python's json module, which also emits non-standard values such as NaN."""
     return json.dumps(tree).encode()
 
 
-def _sane(tree: Any) -> Any:
+def _json_round_trip(tree: Any) -> Any:
     return json.loads(json.dumps(tree))
 
 
-def _on_the_wire(random: Random, type_: Type, tree: Any) -> bytes:
+def _to_protobuf(random: Random, type_: Type, tree: Any) -> bytes:
     try:
         raw = wire.encode(type_, tree)
     except (ArithmeticError, AssertionError, AttributeError, LookupError, TypeError, ValueError):
@@ -158,12 +158,12 @@ def _on_the_wire(random: Random, type_: Type, tree: Any) -> bytes:
     return wire.wrap(type_.api_version, type_.short_name, raw)
 
 
-def _broken(random: Random, raw: bytes) -> bytes:
+def _maybe_corrupt(random: Random, raw: bytes) -> bytes:
     """Occasionally truncate the bytes or replace a few; usually return them unchanged."""
-    drawn = random.random()
-    if drawn < 0.85 or not raw:
+    roll = random.random()
+    if roll < 0.85 or not raw:
         return raw
-    if drawn < 0.9:
+    if roll < 0.9:
         return raw[: random.randrange(len(raw))]
     changed = bytearray(raw)
     for _ in range(random.randint(1, _BYTES_MAX)):

@@ -13,13 +13,13 @@ from pybernetes.schema.scheme import ResourceType, Scheme
 from pybernetes.schema.types import Type
 
 from . import bodies
-from .run import PROBLEMS_MAX, THEIRS, Report
+from .run import PROBLEMS_MAX, UPSTREAM_500S, Report
 from .values import NAMES, NAMESPACES, TEXTS
 
 CALL_S: Final = 10.0
-_NEVER: Final = (grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN)
-_SILENT: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
-_FAIR: Final = ("Too large resource version", *THEIRS)
+_SERVER_ERRORS: Final = (grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN)
+_NO_RESPONSE: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
+_EXPECTED_ERRORS: Final = ("Too large resource version", *UPSTREAM_500S)
 _INT64: Final = (0, 1, 2, -1, 500, 2**63 - 1, -(2**63))
 _MEDIA_TYPES: Final = ("application/json", "application/vnd.kubernetes.protobuf")
 
@@ -44,8 +44,8 @@ class Caller:
         random = self._random
         served = random.choice(self._resources)
         ref, type_ = self._ref(served)
-        drawn = random.choices(self._kinds, weights=(4, 4, 8, 6, 8, 3, 1))[0]
-        name, request = drawn(ref, type_)
+        build = random.choices(self._kinds, weights=(4, 4, 8, 6, 8, 3, 1))[0]
+        name, request = build(ref, type_)
         method = getattr(self._stub, name)
         if name == "Watch":
             return name, request, lambda: list(method(request, timeout=CALL_S))
@@ -138,20 +138,20 @@ def fuzz_calls(channel: grpc.Channel, scheme: Scheme, *, seed: str, seconds: flo
     while time.monotonic() < deadline and len(report.problems) < PROBLEMS_MAX:
         name, request, call = caller.draw()
         report.problems += [
-            f"{problem}: {name} {str(request)[:2_000]}" for problem in _judged(call, report)
+            f"{problem}: {name} {str(request)[:2_000]}" for problem in _check_call(call, report)
         ]
     return report
 
 
-def _judged(call: Call, report: Report) -> Iterator[str]:
+def _check_call(call: Call, report: Report) -> Iterator[str]:
     """Make a call and yield the problems with its response."""
     try:
         call()
     except grpc.RpcError as error:
         code, details = error.code(), error.details() or ""
         report.statuses[code.value[0]] += 1
-        is_fair = any(text in details for text in _FAIR)
-        if code in (*_NEVER, *_SILENT) and not is_fair:
+        is_expected = any(text in details for text in _EXPECTED_ERRORS)
+        if code in (*_SERVER_ERRORS, *_NO_RESPONSE) and not is_expected:
             yield f"{code.name} {details[:500]}"
     else:
         report.statuses[0] += 1

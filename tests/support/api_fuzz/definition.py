@@ -88,12 +88,14 @@ def definition() -> Json:
     return {"metadata": {"name": f"oddities.{GROUP}"}, "spec": spec}
 
 
-def _nobody() -> Handling:
+def _no_handling() -> Handling:
     raise AssertionError("only the server judges objects")
 
 
 TYPES: Final = {
-    version: CustomType(Resource(GROUP, version, "Oddity", "oddities", namespaced=True), _nobody)
+    version: CustomType(
+        Resource(GROUP, version, "Oddity", "oddities", namespaced=True), _no_handling
+    )
     for version in ("v1", "v1beta1")
 }
 

@@ -14,7 +14,7 @@ from pybernetes.schema.types import Type
 from . import bodies, definition
 from .values import ACCEPTED, CONTENT_TYPES, NAMES, NAMESPACES, TEXTS, VALID_NUMBERS
 
-CUSTOM_TIMES: Final = 10
+CUSTOM_WEIGHT: Final = 10
 """The sampling weight of the custom resource, whose schema is handled by separate code."""
 
 METHODS: Final = ("get", "put", "post", "delete", "patch", "head", "options")
@@ -23,12 +23,12 @@ WATCH_S: Final = "1"
 
 _STREAMS: Final = ("/exec", "/attach", "/portforward")
 _NAMELESS: Final = "authorization.k8s.io"
-_SPARED: Final = ("/apis/networking.k8s.io/v1/servicecidrs", "delete")
+_EXCLUDED: Final = ("/apis/networking.k8s.io/v1/servicecidrs", "delete")
 """Never fuzzed: without a ServiceCIDR no Service could be created."""
 
 
 @dataclass(frozen=True, slots=True)
-class Fuzzed:
+class FuzzedRequest:
     """One fuzzed request."""
 
     method: str
@@ -40,7 +40,7 @@ class Fuzzed:
         return f"{self.method} {self.target} {dict(self.headers)} {self.body!r}"
 
 
-class Described:
+class Operations:
     """The operations of an OpenAPI v2 document."""
 
     def __init__(self, document: Json, scheme: Scheme) -> None:
@@ -50,11 +50,11 @@ class Described:
         for path, item in sorted(document["paths"].items()):
             common = item.get("parameters", [])
             for method in METHODS:
-                if method in item and (path, method) != _SPARED:
+                if method in item and (path, method) != _EXCLUDED:
                     operation = item[method]
-                    given = [*common, *operation.get("parameters", [])]
-                    found = (path, method, operation, self._resolved(given))
-                    times = CUSTOM_TIMES if definition.GROUP in path else 1
+                    declared = [*common, *operation.get("parameters", [])]
+                    found = (path, method, operation, self._resolved(declared))
+                    times = CUSTOM_WEIGHT if definition.GROUP in path else 1
                     self._operations += [found] * times
 
     def __len__(self) -> int:
@@ -62,11 +62,11 @@ class Described:
 
     def _resolved(self, parameters: list[Json]) -> list[Json]:
         return [
-            self._shared[one["$ref"].rsplit("/", 1)[1]] if "$ref" in one else one
-            for one in parameters
+            self._shared[each["$ref"].rsplit("/", 1)[1]] if "$ref" in each else each
+            for each in parameters
         ]
 
-    def valid(self) -> Iterator[Fuzzed]:
+    def valid(self) -> Iterator[FuzzedRequest]:
         """Yield creates of valid objects of every kind, as targets for later requests."""
         for path, method, operation, _ in self._operations:
             type_ = self._type(operation)
@@ -79,13 +79,13 @@ class Described:
                         example["metadata"] = {**example.get("metadata", {}), "name": name}
                     target = path.replace("{namespace}", NAMESPACES[0])
                     headers = {"Content-Type": "application/json"}
-                    yield Fuzzed("POST", target, headers, json.dumps(example).encode())
+                    yield FuzzedRequest("POST", target, headers, json.dumps(example).encode())
 
-    def draw(self, random: Random) -> Fuzzed:
+    def draw(self, random: Random) -> FuzzedRequest:
         """Return a random request, biased towards writes."""
         drawn = random.choices(self._operations, k=4)
         path, method, operation, parameters = next(
-            (one for one in drawn if one[1] in ("post", "put", "patch")), drawn[0]
+            (each for each in drawn if each[1] in ("post", "put", "patch")), drawn[0]
         )
         if "/watch/" in path and random.random() < 0.9:  # each watch takes a second
             path, method, operation, parameters = drawn[-1]
@@ -110,8 +110,8 @@ class Described:
             options = self._scheme.types["meta.v1.DeleteOptions"]
             headers["Content-Type"] = random.choice(CONTENT_TYPES[:3])
             raw = bodies.body(random, options, name, headers["Content-Type"])
-        given = {key: _header(value) for key, value in headers.items() if value}
-        return Fuzzed(method.upper(), target, given, raw)
+        encoded_headers = {key: _header(value) for key, value in headers.items() if value}
+        return FuzzedRequest(method.upper(), target, encoded_headers, raw)
 
     def _type(self, operation: Json) -> Type | None:
         kind = operation.get("x-kubernetes-group-version-kind")
@@ -138,7 +138,7 @@ class Described:
 
     def _query(self, random: Random, path: str, parameters: list[Json]) -> str:
         pairs = list(self._pairs(random, parameters))
-        if any(one["name"] == "timeoutSeconds" for one in parameters):
+        if any(each["name"] == "timeoutSeconds" for each in parameters):
             pairs = [pair for pair in pairs if pair[0] != "timeoutSeconds"]
             pairs.append(("timeoutSeconds", WATCH_S))
         if path.endswith("/log"):
@@ -148,10 +148,10 @@ class Described:
         return f"?{urlencode(pairs)}" if pairs else ""
 
     def _pairs(self, random: Random, parameters: list[Json]) -> Iterator[tuple[str, str]]:
-        for one in parameters:
-            rarely = 0.01 if one["name"] == "watch" else 0.05
-            if one["in"] == "query" and random.random() < rarely:
-                yield one["name"], _parameter(random, one["type"])
+        for each in parameters:
+            probability = 0.01 if each["name"] == "watch" else 0.05
+            if each["in"] == "query" and random.random() < probability:
+                yield each["name"], _parameter(random, each["type"])
         if random.random() < 0.02:
             yield random.choice(TEXTS)[:100], random.choice(TEXTS)[:2_000]
 

@@ -19,7 +19,7 @@ import orjson
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .requests import Described, Fuzzed
+from .requests import FuzzedRequest, Operations
 
 CLIENTS = 4
 """Concurrent clients, which contend for the same objects."""
@@ -33,7 +33,7 @@ UNAVAILABLE = (502, 503, 504)
 _TOO_NEW = b"ResourceVersionTooLarge"
 """Also expected: a read at a future resourceVersion times out."""
 
-THEIRS = (
+UPSTREAM_500S = (
     "This pod has more than one PodDisruptionBudget",
     "failed to allocate a serviceIP: range is full",  # every ServiceCIDR was deleted
     # server-side apply of a body that does not match the schema
@@ -53,9 +53,9 @@ THEIRS = (
     "unknown patch type: ",
 )
 """Errors for which Kubernetes also responds with 500."""
-_THEIRS = tuple(text.encode() for text in THEIRS)
+_UPSTREAM_500S = tuple(text.encode() for text in UPSTREAM_500S)
 
-_PASSED_ON = ("/exec", "/attach", "/portforward", "/proxy", "/log")
+_PROXIED = ("/exec", "/attach", "/portforward", "/proxy", "/log")
 
 
 @dataclass
@@ -75,7 +75,7 @@ class Report:
 
 def fuzz(
     connect: Callable[[], HTTPConnection],
-    operations: Described,
+    operations: Operations,
     *,
     seed: str,
     seconds: float,
@@ -83,25 +83,25 @@ def fuzz(
 ) -> Report:
     """Send requests from concurrent clients until the deadline or PROBLEMS_MAX."""
     deadline = time.monotonic() + seconds
-    whole = Report()
+    total = Report()
     with ThreadPoolExecutor(clients) as pool:
         running = [
             pool.submit(_client, connect(), operations, f"{seed}/{number}", deadline)
             for number in range(clients)
         ]
-        for report in [one.result() for one in running]:
-            whole.statuses += report.statuses
-            whole.problems += report.problems
-    return whole
+        for report in [future.result() for future in running]:
+            total.statuses += report.statuses
+            total.problems += report.problems
+    return total
 
 
 def _client(
-    connection: HTTPConnection, operations: Described, seed: str, deadline: float
+    connection: HTTPConnection, operations: Operations, seed: str, deadline: float
 ) -> Report:
     """Send requests sequentially on one connection."""
     report = Report()
     try:
-        for request in chain(operations.valid(), _drawn(operations, Random(seed))):
+        for request in chain(operations.valid(), _random_requests(operations, Random(seed))):
             if time.monotonic() > deadline or len(report.problems) >= PROBLEMS_MAX:
                 break
             problem = _send(connection, request, report)
@@ -113,26 +113,26 @@ def _client(
     return report
 
 
-def _drawn(operations: Described, random: Random) -> Iterator[Fuzzed]:
+def _random_requests(operations: Operations, random: Random) -> Iterator[FuzzedRequest]:
     while True:
         yield operations.draw(random)
 
 
-def _send(connection: HTTPConnection, request: Fuzzed, report: Report) -> str:
+def _send(connection: HTTPConnection, request: FuzzedRequest, report: Report) -> str:
     """Send a request; return the problem with its response, or ""."""
-    began = time.monotonic()
+    started = time.monotonic()
     try:
         connection.request(request.method, request.target, request.body, dict(request.headers))
         response = connection.getresponse()
         body = response.read()
     except (HTTPException, OSError, ValueError) as error:
         report.statuses[0] += 1
-        return f"no answer ({error!r}) after {time.monotonic() - began:.1f} s"
+        return f"no answer ({error!r}) after {time.monotonic() - started:.1f} s"
     report.statuses[response.status] += 1
-    return judge(request, response, body)
+    return check_response(request, response, body)
 
 
-def judge(request: Fuzzed, response: HTTPResponse, body: bytes) -> str:
+def check_response(request: FuzzedRequest, response: HTTPResponse, body: bytes) -> str:
     """Return the problem with a response, or ""."""
     status = response.status
     path = request.target.partition("?")[0]
@@ -142,17 +142,17 @@ def judge(request: Fuzzed, response: HTTPResponse, body: bytes) -> str:
         except (OSError, EOFError, zlib.error) as error:
             return f"{status} is no gzip: {error!r}"
     if status >= 500:
-        is_fair = status in UNAVAILABLE and any(part in path for part in _PASSED_ON)
-        is_fair = is_fair or (status == 504 and _TOO_NEW in body)
-        is_fair = is_fair or any(text in body for text in _THEIRS)
-        return "" if is_fair else f"{status} {body[:500]!r}"
+        is_expected = status in UNAVAILABLE and any(part in path for part in _PROXIED)
+        is_expected = is_expected or (status == 504 and _TOO_NEW in body)
+        is_expected = is_expected or any(text in body for text in _UPSTREAM_500S)
+        return "" if is_expected else f"{status} {body[:500]!r}"
     if b"Traceback" in body:
         return f"{status} with a traceback"
     if request.method == "HEAD":
         return f"HEAD answered with {len(body)} bytes" if body else ""
     content_type = response.getheader("content-type", "")
     if content_type.startswith("application/json") and "stream=watch" not in content_type:
-        return _judge_json(status, body)
+        return _check_json(status, body)
     return ""
 
 
@@ -163,14 +163,14 @@ def _read(body: bytes) -> Any:
     return orjson.loads(body) if body else None
 
 
-def _judge_json(status: int, body: bytes) -> str:
+def _check_json(status: int, body: bytes) -> str:
     try:
-        shown: Any = orjson.loads(body) if status >= 400 else _read(body)
+        parsed: Any = orjson.loads(body) if status >= 400 else _read(body)
     except orjson.JSONDecodeError:
         return f"{status} is no JSON: {body[:500]!r}"
     if status >= 400:
-        if not isinstance(shown, dict) or shown.get("kind") != "Status":
+        if not isinstance(parsed, dict) or parsed.get("kind") != "Status":
             return f"{status} without a Status: {body[:500]!r}"
-        if shown.get("code") != status or not shown.get("reason"):
+        if parsed.get("code") != status or not parsed.get("reason"):
             return f"{status} is another one in its Status: {body[:500]!r}"
     return ""

@@ -162,7 +162,7 @@ _TEXTS = {
 
 
 @cache
-def _written(name: str) -> bytes | None:
+def _encoded_example(name: str) -> bytes | None:
     pod = yaml.load(_POD, yaml.CSafeLoader)
     found: Any
     if name == "core.v1.Pod":
@@ -196,7 +196,7 @@ def _workload(pod: Any) -> dict[str, Any]:
 
 def template(type_: Type) -> Any:
     """Return a new valid object of a type; None where there is no example."""
-    written = _written(type_.name)
-    if written is None:
+    encoded = _encoded_example(type_.name)
+    if encoded is None:
         return None
-    return {"apiVersion": type_.api_version, "kind": type_.short_name, **orjson.loads(written)}
+    return {"apiVersion": type_.api_version, "kind": type_.short_name, **orjson.loads(encoded)}

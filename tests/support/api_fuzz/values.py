@@ -80,15 +80,15 @@ RAW: Final = (
 
 def any_value(random: Random, depth: int = 0) -> Any:
     """Return a random JSON value; 10**400 represents an out-of-range number."""
-    drawn = random.random()
-    if drawn < 0.35:
+    roll = random.random()
+    if roll < 0.35:
         return random.choice(TEXTS)
-    if drawn < 0.55:
+    if roll < 0.55:
         return random.choice(NUMBERS)
-    if drawn < 0.65:
+    if roll < 0.65:
         return random.choice((True, False, None))
-    if drawn < 0.8 or depth > 3:
+    if roll < 0.8 or depth > 3:
         return json.loads(json.dumps(random.choice((*MAPS, *LISTS))))
-    if drawn < 0.9:
+    if roll < 0.9:
         return {random.choice(TEXTS): any_value(random, depth + 1) for _ in range(3)}
     return [any_value(random, depth + 1) for _ in range(random.randint(0, 4))]

@@ -23,50 +23,50 @@ def install(
 ) -> str:
     """Create a fake interpreter that prints the given description; return its path."""
     directory.mkdir(exist_ok=True)
-    place = directory / name
-    about = {
-        "executable": str(place),
+    executable = directory / name
+    info = {
+        "executable": str(executable),
         "version": version,
         "is_optimised": is_optimised,
         "makes_environments": makes_environments,
     }
-    place.write_text(f"#!/bin/sh\necho '{json.dumps(about)}'\n")
-    place.chmod(0o755)
-    return str(place)
+    executable.write_text(f"#!/bin/sh\necho '{json.dumps(info)}'\n")
+    executable.chmod(0o755)
+    return str(executable)
 
 
-def chosen(*directories: Path) -> subprocess.CompletedProcess[str]:
+def run_tool(*directories: Path) -> subprocess.CompletedProcess[str]:
     path = os.pathsep.join(map(str, directories))
     environment = {**os.environ, "PATH": path}
     command = [sys.executable, str(TOOL)]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 
-def test_the_only_interpreter_is_taken_as_it_is(tmp_path: Path) -> None:
+def test_only_interpreter_is_selected(tmp_path: Path) -> None:
     only = install(tmp_path / "a", "python3")
-    assert chosen(tmp_path / "a", tmp_path / "none").stdout == f"{only}\n"
+    assert run_tool(tmp_path / "a", tmp_path / "none").stdout == f"{only}\n"
 
 
-def test_an_optimised_one_is_preferred_of_the_usual_version_if_there_is(tmp_path: Path) -> None:
+def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> None:
     first, second = tmp_path / "a", tmp_path / "b"
     install(first, "python3")
     newer = install(first, "python3.13", (3, 13), is_optimised=True)
-    assert chosen(first, second).stdout == f"{newer}\n"
+    assert run_tool(first, second).stdout == f"{newer}\n"
     same = install(second, "python3", is_optimised=True)
-    assert chosen(first, second).stdout == f"{same}\n"
+    assert run_tool(first, second).stdout == f"{same}\n"
 
 
-def test_what_is_too_old_or_broken_or_makes_no_environment_is_passed_over(tmp_path: Path) -> None:
+def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> None:
     directory = tmp_path / "a"
     install(directory, "python3", (3, 9), is_optimised=True)
     install(directory, "python3.12", (3, 12), is_optimised=True, makes_environments=False)
     (directory / "python3.14").write_text("#!/bin/sh\nexit 127\n")
     (directory / "python3.14").chmod(0o755)
-    refused = chosen(directory)
-    assert (refused.returncode, refused.stdout) == (1, "")
-    assert "no Python 3.11 or newer with venv and ensurepip on the PATH" in refused.stderr
-    left = install(directory, "python3.11")
-    assert chosen(directory).stdout == f"{left}\n"
+    result = run_tool(directory)
+    assert (result.returncode, result.stdout) == (1, "")
+    assert "no Python 3.11 or newer with venv and ensurepip on the PATH" in result.stderr
+    usable = install(directory, "python3.11")
+    assert run_tool(directory).stdout == f"{usable}\n"
 
 
 @pytest.mark.parametrize(
@@ -77,9 +77,9 @@ def test_what_is_too_old_or_broken_or_makes_no_environment_is_passed_over(tmp_pa
         ((None, None), "(built without --enable-optimizations, no -O)"),
     ],
 )
-def test_figures_say_which_build_they_were_taken_on(
+def test_build_description_includes_the_optimisation_flags(
     monkeypatch: pytest.MonkeyPatch, settings: tuple[str, str], build: str
 ) -> None:
-    said = dict(zip(("CONFIG_ARGS", "PY_CFLAGS"), settings, strict=True))
-    monkeypatch.setattr(interpreter.sysconfig, "get_config_var", said.get)
+    config_vars = dict(zip(("CONFIG_ARGS", "PY_CFLAGS"), settings, strict=True))
+    monkeypatch.setattr(interpreter.sysconfig, "get_config_var", config_vars.get)
     assert interpreter.build().endswith(build)

@@ -8,7 +8,7 @@ import yaml
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.admission.image_policy import ImagePolicyWebhook
-from tests.support.admission import refusal
+from tests.support.admission import rejection_message
 from tests.support.webhook_server import WebhookServer
 
 
@@ -41,20 +41,20 @@ async def test_images_are_judged_outside_and_the_answer_remembered(tmp_path: Pat
     with WebhookServer(tmp_path, judged) as server:
         plugin = ImagePolicyWebhook(configuration(tmp_path, server, denyTTL=10), clock)
         metadata = {"annotations": {"x.image-policy.k8s.io/ticket": "1", "other": "2"}}
-        assert not await refusal(plugin, "Pod", spec=spec("good"), metadata=metadata)
+        assert not await rejection_message(plugin, "Pod", spec=spec("good"), metadata=metadata)
         assert server.asked[0][1]["spec"] == {
             "containers": [{"image": "good"}],
             "annotations": {"x.image-policy.k8s.io/ticket": "1"},
             "namespace": "default",
         }
         for _ in range(2):
-            assert await refusal(plugin, "Pod", spec=spec("evil")) == (
+            assert await rejection_message(plugin, "Pod", spec=spec("evil")) == (
                 'pods "web" is forbidden: image policy webhook backend denied one or more images: '
                 "known to be evil"
             )
         assert len(server.asked) == 2
         clock.advance(11.0)
-        assert await refusal(plugin, "Pod", spec=spec("evil"))
+        assert await rejection_message(plugin, "Pod", spec=spec("evil"))
         assert len(server.asked) == 3
         await plugin.close()
 
@@ -64,7 +64,7 @@ async def test_without_an_answer_the_configuration_decides(tmp_path: Path, is_op
     with WebhookServer(tmp_path, lambda *_: (503, "busy")) as server:
         found = configuration(tmp_path, server, defaultAllow=is_open)
         plugin = ImagePolicyWebhook(found, FakeClock())
-        said = await refusal(plugin, "Pod", spec=spec("good"))
+        said = await rejection_message(plugin, "Pod", spec=spec("good"))
         assert (said == "") is is_open
         assert len(server.asked) == 5
         await plugin.close()

@@ -21,7 +21,7 @@ from pybernetes.services.apiserver.admission.networking import (
 )
 from pybernetes.services.apiserver.admission.selection import enabled_plugins
 from pybernetes.services.apiserver.admission.settings import read_configurations
-from tests.support.admission import Objects, admitted, refusal
+from tests.support.admission import Objects, admitted, rejection_message
 
 INGRESS = ("Ingress", "networking.k8s.io/v1")
 
@@ -75,8 +75,10 @@ async def test_an_update_does_not_give_an_ingress_the_default_class() -> None:
 async def test_services_keep_the_external_addresses_that_they_have() -> None:
     plugin = DenyServiceExternalIPs()
     old = {"spec": {"externalIPs": ["1.1.1.1", "2.2.2.2"]}}
-    assert not await refusal(plugin, "Service", old=old, spec={"externalIPs": ["2.2.2.2"]})
-    assert await refusal(plugin, "Service", spec={"externalIPs": ["2.2.2.2"]}) == (
+    assert not await rejection_message(
+        plugin, "Service", old=old, spec={"externalIPs": ["2.2.2.2"]}
+    )
+    assert await rejection_message(plugin, "Service", spec={"externalIPs": ["2.2.2.2"]}) == (
         'services "web" is forbidden: Use of external IPs is denied by admission control'
     )
 
@@ -85,10 +87,10 @@ async def test_events_beyond_a_limit_have_to_wait() -> None:
     clock = FakeClock()
     limits = [{"type": "Namespace", "qps": 1, "burst": 2}]
     plugin = EventRateLimit({"limits": limits}, clock)
-    said = [await refusal(plugin, "Event") for _ in range(3)]
+    said = [await rejection_message(plugin, "Event") for _ in range(3)]
     assert said == ["", "", "limit reached on type Namespace for key default"]
     clock.advance(1.0)
-    assert [bool(await refusal(plugin, "Event")) for _ in range(2)] == [False, True]
+    assert [bool(await rejection_message(plugin, "Event")) for _ in range(2)] == [False, True]
     with pytest.raises(ValueError, match=r"limits\[0\].burst: Invalid value: 0: must be positive"):
         EventRateLimit({"limits": [{"type": "User", "qps": 1}]}, clock)
 
@@ -99,7 +101,10 @@ async def test_a_missing_namespace_is_an_error_or_made() -> None:
     async def make(name: str) -> None:
         made.append(name)
 
-    assert await refusal(NamespaceExists(Objects()), "Pod") == 'namespaces "default" not found'
+    assert (
+        await rejection_message(NamespaceExists(Objects()), "Pod")
+        == 'namespaces "default" not found'
+    )
     await admitted(NamespaceAutoProvision(Objects(), make), "Pod")
     assert made == ["default"]
 
@@ -140,7 +145,7 @@ async def test_devices_of_others_are_watched_only_from_namespaces_that_may() -> 
     plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
     watch = {"deviceClassName": "gpu", "adminAccess": True}
     spec = {"devices": {"requests": [{"name": "a", "exactly": watch}]}}
-    said = await refusal(plugin, *claim, spec=spec)
+    said = await rejection_message(plugin, *claim, spec=spec)
     assert said.endswith(
         "spec.devices.requests[0].adminAccess: Forbidden: admin access to devices requires the "
         "`resource.kubernetes.io/admin-access: true` label on the containing namespace"
@@ -148,17 +153,19 @@ async def test_devices_of_others_are_watched_only_from_namespaces_that_may() -> 
     labels = {"resource.kubernetes.io/admin-access": "true"}
     meta = {"name": "default", "labels": labels}
     objects.put({"apiVersion": "v1", "kind": "Namespace", "metadata": meta})
-    assert not await refusal(plugin, *claim, spec=spec)
+    assert not await rejection_message(plugin, *claim, spec=spec)
 
 
 async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
     plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
     status = {"allocation": {"devices": {"results": [{"adminAccess": True}]}}}
-    said = await refusal(plugin, *claim, old={}, subresource="status", status=status)
+    said = await rejection_message(plugin, *claim, old={}, subresource="status", status=status)
     assert "status.allocation.devices.results[0].adminAccess: Forbidden" in said
     allocated = {"status": status}
-    assert not await refusal(plugin, *claim, old=allocated, subresource="status", status=status)
+    assert not await rejection_message(
+        plugin, *claim, old=allocated, subresource="status", status=status
+    )
 
 
 def test_every_plugin_can_be_enabled() -> None:

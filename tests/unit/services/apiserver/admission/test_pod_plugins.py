@@ -20,7 +20,7 @@ from pybernetes.services.apiserver.admission.tolerations import (
     ExtendedResourceToleration,
     PodTolerationRestriction,
 )
-from tests.support.admission import Objects, admitted, refusal
+from tests.support.admission import Objects, admitted, rejection_message
 
 REFUSED = 'pods "web" is forbidden: '
 ZONE = "topology.kubernetes.io/zone"
@@ -81,17 +81,17 @@ async def test_pods_have_the_priority_of_their_class_or_of_the_lowest_default() 
     ],
 )
 async def test_nobody_chooses_a_priority_beside_the_classes(spec: Json, why: str) -> None:
-    assert await refusal(Priority(Objects()), "Pod", spec=spec) == REFUSED + why
+    assert await rejection_message(Priority(Objects()), "Pod", spec=spec) == REFUSED + why
 
 
 async def test_there_is_one_default_class() -> None:
     plugin = Priority(Objects(priority_class("usual", 5, globalDefault=True)))
     place = ("PriorityClass", "scheduling.k8s.io/v1")
-    said = await refusal(plugin, *place, globalDefault=True, value=1)
+    said = await rejection_message(plugin, *place, globalDefault=True, value=1)
     assert said.endswith(
         "PriorityClass usual is already marked as default. Only one default can exist"
     )
-    assert not await refusal(plugin, *place, value=1)
+    assert not await rejection_message(plugin, *place, value=1)
 
 
 async def test_pods_leave_nodes_in_trouble_after_a_while_unless_they_say_when() -> None:
@@ -134,7 +134,7 @@ async def test_a_namespace_says_what_its_pods_tolerate() -> None:
     spec = (await admitted(plugin, "Pod", spec={}))["spec"]
     assert spec["tolerations"] == [{"key": "team", "operator": "Exists"}]
     other = {"tolerations": [{"key": "other", "operator": "Exists"}]}
-    assert await refusal(plugin, "Pod", spec=other) == (
+    assert await rejection_message(plugin, "Pod", spec=other) == (
         "pod tolerations (possibly merged with namespace default tolerations) conflict with its "
         "namespace whitelist"
     )
@@ -153,7 +153,7 @@ async def test_pods_get_the_overhead_and_the_nodes_of_their_runtime_class() -> N
         "tolerations": tolerations,
     }
     spec = {"runtimeClassName": "vm", "nodeSelector": {"vm": "no"}}
-    assert await refusal(plugin, "Pod", spec=spec) == (
+    assert await rejection_message(plugin, "Pod", spec=spec) == (
         f"{REFUSED}conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; "
         "pod.spec.nodeSelector[vm] = no"
     )
@@ -175,7 +175,7 @@ async def test_pods_get_the_overhead_and_the_nodes_of_their_runtime_class() -> N
 )
 async def test_overhead_is_the_classes_own_business(spec: Json, why: str) -> None:
     plugin = RuntimeClass(Objects(runtime_class(overhead={"podFixed": {"cpu": "250m"}})))
-    assert await refusal(plugin, "Pod", spec=spec) == f"{REFUSED}pod rejected: {why}"
+    assert await rejection_message(plugin, "Pod", spec=spec) == f"{REFUSED}pod rejected: {why}"
 
 
 async def test_a_new_node_is_not_ready() -> None:
@@ -205,14 +205,16 @@ async def test_a_namespace_says_on_which_nodes_its_pods_run() -> None:
         ({"team": "b"}, "conflicts with its namespace node label selector"),
         ({"disk": "hdd"}, "labels conflict with its namespace whitelist"),
     ):
-        said = await refusal(plugin, "Pod", spec={"nodeSelector": selector})
+        said = await rejection_message(plugin, "Pod", spec={"nodeSelector": selector})
         assert said == f"{REFUSED}pod node label selector {why}"
 
 
 async def test_pods_keep_others_from_their_node_only() -> None:
     key = "requiredDuringSchedulingIgnoredDuringExecution"
     affinity = {"podAntiAffinity": {key: [{"topologyKey": ZONE}]}}
-    said = await refusal(LimitPodHardAntiAffinityTopology(), "Pod", spec={"affinity": affinity})
+    said = await rejection_message(
+        LimitPodHardAntiAffinityTopology(), "Pod", spec={"affinity": affinity}
+    )
     assert said == (
         f"{REFUSED}affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {ZONE} "
         "but only key kubernetes.io/hostname is allowed"
@@ -238,8 +240,12 @@ async def test_a_pod_grows_no_larger_than_its_node() -> None:
         return {"metadata": {"generation": generation}, "spec": spec}
 
     old = sized("1", 1)
-    assert not await refusal(plugin, "Pod", old=old, subresource="resize", **sized("2", 2))
-    assert await refusal(plugin, "Pod", old=old, subresource="resize", **sized("3", 2)) == (
+    assert not await rejection_message(
+        plugin, "Pod", old=old, subresource="resize", **sized("2", 2)
+    )
+    assert await rejection_message(
+        plugin, "Pod", old=old, subresource="resize", **sized("3", 2)
+    ) == (
         f"{REFUSED}node didn't have enough allocatable resources: "
         "cpu, requested: 3000, allocatable: 2000"
     )

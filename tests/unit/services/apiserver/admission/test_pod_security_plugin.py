@@ -8,7 +8,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission.pod_security import PodSecurity
-from tests.support.admission import Objects, asked, refusal
+from tests.support.admission import Objects, admission_attributes, rejection_message
 
 PREFIX = "pod-security.kubernetes.io/"
 BAD: Json = {"hostPID": True, "containers": [{"name": "a", "image": "x"}]}
@@ -35,22 +35,22 @@ def plugin(*trees: Json, **configuration: Any) -> PodSecurity:
 
 
 async def test_everything_is_allowed_by_default() -> None:
-    assert not await refusal(plugin(namespace()), "Pod", spec=BAD)
+    assert not await rejection_message(plugin(namespace()), "Pod", spec=BAD)
 
 
 def test_pods_like_another_are_noted_where_they_may_do_everything() -> None:
     said = request_notes.begin()
-    assert plugin(namespace(warn="baseline")).basis(asked("Pod", spec=BAD)) is None
-    assert plugin(namespace()).basis(asked("Deployment", "apps/v1")) == ""
+    assert plugin(namespace(warn="baseline")).basis(admission_attributes("Pod", spec=BAD)) is None
+    assert plugin(namespace()).basis(admission_attributes("Deployment", "apps/v1")) == ""
     assert said.annotations == {}
-    assert plugin(namespace()).basis(asked("Pod", spec=BAD)) == ""
+    assert plugin(namespace()).basis(admission_attributes("Pod", spec=BAD)) == ""
     assert said.annotations == {f"{PREFIX}enforce-policy": "privileged:latest"}
 
 
 async def test_a_pod_is_refused_warned_of_and_noted() -> None:
     said = request_notes.begin()
     enforcing = plugin(namespace(enforce="baseline", audit="baseline"))
-    assert await refusal(enforcing, "Pod", spec=BAD) == (
+    assert await rejection_message(enforcing, "Pod", spec=BAD) == (
         f'pods "web" is forbidden: violates PodSecurity "baseline:latest": {MINDED}'
     )
     would = f'would violate PodSecurity "baseline:latest": {MINDED}'
@@ -59,7 +59,7 @@ async def test_a_pod_is_refused_warned_of_and_noted() -> None:
         f"{PREFIX}enforce-policy": "baseline:latest",
         f"{PREFIX}audit-violations": would,
     }
-    assert not await refusal(plugin(namespace(warn="baseline")), "Pod", spec=BAD)
+    assert not await rejection_message(plugin(namespace(warn="baseline")), "Pod", spec=BAD)
     assert said.warnings == [would]
 
 
@@ -67,15 +67,15 @@ async def test_workloads_are_warned_of_what_their_pods_will_meet() -> None:
     said = request_notes.begin()
     strict = plugin(namespace(enforce="baseline", enforce_version="v1.30"))
     spec = {"template": {"spec": BAD}}
-    assert not await refusal(strict, "Deployment", "apps/v1", spec=spec)
+    assert not await rejection_message(strict, "Deployment", "apps/v1", spec=spec)
     assert said.warnings == [f'would violate PodSecurity "baseline:v1.30": {MINDED}']
 
 
 async def test_a_pod_that_is_there_is_judged_again_only_for_another_image() -> None:
     strict = plugin(namespace(enforce="baseline"))
-    assert not await refusal(strict, "Pod", old={"spec": BAD}, spec=BAD)
+    assert not await rejection_message(strict, "Pod", old={"spec": BAD}, spec=BAD)
     old = {"spec": {**BAD, "containers": [{"name": "a", "image": "y"}]}}
-    assert await refusal(strict, "Pod", old=old, spec=BAD)
+    assert await rejection_message(strict, "Pod", old=old, spec=BAD)
 
 
 @pytest.mark.parametrize(
@@ -84,12 +84,14 @@ async def test_a_pod_that_is_there_is_judged_again_only_for_another_image() -> N
 )
 async def test_some_are_exempt(exemptions: Json, spec: Json) -> None:
     lax = plugin(namespace(enforce="restricted"), exemptions=exemptions)
-    assert not await refusal(lax, "Pod", spec={**BAD, **spec})
+    assert not await rejection_message(lax, "Pod", spec={**BAD, **spec})
 
 
 async def test_the_default_is_a_matter_of_configuration() -> None:
     strict = plugin(namespace(), defaults={"enforce": "baseline", "enforce-version": "v1.20"})
-    assert 'violates PodSecurity "baseline:v1.20"' in await refusal(strict, "Pod", spec=BAD)
+    assert 'violates PodSecurity "baseline:v1.20"' in await rejection_message(
+        strict, "Pod", spec=BAD
+    )
     with pytest.raises(ValueError, match="must be one of privileged, baseline, restricted"):
         plugin(defaults={"warn": "strict"})
 
@@ -97,13 +99,13 @@ async def test_the_default_is_a_matter_of_configuration() -> None:
 async def test_labels_without_sense_are_refused_and_enforce_everything() -> None:
     wrong = namespace(enforce="strict", warn_version="1.30")
     del wrong["apiVersion"], wrong["kind"]
-    assert await refusal(plugin(), "Namespace", **wrong) == (
+    assert await rejection_message(plugin(), "Namespace", **wrong) == (
         f'Namespace "default" is invalid: [metadata.labels[{PREFIX}enforce]: Invalid value: '
         f'"strict": must be one of privileged, baseline, restricted, metadata.labels[{PREFIX}'
         'warn-version]: Invalid value: "1.30": must be "latest" or "v1.x"]'
     )
-    assert not await refusal(plugin(), "Namespace", old=wrong, **wrong)
-    assert 'violates PodSecurity "restricted:latest"' in await refusal(
+    assert not await rejection_message(plugin(), "Namespace", old=wrong, **wrong)
+    assert 'violates PodSecurity "restricted:latest"' in await rejection_message(
         plugin(namespace(enforce="strict")), "Pod", spec=BAD
     )
 
@@ -113,12 +115,12 @@ async def test_a_stricter_namespace_warns_of_the_pods_that_it_has() -> None:
     said = request_notes.begin()
     strict = namespace(enforce="baseline")
     parts = {"metadata": strict["metadata"]}
-    assert not await refusal(plugin(*pods), "Namespace", old=namespace(), **parts)
+    assert not await rejection_message(plugin(*pods), "Namespace", old=namespace(), **parts)
     assert said.warnings == [
         'existing pods in namespace "default" violate the new PodSecurity enforce level '
         '"baseline:latest"',
         "a (and 3 other pods): host namespaces",
     ]
     said = request_notes.begin()
-    assert not await refusal(plugin(*pods), "Namespace", old=strict, **parts)
+    assert not await rejection_message(plugin(*pods), "Namespace", old=strict, **parts)
     assert said.warnings == []

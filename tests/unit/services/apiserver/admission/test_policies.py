@@ -16,7 +16,7 @@ from pybernetes.services.apiserver.admission.policies import (
 from pybernetes.services.apiserver.admission.policy_settings import PolicySettings
 from pybernetes.services.apiserver.auth.authz import Authorizers
 from pybernetes.services.apiserver.served_resources import ServedResources
-from tests.support.admission import Objects, asked
+from tests.support.admission import Objects, admission_attributes
 
 GROUP = "admissionregistration.k8s.io/v1"
 RULE = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}
@@ -59,7 +59,7 @@ def chain(*policies: tuple[Json, Json]) -> Chain:
 
 async def passed(through: Chain, **parts: Any) -> Json:
     """Return a new ConfigMap as the chain lets it through."""
-    attributes = asked("ConfigMap", **parts)
+    attributes = admission_attributes("ConfigMap", **parts)
     stages = through.of("create", attributes.resource)
     await stages.admit(attributes)
     await stages.validate(attributes)
@@ -111,6 +111,6 @@ async def test_expressions_may_ask_who_may_do_what() -> None:
 
 def test_other_requests_concern_nobody() -> None:
     through = chain(labels("a", "{'a': 'b'}"))
-    assert through.of("create", asked("ConfigMap").resource)
-    assert not through.of("create", asked("Secret").resource)
-    assert not chain().of("create", asked("ConfigMap").resource)
+    assert through.of("create", admission_attributes("ConfigMap").resource)
+    assert not through.of("create", admission_attributes("Secret").resource)
+    assert not chain().of("create", admission_attributes("ConfigMap").resource)

@@ -24,7 +24,7 @@ from pybernetes.services.apiserver.core.auth import grants
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict
 from pybernetes.services.apiserver.core.resource import Requester
 from pybernetes.services.apiserver.served_resources import ServedResources
-from tests.support.admission import asked
+from tests.support.admission import admission_attributes
 from tests.support.certificate_requests import request_tree
 
 BOB = User("bob", ("dev",))
@@ -57,7 +57,7 @@ def rule(verb: str, group: str, resource: str, *names: str) -> Json:
 
 
 async def refusal(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
-    attributes = replace(asked(kind, api_version, **parts), user=BOB)
+    attributes = replace(admission_attributes(kind, api_version, **parts), user=BOB)
     assert plugin.handles(attributes.verb, attributes.resource, attributes.subresource)
     try:
         await plugin.validate(attributes)
@@ -132,6 +132,8 @@ async def test_a_driver_on_a_node_reports_on_the_devices_of_that_node_only(
     new = {**old, "devices": [{"driver": "gpu", "pool": "a", "device": "b"}]}
     user = User(name, (), "", (("authentication.kubernetes.io/node-name", (node,)),))
     for before, after in ((old, new), (new, old)):
-        write = asked("ResourceClaim", "resource.k8s.io/v1", old={"status": before}, status=after)
+        write = admission_attributes(
+            "ResourceClaim", "resource.k8s.io/v1", old={"status": before}, status=after
+        )
         with nullcontext() if is_allowed else pytest.raises(Invalid, match="arbitrary-node:update"):
             await plugin.validate(replace(write, user=user))
