@@ -27,16 +27,16 @@ from .responses import JSON_TYPE, TEXT_TYPE, Refused, Response
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
 RUN_S: Final = 4 * 3600.0
-"""Nothing runs for longer. As the kubelet's connections."""
+"""The time limit of `/run`; the same as the kubelet's connection timeout."""
 LOG_STREAMS: Final = ("", "All", "Stdout", "Stderr")
 LEAST: Final = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
-"""Options of logs, and the smallest number that makes sense."""
+"""The minimum value of each numeric log option."""
 
 log = get_logger("streams")
 
 
 class Streams:
-    """What goes on in the containers of this node, for whoever may see it."""
+    """Handlers of the kubelet API's streaming endpoints."""
 
     def __init__(self, agent: NodeAgent, pods: PodLookup, tasks: asyncio.TaskGroup) -> None:
         self._agent = agent
@@ -44,7 +44,7 @@ class Streams:
         self._calls = local_agent(agent, tasks)
 
     async def logs(self, request: Request, reply: Reply, words: list[str]) -> None:
-        """Send a container's log, as it is or as it grows."""
+        """Stream a container's log, optionally following it."""
         namespace, name, container = words
         wanted = _log_options(Query(request.query))
         pod = self._pods.find(namespace, name, "")
@@ -64,18 +64,17 @@ class Streams:
         reply.end()
 
     async def execute(self, request: Request, reply: Reply, words: list[str]) -> None:
-        """Run a command for a client who speaks to it."""
+        """Handle `exec`."""
         command = Query(request.query).all("command")
         if not command:
             raise Refused(400, "you must specify at least 1 command for the container")
         await self._converse(request, reply, words, command)
 
     async def attach(self, request: Request, reply: Reply, words: list[str]) -> None:
-        """Let a client speak to a container's own program."""
         await self._converse(request, reply, words, [])
 
     async def forward(self, request: Request, reply: Reply, words: list[str]) -> None:
-        """Carry connections to a pod's ports."""
+        """Handle `portForward`."""
         from pybernetes.streaming.portforward import PortForward, ports_of
 
         pod = self._pod(*words)
@@ -88,7 +87,7 @@ class Streams:
             await PortForward(start, ports, protocols).run(self._calls, opening)
 
     async def run(self, request: Request, reply: Reply, words: list[str]) -> Response:
-        """Run a command to its end; return what it said."""
+        """Run a command to completion and return its output."""
         pod = self._pod(*words[:-1])
         command = Query(request.query).text("cmd").split(" ")
         call: Any = self._calls.Exec(timeout=RUN_S)
@@ -114,7 +113,7 @@ class Streams:
     async def _converse(
         self, request: Request, reply: Reply, words: list[str], command: list[str]
     ) -> None:
-        """Carry a client's streams to a command, or (without one) to the container's program."""
+        """Run an exec session, or an attach session if `command` is empty."""
         from pybernetes.streaming.exec import Session
 
         pod = self._pod(*words[:-1])
@@ -143,7 +142,7 @@ class Streams:
 
 @asynccontextmanager
 async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening, None]:
-    """Open a conversation, and say goodbye at its end."""
+    """Provide a connection to upgrade, and close it afterwards."""
     made = HttpOpening(request, reply, is_secure=True, message_bytes_max=MESSAGE_BYTES_MAX)
     try:
         yield made
@@ -160,7 +159,7 @@ def _ref(pod: Pod, container: str) -> pb.ContainerRef:
 
 
 def _protocols(request: Request) -> list[str]:
-    """Return the protocols over SPDY that a client speaks. Raises Refused without an upgrade."""
+    """Return the client's SPDY protocols. Raises RequestError if there is no upgrade."""
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise Refused(400, "Upgrade request required")
     wanted = request.header(PROTOCOL_HEADER).split(",")
@@ -168,7 +167,7 @@ def _protocols(request: Request) -> list[str]:
 
 
 def _log_options(query: Query) -> pb.LogsRequest:
-    """Return what is wanted of a log. Raises Refused."""
+    """Parse the log options of a query. Raises RequestError."""
     tail = query.text("tail") or query.text("tailLines")
     try:
         numbers = {name: query.number(name) for name in LEAST}

@@ -1,6 +1,6 @@
-"""Image archives from `docker save` and `podman save`, and OCI layouts, packed or not.
+"""Image archives from `docker save` and `podman save`, and OCI layouts, compressed or not.
 
-Source: OCI image specification, image-layout.md; Docker's own format has a manifest.json beside it.
+Source: OCI image specification, image-layout.md; Docker's format adds a manifest.json.
 """
 
 import json
@@ -25,11 +25,11 @@ from .unpack import CHUNK, plain
 DOCKER, OCI = "manifest.json", "index.json"
 FULL_NAME = "io.containerd.image.name"
 SHORT_NAME = "org.opencontainers.image.ref.name"
-"""A whole name, or no more than a tag."""
+"""Holds either a full reference or only a tag."""
 DOCUMENT_BYTES_MAX = 4 << 20
 
 Open = Callable[[str], IO[bytes]]
-"""Opens a file of an archive by its name; KeyError: there is none."""
+"""Opens a file in an archive by name; raises KeyError if it is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +37,14 @@ class Archived:
     """An image in an archive."""
 
     names: tuple[str, ...]
-    """In full; there may be none."""
+    """Fully qualified; may be empty."""
     manifest: Manifest
-    """What its blobs are called is their digest, or their name in the archive."""
+    """A blob's `digest` holds either its digest or its file name in the archive."""
     config: Any
 
 
 class Archive:
-    """An archive that is open."""
+    """An open image archive."""
 
     def __init__(self, open: Open, machine: str) -> None:
         self._open = open
@@ -82,7 +82,7 @@ class Archive:
             yield Archived(names, manifest, self._blob(manifest.config.digest))
 
     async def content(self, blob: Blob) -> AsyncGenerator[bytes, None]:
-        """Yield what a blob consists of."""
+        """Yield a blob's data in chunks."""
         with self._open(_place(blob.digest)) as file:
             while data := file.read(CHUNK):
                 yield data
@@ -106,9 +106,9 @@ class Archive:
 
 
 async def load(store: Store, path: Path, machine: str, name: str = "") -> list[str]:
-    """Bring an archive's images into the store; return their names. Raises ImageError.
+    """Load an archive's images into the store; return their names. Raises ImageError.
 
-    `name` is for an archive of one image, in place of its own.
+    `name` overrides the name of a single-image archive.
     """
     loaded: list[str] = []
     with opened(path, machine) as archive:
@@ -123,7 +123,7 @@ async def load(store: Store, path: Path, machine: str, name: str = "") -> list[s
 
 @contextmanager
 def opened(path: Path, machine: str) -> Iterator[Archive]:
-    """Open an archive: a directory, or a file, which may be packed. Raises ImageError."""
+    """Open an archive: a directory or a tar file, possibly compressed. Raises ImageError."""
     with ExitStack() as held:
         if path.is_dir():
             yield Archive(partial(_in_directory, path), machine)
@@ -154,18 +154,18 @@ def _in_directory(root: Path, name: str) -> IO[bytes]:
 
 
 def _in_tar(tar: tarfile.TarFile, name: str) -> IO[bytes]:
-    """Open a member; Docker writes a layer that comes twice as a link."""
+    """Open a tar member; Docker stores a duplicate layer as a link."""
     try:
         file = tar.extractfile(name)
     except KeyError:
-        file = tar.extractfile(f"./{name}")  # of a directory that somebody has packed
+        file = tar.extractfile(f"./{name}")  # a tar of a whole directory
     if file is None:
         raise KeyError(name)
     return file
 
 
 def _place(digest: str) -> str:
-    """Return where a layout has a blob; other formats give names of files."""
+    """Return a blob's path in an OCI layout; file names are returned unchanged."""
     return f"blobs/{digest.replace(':', '/')}" if digest.startswith("sha256:") else digest
 
 

@@ -1,6 +1,6 @@
 """Directories that several processes share, and that any one of them may remove.
 
-A lock on a directory ends with the process that has it, however that ends.
+The kernel releases a directory lock when its process exits, even after a crash.
 """
 
 import ctypes
@@ -16,9 +16,9 @@ FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
-    """Return a descriptor that locks a directory until it is closed.
+    """Lock a directory with flock; the lock lasts until the returned descriptor is closed.
 
-    None: it is not there any more, or somebody else has locked it and we do not `wait`.
+    Return None if the directory is missing, or if it is locked and `wait` is false.
     """
     try:
         descriptor = os.open(path, FOLDER)
@@ -35,12 +35,12 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
 
 
 def share(descriptor: int) -> None:
-    """Let others use, too, what was locked for us alone."""
+    """Downgrade an exclusive lock to a shared one."""
     fcntl.flock(descriptor, SHARED)
 
 
 def remove(path: Path) -> None:
-    """Remove a directory with all that is in it, whatever modes it has."""
+    """Remove a directory recursively, regardless of its permissions."""
 
     def retry(function: Callable[[str], Any], name: str, _error: object) -> None:
         os.chmod(os.path.dirname(name), 0o700)
@@ -54,7 +54,7 @@ def remove(path: Path) -> None:
 
 
 def sync(path: Path) -> None:
-    """Have all that was written to a file system survive a power cut; takes as long as it takes."""
+    """Flush the file system of `path` to disk with syncfs; this may be slow."""
     descriptor = os.open(path, FOLDER)
     try:
         if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
@@ -65,7 +65,7 @@ def sync(path: Path) -> None:
 
 
 def _is(path: Path, descriptor: int) -> bool:
-    """Say whether a directory is still where it was opened."""
+    """Return whether `path` still refers to the opened directory."""
     try:
         return os.path.samestat(os.stat(path, follow_symlinks=False), os.fstat(descriptor))
     except FileNotFoundError:

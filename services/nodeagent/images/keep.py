@@ -20,9 +20,10 @@ async def keep(
     digest: str = "",
     key: str = "",
 ) -> StoredImage:
-    """Unpack an image and note it under these full names. Raises ImageError.
+    """Unpack an image and tag it with these fully qualified names. Raises ImageError.
 
-    `digest` is what its registry calls it; none: it comes from an archive. `key` has opened it.
+    `digest` is the manifest digest, empty for an archive; `key` is the hash of the pull
+    credentials.
     """
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
     with ExitStack() as held:

@@ -24,40 +24,40 @@ from .store import Store
 
 UNPACK = Path(__file__).with_name("unpack.py")
 FORBIDDEN = 3
-"""Its exit code where it cannot confine itself."""
+"""The unpacker's exit code when it cannot confine itself."""
 UNPACKERS = ("isal", "backports.zstd")
-"""Packages that it uses; a Python of 3.14 has the second in its library."""
+"""The unpacker's decompression packages; Python 3.14 has zstd in its standard library."""
 DOWNLOADS = 3
-"""At once for one image. As Docker."""
+"""Concurrent downloads per image, as in Docker."""
 LOOK_S = 0.1
-"""Between two looks whether another process has finished a layer: no event tells of a lock."""
+"""Poll interval while another process unpacks a layer; flock has no notification."""
 ROOM_BYTES_MIN = 256 << 20
-"""What a layer must leave free of the disk."""
+"""Disk space that unpacking a layer must leave free."""
 NOTHING = "empty"
-"""The layer of an image that has none: something has to be mounted."""
+"""The placeholder layer for an image without layers: overlayfs needs at least one."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
-"""Yields what a blob consists of."""
+"""Yields a blob's data in chunks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """A layer that an image wants."""
+    """One layer of an image."""
 
     name: str
     blob: Blob
     diff_id: str
-    """The digest of what it is when unpacked."""
+    """The digest of the uncompressed tar."""
     children: tuple[str, ...]
-    """Names of the layers below it, the top first."""
+    """Names of the layers below it, topmost first."""
 
 
 async def ensure(
     store: Store, blobs: Sequence[Blob], diff_ids: Sequence[str], content: Content, held: ExitStack
 ) -> tuple[str, ...]:
-    """Have all layers in the store, and hold them until `held` ends; return names, the top first.
+    """Ensure that all layers are in the store; return their names, topmost first.
 
-    Raises ImageError.
+    They stay locked until `locks` is closed. Raises ImageError.
     """
     if not blobs:
         held.callback(os.close, _nothing(store))
@@ -73,7 +73,7 @@ async def ensure(
                 layer = Layer(name, blob, diff_id, names[:number][::-1])
                 last = group.create_task(_have(store, layer, content, gate, last, held))
     except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None  # the others fail alike, if they were not cancelled
+        raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
     return names[::-1]
 
 
@@ -85,7 +85,7 @@ async def _have(
     below: "asyncio.Task[None] | None",
     held: ExitStack,
 ) -> None:
-    """Find a layer, or make it once the one `below` is in place."""
+    """Lock an existing layer, or unpack it and commit it after the one `below`."""
     # The thread stores its lock itself: a cancelled `in_thread` drops its result.
     begun: list[tuple[Path, int]] = []
 
@@ -120,9 +120,9 @@ async def _have(
 async def _unpack(
     store: Store, layer: Layer, directory: Path, lock: int, content: Content
 ) -> list[str]:
-    """Unpack a layer while it comes; return the directories that it only implies.
+    """Unpack a layer while downloading it; return its implicit parent directories.
 
-    The process that does it has the lock, too: nobody begins anew while it still writes.
+    The child process inherits the lock, so no new attempt starts while it still writes.
     """
     room = shutil.disk_usage(store.path).free - ROOM_BYTES_MIN
     ours, theirs = socket.socketpair()
@@ -138,7 +138,7 @@ async def _unpack(
             )
         assert child.stdout is not None
         try:
-            with suppress(ConnectionError):  # it says why it takes no more
+            with suppress(ConnectionError):  # the child has exited and reports why
                 async with aclosing(content(layer.blob)) as chunks:
                     async for chunk in chunks:
                         await asyncio.get_running_loop().sock_sendall(ours, chunk)
@@ -165,7 +165,7 @@ async def _unpack(
 
 @cache
 def _packages() -> tuple[str, ...]:
-    """Return where the packages are that unpack; a bare interpreter does not know."""
+    """Return the import paths of the decompression packages, which `python -S` lacks."""
     found = []
     for name in UNPACKERS:
         with suppress(ModuleNotFoundError):
@@ -176,7 +176,7 @@ def _packages() -> tuple[str, ...]:
 
 
 def _nothing(store: Store) -> int:
-    """Return what holds the empty layer."""
+    """Create the empty layer if necessary, and return its lock descriptor."""
     while (found := store.hold(NOTHING)) is None:
         if (begun := store.begin(NOTHING)) is not None:
             store.finish(NOTHING, begun[1])
@@ -185,9 +185,9 @@ def _nothing(store: Store) -> int:
 
 
 def _adopt_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:
-    """Give directories that a layer only implies the owner and mode that they have further down.
+    """Copy owner and mode from lower layers to a layer's implicit directories.
 
-    Else /tmp, say, would be closed to everybody but root.
+    Otherwise /tmp, for example, would be writable only by root.
     """
     for path in implied:
         for lower in below:
@@ -196,14 +196,14 @@ def _adopt_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None
 
 
 def _adopt(top: Path, lower: Path, parts: Sequence[str]) -> bool:
-    """Do so from one layer, following no link of either; False: it does not have the directory."""
+    """Copy one directory's owner and mode, following no symlinks; False if `lower` lacks it."""
     opened: list[int] = []
     try:
         opened += [os.open(lower, FOLDER), os.open(top, FOLDER)]
         for part in parts:
             opened += [os.open(part, FOLDER, dir_fd=each) for each in opened[-2:]]
         found = os.fstat(opened[-2])
-        with suppress(PermissionError):  # without root everything is ours
+        with suppress(PermissionError):  # rootless: every file has the same owner
             os.fchown(opened[-1], found.st_uid, found.st_gid)
         os.fchmod(opened[-1], stat.S_IMODE(found.st_mode))
     except (FileNotFoundError, NotADirectoryError, OSError):

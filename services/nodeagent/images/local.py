@@ -27,20 +27,20 @@ from .store import Store, StoredImage
 
 @dataclass(frozen=True, slots=True)
 class ImageRoot:
-    """An image as a container's root."""
+    """An image that is used as a container's root file system."""
 
     image: StoredImage
     name: Reference
     layers: tuple[Path, ...]
-    """The top first."""
+    """Topmost first."""
 
     @property
     def user(self) -> str:
-        """Who its programs are, as its configuration says."""
+        """The user in the image config."""
         return self.image.configuration.user
 
     def spec(self, config: ContainerConfig, hostname: str) -> dict[str, Any]:
-        """Return what the shim is told of it. Raises StartError."""
+        """Return the image's part of the shim's spec. Raises StartError."""
         wanted = self.image.configuration
         argv = arguments(wanted, config.command, config.args)
         if not argv:
@@ -73,7 +73,7 @@ class LocalImages:
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def start(self) -> None:
-        """Clear away what an earlier agent has left half done."""
+        """Clean up unfinished work of a previous agent."""
         if self._mode != NEVER:
             await in_thread(self._store.open)
             self._settle()
@@ -87,7 +87,10 @@ class LocalImages:
         return wants_image(self._mode, config.command, is_present=is_here, has_program=has_program)
 
     async def root_of(self, config: ContainerConfig, held: ExitStack, tell: Tell) -> ImageRoot:
-        """Return a container's image, pulled if need be, until `held` ends. Raises StartError."""
+        """Return a container's image, pulling it if needed. Raises StartError.
+
+        Its layers stay locked until `locks` is closed.
+        """
         image = await self._held(config, held, tell)
         return ImageRoot(
             image, _reference(config.image), tuple(map(self._store.layer, image.layers))
@@ -96,7 +99,10 @@ class LocalImages:
     async def layers_of(
         self, config: ContainerConfig, held: ExitStack, tell: Tell
     ) -> tuple[Path, ...]:
-        """Return an image's layers, the top first, kept until `held` ends. Raises StartError."""
+        """Return an image volume's layers, topmost first. Raises StartError.
+
+        They stay locked until `locks` is closed.
+        """
         if self._mode == NEVER:
             text = f"volume {config.name}: this node does not use images"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
@@ -108,24 +114,24 @@ class LocalImages:
             await ensure_image(_ImagesOf(self, config), config, tell)
             image = self.usable(config)
             if image is not None and await in_thread(self._store.hold_all, image, held):
-                break  # else it was removed just now
+                break  # otherwise the image was just removed
         self._store.use(image.id)
         return image
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
-        """Return a container's image if it is here, and its pod could have pulled it."""
+        """Return a container's image if it is present and the pod's credentials allow its use."""
         name = _reference(config.image)
         found = self._store.find(str(name))
         is_open = found is not None and may_use(found.keys, matching(name, config.logins))
         return found if is_open else None
 
     async def pull(self, config: ContainerConfig) -> StoredImage:
-        """Get a container's image from its registry. Raises StartError with what that said.
+        """Pull a container's image. Raises StartError with the registry's error.
 
-        Whoever wants one that is being pulled waits for it. Differs: one that was loaded is what
-        its name means until somebody loads another; no registry is asked for it.
+        Concurrent pulls of one image are serialized. Differs: an image loaded from an archive is
+        never pulled; it keeps its name until another one is loaded.
         """
-        from .pull import Puller  # its client takes 100 ms to load
+        from .pull import Puller  # its HTTP client takes 100 ms to import
 
         name = _reference(config.image)
         turn = self._turns.setdefault(str(name), asyncio.Lock())
@@ -141,35 +147,32 @@ class LocalImages:
         return found
 
     def _settle(self) -> None:
-        """Bring new images to the disk, which may take long; nobody waits for it."""
+        """Flush new images to disk in the background, since that may be slow."""
         Thread(target=self._store.settle, name="images-settle", daemon=True).start()
 
     async def images(self) -> list[Image]:
-        """Return the images that are here."""
         if self._mode == NEVER:
             return []
         listed = await in_thread(lambda: list(self._store.images()))
         return [_describe(each.image, each.names, each.used_at) for each in listed]
 
     async def remove(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
+        """Remove an image unless a container uses it."""
         await in_thread(self._store.remove, id)
 
 
 @dataclass(frozen=True, slots=True)
 class _ImagesOf:
-    """The images as one container may use them."""
+    """A view of the images that one container may use."""
 
     images: LocalImages
     config: ContainerConfig
 
     async def find_image(self, name: str) -> Image | None:
-        """Return its image, if it is there."""
         found = self.images.usable(self.config)
         return None if found is None else _describe(found, (name,))
 
     async def pull_image(self, config: ContainerConfig) -> Image:
-        """Get it from its registry. Raises StartError."""
         return _describe(await self.images.pull(config), (config.image,))
 
 
@@ -184,7 +187,7 @@ def _describe(image: StoredImage, names: tuple[str, ...], used_at: datetime | No
 
 
 def _reference(name: str) -> Reference:
-    """Return a name in full. Raises StartError, in the kubelet's words."""
+    """Parse an image reference. Raises StartError with the kubelet's message."""
     try:
         return parse(name)
     except ValueError as error:
@@ -197,7 +200,7 @@ def _reference(name: str) -> Reference:
 
 
 def _has_program(config: ContainerConfig) -> bool:
-    """Say whether a container would find its program without its image."""
+    """Return whether the container's command exists on the host or in its volumes."""
     program = config.command[0]
     places = [config.working_dir or "/"]
     if "/" not in program:
@@ -207,7 +210,7 @@ def _has_program(config: ContainerConfig) -> bool:
 
 
 def _seen(config: ContainerConfig, path: str) -> str:
-    """Return where a path of a container is on the machine: perhaps in one of its volumes."""
+    """Translate a container path to a host path, taking volume mounts into account."""
     path = os.path.normpath(path)
     for mount in sorted(config.mounts, key=lambda each: -len(each.target)):
         target = mount.target.rstrip("/")

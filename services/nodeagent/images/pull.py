@@ -19,7 +19,7 @@ log = get_logger("images")
 
 
 class Puller:
-    """Pulls images for one kind of machine."""
+    """Pulls images for one CPU architecture."""
 
     def __init__(
         self,
@@ -28,9 +28,9 @@ class Puller:
         insecure: Collection[str] = (),
         mirrors: Collection[tuple[str, str]] = (),
     ) -> None:
-        """`insecure` are registries without a certificate, beside those on this machine.
+        """`insecure` lists registries without a trusted certificate, besides loopback ones.
 
-        `mirrors` are pairs of a registry and another host that may have its images.
+        `mirrors` holds (registry, mirror host) pairs.
         """
         self._store = store
         self._mirrors = mirrors
@@ -38,7 +38,7 @@ class Puller:
         self._insecure = insecure
 
     async def pull(self, image: Reference, logins: Sequence[Login]) -> StoredImage:
-        """Return an image after asking mirrors, and its registry with each login in turn.
+        """Pull an image, trying the mirrors first and then the registry with each login.
 
         Raises ImageError.
         """
@@ -83,7 +83,10 @@ class Puller:
         raise ImageError(f"its indexes are nested more than {INDEX_DEPTH_MAX} deep")
 
     async def _known(self, image: Reference, registry: Registry, key: str) -> StoredImage | None:
-        """Return what a tag that is here means today: asking for digests costs no quota."""
+        """Return the stored image for a tag's current digest, if any.
+
+        The HEAD request for the digest does not count against pull quotas.
+        """
         if image.digest or self._store.find(str(image)) is None:
             return None
         digest = await registry.digest(image.tag)

@@ -1,8 +1,8 @@
 """An image registry client, for one image.
 
-What it asks for by digest it checks, or has checked by whoever unpacks it. It answers a registry's
-challenge with the login that it was given, directly or at the place that sells tokens; redirects to
-another host never get either.
+Content fetched by digest is verified here or, for layers, by the unpacker. An authentication
+challenge is met with the given login, either directly or through the token service; neither the
+login nor its token is sent to a redirect target on another host.
 
 Source: OCI distribution specification; distribution, docs/spec/auth.
 """
@@ -29,10 +29,10 @@ from ..core.images.references import HUB, Reference
 
 HUB_HOST = f"registry-1.{HUB}"
 DOCUMENT_BYTES_MAX = 4 << 20
-"""Of a manifest or a configuration. As registries have it."""
+"""The size limit of a manifest or config, as in registries."""
 CONNECT_TIMEOUT_S, SILENCE_TIMEOUT_S = 10.0, 60.0
 TRIES, RETRY_S = 5, 0.2
-"""How often a download that stands still is taken up again; each wait is twice the last."""
+"""Retries of a stalled download, with exponential backoff."""
 READ_BYTES = 1 << 20
 CLIENT = "pybernetes"
 PARTIAL, BAD_REQUEST, UNAUTHORIZED, FORBIDDEN, NOT_FOUND = 206, 400, 401, 403, 404
@@ -44,16 +44,16 @@ log = get_logger("registry")
 
 
 class Refused(ImageError):
-    """The registry has no such image, for us at least: another login may find it."""
+    """The image is missing or access is denied; another login may succeed."""
 
 
 @asynccontextmanager
 async def registry_of(
     image: Reference, login: Login | None, host: str, *, is_insecure: bool
 ) -> AsyncIterator["Registry"]:
-    """Yield a connection to a host that has an image: its registry, or a mirror of that.
+    """Yield a client for the registry or mirror at `host`.
 
-    An insecure one may have a certificate that nobody has signed, or speak plain HTTP.
+    An insecure host may have an untrusted certificate or use plain HTTP.
     """
     timeout = aiohttp.ClientTimeout(
         total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=SILENCE_TIMEOUT_S
@@ -65,8 +65,8 @@ async def registry_of(
         middlewares=(proxy_middleware,),
         read_bufsize=READ_BYTES,
         headers={"Accept-Encoding": "identity"},
-        auto_decompress=False,  # digests are those of what is sent
-        requote_redirect_url=False,  # and so are signatures of addresses
+        auto_decompress=False,  # digests cover the bytes as sent
+        requote_redirect_url=False,  # requoting would invalidate signed URLs
     ) as session:
         yield Registry(session, image, login, host, is_insecure=is_insecure)
 
@@ -97,7 +97,7 @@ class Registry:
         return await self._document(f"manifests/{version}", ", ".join(ACCEPTED), version)
 
     async def digest(self, tag: str) -> str:
-        """Return the digest of a tag's manifest; empty: the registry does not say."""
+        """Return the manifest digest of a tag; empty if the registry does not report it."""
         headers = {"Accept": ", ".join(ACCEPTED)}
         async with self._answered("HEAD", f"manifests/{tag}", headers) as response:
             return response.headers.get("Docker-Content-Digest", "")
@@ -108,9 +108,9 @@ class Registry:
         return document
 
     async def blob(self, blob: Blob) -> AsyncGenerator[bytes, None]:
-        """Yield the content of a blob, taken up again where a connection broke off.
+        """Yield a blob's data, resuming after a broken connection.
 
-        Whoever takes it checks what it is. Raises ImageError.
+        The caller verifies the digest. Raises ImageError.
         """
         done = tries = 0
         while done < blob.size:
@@ -149,7 +149,7 @@ class Registry:
     async def _answered(
         self, method: str, path: str, headers: dict[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Do the same as `_ask`, and raise ImageError for a network that fails."""
+        """Like `_request`, but raise ImageError for network errors."""
         try:
             async with self._ask(method, path, headers) as response:
                 yield response
@@ -160,9 +160,9 @@ class Registry:
     async def _ask(
         self, method: str, path: str, headers: dict[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Yield a good answer; a challenge is answered once. Raises ImageError, or of aiohttp.
+        """Yield a successful response, retrying once after an authentication challenge.
 
-        To a host that the registry redirects to, we are nobody.
+        Redirect targets are accessed anonymously. Raises ImageError or an aiohttp error.
         """
         response = await self._send(method, path, headers)
         is_own = response.url.origin() == URL(self._addresses[0]).origin()
@@ -185,7 +185,7 @@ class Registry:
     async def _send(
         self, method: str, path: str, headers: dict[str, str]
     ) -> aiohttp.ClientResponse:
-        """Send a request to the first address that answers; the others are forgotten then."""
+        """Send a request to the first reachable address, and use only that one afterwards."""
         sent = {**headers, **self._authorization}
         while True:
             url = f"{self._addresses[0]}/v2/{self._image.path}/{path}"
@@ -204,7 +204,7 @@ class Registry:
     async def _authorize(
         self, response: aiohttp.ClientResponse, login: Login | None
     ) -> dict[str, str]:
-        """Return the header that answers a challenge; none: nobody has a login."""
+        """Return the Authorization header for a challenge; empty for Basic without a login."""
         challenges = response.headers.getall("WWW-Authenticate", [])
         bearer = [each for each in challenges if each.lower().startswith("bearer ")]
         if not bearer:
@@ -224,7 +224,7 @@ class Registry:
         return {"Authorization": f"Bearer {await self._token(realm, wanted, login)}"}
 
     async def _token(self, realm: URL, wanted: dict[str, str], login: Login | None) -> str:
-        """Buy a token, with a login if there is one. Raises ImageError."""
+        """Fetch a bearer token, using the login if there is one. Raises ImageError."""
         if login and login.token:
             form = {**wanted, "grant_type": "refresh_token", "client_id": CLIENT}
             form["refresh_token"] = login.token
@@ -244,11 +244,11 @@ class Registry:
 
 
 class _Busy(aiohttp.ClientError):
-    """The registry, or where it redirects to, cannot answer now; later it may."""
+    """A temporary error from the registry or its redirect target."""
 
 
 def is_loopback(registry: str) -> bool:
-    """Say whether a registry is on this machine: it needs no certificate, as Docker has it."""
+    """Return whether a registry is on loopback, which Docker also treats as insecure."""
     host = URL(f"http://{registry}").host or ""
     try:
         return ipaddress.ip_address(host).is_loopback
@@ -276,7 +276,7 @@ async def _body(response: aiohttp.ClientResponse, what: str) -> bytes:
 
 
 async def _refusal(response: aiohttp.ClientResponse, image: Reference) -> Exception:
-    """Return the error that an answer means, in the registry's own words if it has any."""
+    """Convert an error response to an exception, with the registry's message if any."""
     text = f"{response.status} {response.reason}"
     try:
         for each in json.loads(await _body(response, "the error"))["errors"]:

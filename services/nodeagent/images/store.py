@@ -1,12 +1,12 @@
 """The on-disk image store, shared by all agents of a host that use the same directory.
 
-layers/CHAIN/     a layer's files, named by the layer and all that is below it
-making/CHAIN/     a layer that is being unpacked, or removed
-images/ID.json    an image's configuration and layers
-names/HASH.json   which image has a name
+- `layers/CHAIN/`: a layer's files, named by its chain ID
+- `making/CHAIN/`: a layer that is being unpacked or removed
+- `images/ID.json`: an image's config and layers
+- `names/HASH.json`: maps a name to an image
 
-Whoever uses a layer holds a shared lock on its directory, as the shim of each container does; who
-can lock it alone may remove it. So nothing has to be noted that a kill could make wrong.
+Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
+requires an exclusive lock. There are no reference counts that a crash could corrupt.
 """
 
 import hashlib
@@ -24,34 +24,33 @@ from ..core.images.configuration import Configuration, configuration
 from . import folders
 
 REMOVED = "removed-"
-"""Begins the name of what is being removed, in the directory of what is being made."""
+"""The name prefix of directories in `making/` that are being removed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredImage:
-    """An image that is here, ready to be mounted."""
+    """An unpacked image, ready to be mounted."""
 
     id: str
     layers: tuple[str, ...]
-    """Names of their directories, the top first."""
+    """Layer directory names, topmost first."""
     size_bytes: int
-    """What its registry, or its archive, has of it."""
+    """The size in the registry or archive."""
     document: Mapping[str, Any]
-    """Its configuration, as it came."""
+    """The unmodified image config."""
     digest: str = ""
-    """Of the manifest that its name meant at its registry; empty: it was loaded from an archive."""
+    """The manifest digest in the registry; empty if loaded from an archive."""
     keys: tuple[str, ...] = ("",)
-    """What logins have opened it at its registry; an empty one: nobody needs any."""
+    """Hashes of the credentials that pulled it; "" means an anonymous pull."""
 
     @property
     def configuration(self) -> Configuration:
-        """How it wants to be run."""
         return configuration(self.document)
 
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """An image, and what else is known of it."""
+    """An image with its names and time of last use."""
 
     image: StoredImage
     names: tuple[str, ...]
@@ -59,20 +58,21 @@ class Listed:
 
 
 class Store:
-    """The images below one directory. Its methods block for milliseconds, if not said otherwise."""
+    """The images in one directory. Methods block for milliseconds, unless noted otherwise."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
     def open(self) -> None:
-        """Make the directories, and remove what was never finished.
+        """Create the directories and remove unfinished work.
 
-        After a restart of the machine also what may not have reached the disk; that takes a while.
+        After a reboot, also remove images that may not have been flushed to disk, which can be
+        slow.
         """
         for name in ("layers", "making", "images", "names"):
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
-        self.path.chmod(0o700)  # who is not root must not reach the setuid programs in it
+        self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
         noted = self.path / "boot"
         if not noted.exists() or noted.read_text() != self._boot:
             for path in (self.path / "images").glob("*.json"):
@@ -85,7 +85,7 @@ class Store:
     # --- images -------------------------------------------------------------------------------
 
     def find(self, name: str) -> StoredImage | None:
-        """Return the image of a full name, or of an id."""
+        """Look up an image by fully qualified name or ID."""
         known = {"id": name} if name.startswith("sha256:") else _read(self._name(name))
         found = _read(self._image(known["id"])) if known else None
         if not known or not found or not all(self.layer(each).exists() for each in found["layers"]):
@@ -113,7 +113,7 @@ class Store:
                     yield Listed(image, tuple(sorted(names.get(image.id, ()))), used_at)
 
     def add(self, image: StoredImage) -> None:
-        """Note an image, whose layers are here and held."""
+        """Record an image whose layers are present and locked."""
         content = {
             "layers": list(image.layers),
             "size": image.size_bytes,
@@ -123,7 +123,7 @@ class Store:
         self._replace(self._image(image.id), json.dumps(content))
 
     def call(self, image: StoredImage, names: Iterable[str]) -> None:
-        """Have an image go by these full names, whatever image did so before."""
+        """Point these fully qualified names at an image, replacing earlier targets."""
         for name in names:
             content = {"name": name, "id": image.id, "digest": image.digest}
             before, keys = _read(self._name(name)) or {}, set(image.keys)
@@ -132,7 +132,7 @@ class Store:
             self._replace(self._name(name), json.dumps({**content, "keys": sorted(keys)}))
 
     def settle(self) -> None:
-        """Have all images survive a power cut. Takes as long as the disk wants."""
+        """Flush all new images to disk; this may be slow."""
         fresh = [
             path
             for path in (self.path / "images").glob("*.json")
@@ -140,7 +140,7 @@ class Store:
         ]
         if not fresh:
             return
-        with suppress(FileNotFoundError):  # all has been removed meanwhile
+        with suppress(FileNotFoundError):  # the store was removed meanwhile
             folders.sync(self.path)
         for path in fresh:
             with suppress(FileNotFoundError), self.alone():
@@ -150,7 +150,7 @@ class Store:
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Let nobody remove an image meanwhile: what is written anew would bring it back."""
+        """Lock the image records, so that a rewrite cannot resurrect a removed image."""
         held = folders.lock(self.path / "images", folders.ALONE, wait=True)
         try:
             yield
@@ -159,12 +159,12 @@ class Store:
                 os.close(held)
 
     def use(self, id: str) -> None:
-        """Note that a container begins to use an image."""
+        """Update an image's time of last use."""
         with suppress(FileNotFoundError):
             os.utime(self._image(id))
 
     def remove(self, id: str) -> bool:
-        """Remove an image and the layers that only it has; False: a container uses it."""
+        """Remove an image and its unshared layers; return False if a container uses it."""
         image = self.find(id)
         if image is None:
             return True
@@ -185,15 +185,15 @@ class Store:
     # --- layers -------------------------------------------------------------------------------
 
     def layer(self, name: str) -> Path:
-        """Return where a layer is, or will be."""
+        """Return a layer's directory, whether or not it exists."""
         return self.path / "layers" / name
 
     def hold(self, layer: str) -> int | None:
-        """Keep a layer from being removed until the descriptor is closed; None: it is not here."""
+        """Take a shared lock on a layer and return its descriptor; None if it is missing."""
         return folders.lock(self.layer(layer), folders.SHARED, wait=True)
 
     def hold_all(self, image: StoredImage, held: ExitStack) -> bool:
-        """Keep an image's layers until `held` ends; False: one of them is gone."""
+        """Lock an image's layers until `locks` is closed; False if one is missing."""
         for layer in image.layers:
             descriptor = self.hold(layer)
             if descriptor is None:
@@ -202,9 +202,9 @@ class Store:
         return True
 
     def begin(self, layer: str) -> tuple[Path, int] | None:
-        """Return an empty directory for a new layer, and what locks it.
+        """Return an empty staging directory for a new layer, and its lock descriptor.
 
-        None: somebody else makes it, or has just done so.
+        Return None if another process is unpacking the layer or has just finished it.
         """
         path = self.path / "making" / layer
         path.mkdir(exist_ok=True)
@@ -219,17 +219,17 @@ class Store:
         return None if is_made else self.begin(layer)
 
     def abandon(self, path: Path, descriptor: int) -> None:
-        """Remove what was begun."""
+        """Remove a staging directory and release its lock."""
         folders.remove(self._hide(path))
         os.close(descriptor)
 
     def finish(self, layer: str, descriptor: int) -> None:
-        """Put a layer in place that is whole; it is still held."""
+        """Move a complete layer into place, keeping a shared lock on it."""
         folders.share(descriptor)
         (self.path / "making" / layer).rename(self.layer(layer))
 
     def sweep(self) -> None:
-        """Remove the layers that no image has and nobody holds. Takes a while."""
+        """Remove the layers that are unreferenced and unlocked; this may be slow."""
         gone = []
         with ExitStack() as locks:
             alone = []
@@ -238,7 +238,7 @@ class Store:
                 if descriptor is not None:
                     locks.callback(os.close, descriptor)
                     alone.append(path)
-            named = {  # read after locking: what is noted now was held until it was
+            named = {  # read after locking: a new image's layers stay locked until it is recorded
                 layer
                 for path in (self.path / "images").glob("*.json")
                 for layer in (_read(path) or {"layers": ()})["layers"]
@@ -250,7 +250,7 @@ class Store:
             folders.remove(path)
 
     def _empty(self) -> None:
-        """Remove what others began to make, or to remove, and will not finish."""
+        """Remove staging entries left behind by other processes."""
         for path in (self.path / "making").iterdir():
             if path.is_file():
                 path.unlink(missing_ok=True)
@@ -258,17 +258,18 @@ class Store:
                 self.abandon(path, descriptor)
 
     def _hide(self, path: Path) -> Path:
-        """Take a directory that we have locked from where others look for it; return its place."""
+        """Rename a locked directory to a temporary name, and return the new path."""
         hidden = self.path / "making" / f"{REMOVED}{os.urandom(8).hex()}"
         path.rename(hidden)
         return hidden
 
     def _replace(self, path: Path, text: str, mtime_s: float | None = None) -> None:
-        """Put a file in place whole or not at all, with its modification time."""
+        """Replace a file atomically, optionally setting its modification time."""
         while True:
             partial = self.path / "making" / f"note-{os.urandom(8).hex()}"
             partial.write_text(text)
-            with suppress(FileNotFoundError):  # somebody has just cleared away what was left
+            # another process has just cleaned up the staging directory
+            with suppress(FileNotFoundError):
                 if mtime_s is not None:
                     os.utime(partial, (mtime_s, mtime_s))
                 partial.rename(path)
@@ -278,7 +279,7 @@ class Store:
         return self.path / "images" / f"{id.partition(':')[2]}.json"
 
     def _name(self, name: str) -> Path:
-        """Names are longer than those of files may be."""
+        """Return the record of a name, hashed because names may exceed the file name limit."""
         return self.path / "names" / f"{hashlib.sha256(name.encode()).hexdigest()}.json"
 
 

@@ -1,15 +1,13 @@
 """Unpacks one image layer in a separate process that can see only that layer.
 
-Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. The layer
-comes at standard input, as tar, packed or not. Says in the end, as JSON, what came and what it was
-when unpacked (digests, bytes), and which directories it has only because of what is in them; or
-exits with 1 and says what is wrong, or with FORBIDDEN if it cannot confine itself.
+Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. Reads a tar
+archive, possibly compressed, from standard input. On success, prints JSON with the compressed and
+uncompressed digests, the size, and the implicit parent directories. Otherwise prints the error and
+exits with 1, or with FORBIDDEN if it cannot confine itself.
 
-Names in a layer may lead anywhere, by `..` and by links: the directory is our root before the first
-file is made. What the kernel's overlay file system makes of whiteouts is made of those of the
-specification here.
-
-Source: OCI image specification, layer.md; kernel, Documentation/filesystems/overlayfs.rst.
+Paths in a layer may escape through `..` and symlinks, so the process chroots into the directory
+before it creates any file. OCI whiteouts are converted to overlayfs whiteouts. Source: OCI image
+specification, layer.md; kernel, Documentation/filesystems/overlayfs.rst.
 """
 
 import ctypes
@@ -29,11 +27,11 @@ CHUNK = 1 << 20
 WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
 XATTR = "SCHILY.xattr."
 OWN_XATTRS = ("trusted.overlay.", "user.overlay.")
-"""What the overlay file system believes; a layer must not tell it."""
+"""Xattrs that overlayfs trusts; a layer must not set them."""
 NESTED_WHITEOUTS_SINCE = (6, 8)
-"""Of Linux."""
+"""The Linux version that introduced xattr whiteouts."""
 MEMORY_BYTES_MAX = 1 << 30
-"""Headers may claim to be of any size."""
+"""A memory limit, because tar headers may declare any size."""
 CLONE_NEWUSER, CLONE_NEWNS = 0x10000000, 0x00020000
 CAP_CHOWN, CAP_SYS_ADMIN = 1 << 0, 1 << 21
 KEPT_CAPABILITIES = CAP_CHOWN | 1 << 1 | 1 << 3 | 1 << 4 | CAP_SYS_ADMIN | 1 << 27 | 1 << 31
@@ -46,7 +44,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class LayerError(Exception):
-    """The layer cannot be unpacked; the text says why."""
+    """The layer cannot be unpacked; the message gives the reason."""
 
 
 class Forbidden(LayerError):
@@ -54,7 +52,7 @@ class Forbidden(LayerError):
 
 
 class Stream:
-    """A stream that only goes forward and knows the digest of what went by."""
+    """A forward-only stream that hashes the data it reads."""
 
     def __init__(self, file):
         self._file = file
@@ -62,34 +60,32 @@ class Stream:
         self.at = 0
 
     def read(self, size=CHUNK):
-        """Return so many bytes, fewer at the end only."""
+        """Read `size` bytes; fewer only at EOF."""
         data = self._file.read(size)
         self.at += len(data)
         self._hash.update(data)
         return data
 
     def readinto(self, buffer):
-        """Fill a buffer, as far as there is something."""
         data = self.read(len(buffer))
         buffer[: len(data)] = data
         return len(data)
 
     def tell(self):
-        """Say how much went by."""
         return self.at
 
     def seek(self, to):
-        """Skip what comes before."""
+        """Skip forward to an offset."""
         while self.at < to and self.read(min(CHUNK, to - self.at)):
             pass
 
     def digest(self):
-        """Return how all that went by is called."""
+        """Return the digest of the data read so far."""
         return f"sha256:{self._hash.hexdigest()}"
 
 
 def plain(packed, magic: bytes):
-    """Return a layer's tar archive, however it is packed."""
+    """Return a layer's tar stream, decompressing gzip or zstd as needed."""
     if magic.startswith(b"\x1f\x8b"):
         from isal import igzip
 
@@ -104,11 +100,11 @@ def plain(packed, magic: bytes):
 
 
 class Layer:
-    """Makes a layer's files in the root directory, which is the layer's own."""
+    """Extracts a layer's files into the root directory, after the chroot."""
 
     def __init__(self, tar, stream, bytes_max, *, is_root):
         self.implied = set()
-        """Directories that no entry describes."""
+        """Parent directories without a tar entry of their own."""
         self._tar = tar
         self._stream = stream
         self._left = bytes_max
@@ -120,14 +116,15 @@ class Layer:
         self._whiteouts = set()
 
     def unpack(self):
-        """Make all that the archive has."""
+        """Extract all entries."""
         while (member := self._tar.next()) is not None:
             self._tar.members.clear()
             try:
                 self._add(member)
             except (OSError, ValueError, OverflowError) as error:
                 raise LayerError(f"{member.name}: {error}") from error
-        for path, time in self._times.items():  # last: what is made in it changes it
+        # last, because creating entries changes a directory's mtime
+        for path, time in self._times.items():
             if os.path.isdir(path) and not os.path.islink(path):
                 os.utime(path, (time, time))
 
@@ -144,7 +141,7 @@ class Layer:
             self._hide(f"{parent.rstrip('/')}/{name[len(WHITEOUT) :]}")
 
     def _ensure(self, directory):
-        """Make a directory, of which there may be more to say later or in the layers below."""
+        """Create an implicit parent directory; a later entry or lower layer may define it."""
         if not os.path.lexists(directory):
             self._ensure(split_path(directory)[0])
             os.mkdir(directory, 0o755)
@@ -152,7 +149,7 @@ class Layer:
         self._parents.add(directory)
 
     def _hide(self, path):
-        """Have nothing of the layers below appear here."""
+        """Create a whiteout, which hides the path in lower layers."""
         try:
             os.mknod(path, stat.S_IFCHR, 0)
         except FileExistsError:
@@ -162,7 +159,7 @@ class Layer:
             self._hide_nested(path)
 
     def _hide_nested(self, path):
-        """Write the other kind of whiteout: overlayfs, a container's root, refuses the device."""
+        """Create an xattr whiteout, since overlayfs (a container's root) rejects the device."""
         if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < NESTED_WHITEOUTS_SINCE:
             raise LayerError("images cannot be stored on overlayfs; put --data-dir on a volume")
         if (parent := split_path(path)[0]) not in self._opaque:
@@ -172,7 +169,7 @@ class Layer:
             self._whiteouts.add(path)
 
     def _make_opaque(self, directory):
-        """Hide what the layers below have in a directory."""
+        """Mark a directory opaque, which hides its contents in lower layers."""
         os.setxattr(directory, f"{self._xattr}.opaque", b"y")
         self._opaque.add(directory)
         for path in [each for each in self._whiteouts if split_path(each)[0] == directory]:
@@ -210,7 +207,7 @@ class Layer:
             os.mkfifo(path)
         elif member.type in DEVICES:
             if not self._is_root:
-                return  # nobody without root makes devices, and a container has its own
+                return  # only root can create devices, and a container gets its own
             os.mknod(path, DEVICES[member.type], os.makedev(member.devmajor, member.devminor))
         elif member.isreg():
             self._write(member, path)
@@ -225,13 +222,13 @@ class Layer:
         file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
             for data in self._content(member):
-                while data:  # a disk that is nearly full takes a part
+                while data:  # a nearly full disk may cause short writes
                     data = data[os.write(file, data) :]
         finally:
             os.close(file)
 
     def _content(self, member):
-        """Yield what a file consists of."""
+        """Yield a file's data in chunks."""
         if member.sparse is not None:
             content = self._tar.extractfile(member)
             while data := content.read(CHUNK):
@@ -246,13 +243,13 @@ class Layer:
             yield data
 
     def _describe(self, member, path):
-        """Set owner, mode, attributes and time, in this order: each may change those before."""
+        """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
         is_link = member.issym()
         try:
             os.chown(path, member.uid, member.gid, follow_symlinks=False)
         except OSError:
             if self._is_root:
-                raise  # else everything is ours, whoever it should belong to
+                raise  # when rootless, every file keeps the current owner
         if not is_link:
             os.chmod(path, member.mode & 0o7777)
         for key, value in member.pax_headers.items():
@@ -263,7 +260,7 @@ class Layer:
                     os.setxattr(path, name, data, follow_symlinks=False)
                 except OSError:
                     if self._is_root and name == "security.capability":
-                        raise  # others are what the layer's own machine made of them
+                        raise  # other xattrs are specific to the build host
         if member.isdir():
             self._times[path] = member.mtime
         else:
@@ -271,14 +268,14 @@ class Layer:
 
 
 def is_machine_root():
-    """Tell root of the machine from root of a user namespace or of an unprivileged container."""
+    """Return whether this is real root, not root in a user namespace or restricted container."""
     with open("/proc/self/uid_map") as file:
         is_root = os.geteuid() == 0 and file.read().split()[2] == "4294967295"
     return is_root and bool(capabilities() & CAP_SYS_ADMIN)
 
 
 def capabilities():
-    """Return the first 32 of our effective capabilities."""
+    """Return the low 32 bits of the effective capability set."""
     data = (ctypes.c_uint32 * 6)()
     libc.capget((ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0), data)
     return data[0]
@@ -295,7 +292,7 @@ def enter_user_namespace():
 
 
 def confine(directory):
-    """Make the directory our root, and keep only what unpacking needs."""
+    """Chroot into the directory and drop the capabilities that unpacking does not need."""
     try:
         if os.geteuid() != 0:
             enter_user_namespace()
@@ -308,7 +305,7 @@ def confine(directory):
     sys.meta_path.clear()  # an import would run the layer's code
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
     kept = KEPT_CAPABILITIES & capabilities()
-    if not kept & CAP_SYS_ADMIN:  # containers then have one user, who must own every file
+    if not kept & CAP_SYS_ADMIN:  # containers then have a single user, which must own every file
         kept &= ~CAP_CHOWN
     if libc.capset(header, (ctypes.c_uint32 * 6)(kept, kept, 0, 0, 0, 0)):
         raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")
@@ -326,7 +323,7 @@ def main(directory, bytes_max, *packages):
     tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
     layer = Layer(tar, stream, int(bytes_max), is_root=is_root)
     layer.unpack()
-    while stream.read() or packed.read():  # what comes after the archive's end counts, too
+    while stream.read() or packed.read():  # trailing data is part of the digest
         pass
     return {
         "digest": packed.digest(),
@@ -337,7 +334,7 @@ def main(directory, bytes_max, *packages):
 
 
 def run(arguments):
-    """Return the exit code, after saying what there is to say."""
+    """Print the result or the error, and return the exit code."""
     try:
         said, code = json.dumps(main(*arguments)), 0
     except LayerError as error:

@@ -10,7 +10,7 @@ class AddressPool:
 
     def __init__(self, cidr: str) -> None:
         self.is_known = False
-        """Whether those are noted that pods had before we started."""
+        """Whether the addresses of pre-existing pods have been restored."""
         self.on_change: Callable[[], None] = lambda: None
         self._cidr = cidr
         self._by_pod: dict[str, str] = {}
@@ -30,16 +30,16 @@ class AddressPool:
         return self._by_pod[uid]
 
     def keep(self, uid: str, address: str) -> None:
-        """Note the address of a pod that was there before us."""
+        """Restore the address of a pod that predates this agent process."""
         self._by_pod[uid] = address
         self._last = address
 
     def know_all(self) -> None:
-        """Take note that no pod had an address before us but those that were kept."""
+        """Mark the restore as complete."""
         self.is_known = True
         self.on_change()
 
     def release(self, uid: str) -> None:
-        """Free the address of a pod that is gone."""
+        """Free the address of a removed pod."""
         if self._by_pod.pop(uid, None) is not None:
             self.on_change()

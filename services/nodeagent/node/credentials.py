@@ -1,6 +1,6 @@
-"""The node's TLS credentials: given certificates, or ones requested from the cluster.
+"""The node's TLS credentials: provided by flags, or requested from the cluster.
 
-Most nodes are given theirs; `joining` is loaded by the others only.
+Most nodes get theirs by flags, so `joining` is imported only for TLS bootstrapping.
 """
 
 import socket
@@ -25,15 +25,15 @@ from ..config import Config
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What a node shows, and to whom."""
+    """The node's client and serving certificates, and the API server's address."""
 
     apiserver: str
     client: TlsFiles | None
-    """For the API server; None: plain text."""
+    """For the API server; None disables TLS."""
     serving: TlsFiles | None
-    """For those who call the node."""
+    """For the kubelet API."""
     directory: Path | None = None
-    """Where those are that it asks for itself; None: it was given them."""
+    """The directory of bootstrapped certificates; None if flags provided them."""
     renew_errors: Counter[str] = field(default_factory=Counter, compare=False)
     """Failed attempts to get a certificate, by its `Purpose.file_name`."""
 
@@ -45,7 +45,7 @@ class Credentials:
         return {node_agents.CA: names_of(ssl.PEM_cert_to_DER_cert(first)).common_name}
 
     def applied(self, config: Config) -> Config:
-        """Return settings that name these."""
+        """Return the config updated to use these credentials."""
         if self.directory is None or self.serving is None:
             return config
         files = self.serving
@@ -60,9 +60,9 @@ class Credentials:
 
 
 def with_cluster_settings(config: Config) -> Config:
-    """Return settings with those that the cluster has for its nodes, by its kubeconfig.
+    """Merge the cluster's node settings from the kubeconfig into the config.
 
-    What was given otherwise is kept. A node without a name has its machine's. Raises ConfigError.
+    Explicit flags take precedence. The node name defaults to the hostname. Raises ConfigError.
     """
     own = config.data_dir / "kubeconfig"
     source = own if own.exists() else config.bootstrap_kubeconfig
@@ -79,9 +79,9 @@ def with_cluster_settings(config: Config) -> Config:
 
 
 async def credentials_of(config: Config, clock: Clock) -> Credentials:
-    """Return the node's credentials; a newcomer joins first, however long that takes.
+    """Return the node's credentials; a new node first waits for TLS bootstrapping.
 
-    Raises ConfigError when it cannot.
+    Raises ConfigError if that fails.
     """
     given = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     own = config.data_dir.absolute() / "kubeconfig"
@@ -99,9 +99,9 @@ async def renewing(
     channel: grpc.aio.Channel,
     clock: Clock,
 ) -> None:
-    """Get the next certificates before those that there are end; no connection breaks.
+    """Rotate the certificates before they expire, without dropping connections.
 
-    Returns at once where the node was given its certificates.
+    Returns immediately if flags provided the certificates.
     """
     if credentials.directory is not None:
         from .joining import renew
@@ -110,7 +110,7 @@ async def renewing(
 
 
 def address_towards(target: str) -> str:
-    """Return this machine's address on the way to `host:port`; empty if that is here, too."""
+    """Return the local source address for `host:port`; empty if the target is local."""
     host, _, port = target.rpartition(":")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:

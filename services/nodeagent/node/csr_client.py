@@ -18,25 +18,26 @@ CONFLICT: Final = 409
 
 
 class CsrClient(Protocol):
-    """Whom to ask."""
+    """Submits CertificateSigningRequests."""
 
     async def sign(self, tree: Json) -> bytes:
-        """Return the certificate (PEM) for a CertificateSigningRequest, once there is one.
+        """Submit a CertificateSigningRequest and wait for its certificate (PEM).
 
-        Raises Refused, ApiError when the cluster cannot be asked, TimeoutError when nobody decides.
+        Raises Refused if it is denied, ApiError if the request fails, and TimeoutError if it stays
+        pending.
         """
         ...
 
 
 class ByToken:
-    """Asks as a newcomer with a bootstrap token."""
+    """A CSR client that authenticates with a bootstrap token."""
 
     def __init__(self, access: TokenAccess) -> None:
         self._access = access
 
     async def sign(self, tree: Json) -> bytes:
-        """Create the request and follow it."""
-        import aiohttp  # takes a while to load, and a node joins once
+        """Create the CSR and watch it."""
+        import aiohttp  # slow to import, and needed only once per node
 
         headers = {"Authorization": f"Bearer {self._access.token}"}
         context = client_context(ca_file=self._access.ca)

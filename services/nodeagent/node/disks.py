@@ -1,4 +1,4 @@
-"""Measures disk usage, and what causes it."""
+"""Measures disk capacity and usage."""
 
 import os
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from ..volumes.usage import of_directory
 
 
 def disk_of(path: Path) -> Disk:
-    """Return the file system on which a path is, or will be. Blocks for some microseconds."""
+    """Return the file system of a path or of its nearest existing parent. Blocks briefly."""
     while not path.exists():
         path = path.parent
     found = os.statvfs(path)
@@ -22,7 +22,7 @@ def disk_of(path: Path) -> Disk:
 
 
 def kept_below(directory: Path) -> DiskUsage:
-    """Return what a directory takes; nothing if it is not there, or not ours to see."""
+    """Return a directory's disk usage; zero if it is missing or unreadable."""
     try:
         found = of_directory(directory)
     except (FileNotFoundError, PermissionError):
@@ -31,7 +31,7 @@ def kept_below(directory: Path) -> DiskUsage:
 
 
 def kept_in(files: Iterable[Path]) -> DiskUsage:
-    """Return what files take; one that has just gone takes nothing."""
+    """Return the total size of files, skipping those that no longer exist."""
     total = DiskUsage()
     for file in files:
         try:

@@ -30,20 +30,22 @@ from .machine import measure
 from .statistics import Statistics
 
 LOOK_S: Final = 2.0
-"""Between two looks at the node, each of which takes half a millisecond. The kubelet's cost more,
-and come every 10 s: programs fill memory faster than that."""
+"""Interval between node checks, which take 0.5 ms each.
+
+The kubelet's cost more and run every 10 s, but programs can fill memory faster than that.
+"""
 STUCK_S: Final = 10.0
-"""Between two attempts to reclaim a resource when no pod is left to evict."""
+"""Interval between reclaim attempts when no pod is left to evict."""
 FILES_S: Final = 10.0
-"""Between two looks at what pods with limited storage keep on disk."""
+"""Interval between checks of ephemeral storage limits."""
 ENDING_S: Final = 30.0
-"""How long a pod that goes is waited for before another one has to. Source: podCleanupTimeout."""
+"""How long to wait for an evicted pod before evicting another. Source: podCleanupTimeout."""
 
 log = get_logger("evictions")
 
 
 class Evictions:
-    """Looks at the node, says how it is, and ends pods when it must."""
+    """Monitors node pressure, reports the conditions, and evicts pods when necessary."""
 
     def __init__(
         self,
@@ -73,10 +75,10 @@ class Evictions:
         self.counts: Counter[str] = Counter()
         """Evictions, by signal."""
         self.on_change: Callable[[], None] = lambda: None
-        """Called when the node's conditions have turned."""
+        """Called when the node's pressure conditions change."""
 
     def host(self, *, keeps_strict_groups: bool = True) -> Host:
-        """Return how the node is, for pods that want to get in."""
+        """Return the node state for pod admission."""
         return Host(
             allocatable=self._allocatable,
             pressures=self.pressures,
@@ -86,17 +88,17 @@ class Evictions:
 
     @property
     def pressures(self) -> frozenset[str]:
-        """The conditions of the node that are true, as `MemoryPressure`."""
+        """The pressure conditions that are true, such as `MemoryPressure`."""
         return self._pressure.conditions
 
     async def run(self) -> None:
-        """Look for ever; at once again after a pod has gone. What only pretends takes nothing."""
+        """Check periodically, and again right after an eviction. No-op for the fake runtime."""
         if self._is_pretended:
             return
         while True:
             try:
                 going = await self._relieve()
-            except Exception:  # boundary: a runtime that is away for a while must not end the agent
+            except Exception:  # boundary: a runtime outage must not stop the agent
                 log.exception("eviction check failed")
                 going = ()
             if going:
@@ -105,7 +107,7 @@ class Evictions:
                 await asyncio.sleep(LOOK_S)
 
     async def _relieve(self) -> Sequence[PodWorker]:
-        """Do once what is to be done; return the workers of pods that have to go."""
+        """Run one eviction cycle; return the workers of the pods being evicted."""
         left = await self._look()
         ending = [each for each in self._evicted if not each.over.is_set()]
         if ending and self._clock.monotonic_s() < self._evicted_until_s:
@@ -120,7 +122,7 @@ class Evictions:
         return self._evicted
 
     async def _look(self) -> Mapping[str, Availability]:
-        """Learn how the node is, and tell who wants to know."""
+        """Update the pressure state, and call `on_change` if the conditions changed."""
         left = pressure.observe(await self._statistics.node())
         before, now_s = self._pressure, self._clock.monotonic_s()
         transition_s = self._settings.eviction_pressure_transition_period
@@ -131,7 +133,7 @@ class Evictions:
         return left
 
     async def _over_limits(self, workers: Mapping[str, PodWorker]) -> Sequence[Eviction]:
-        """Return the pods that keep more on disk than they may; only those with limits cost."""
+        """Return evictions for exceeded storage limits; only pods with limits are measured."""
         now_s = self._clock.monotonic_s()
         if now_s < self._files_at_s:
             return ()
@@ -151,7 +153,7 @@ class Evictions:
     async def _under_pressure(
         self, left: Mapping[str, Availability], workers: Mapping[str, PodWorker]
     ) -> Sequence[Eviction]:
-        """Return the pod that has to go because the node is short of something, if any."""
+        """Return the eviction that node pressure requires, if any."""
         due = self._pressure.due
         if not due or self._clock.monotonic_s() < self._reclaim_at_s:
             return ()
@@ -182,7 +184,7 @@ class Evictions:
         worker.fail(PodFailure(eviction.REASON, why.message, why.grace_s, why.is_disruption))
 
     async def _until_ended(self, workers: Iterable[PodWorker]) -> None:
-        """Wait until what pods held is free again, or until the next look is due."""
+        """Wait until the pods have terminated, or until the next check is due."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LOOK_S):
                 for each in workers:
@@ -190,5 +192,5 @@ class Evictions:
 
 
 def _runs(worker: PodWorker) -> bool:
-    """Whether anything of a pod still takes something."""
+    """Return whether a pod may still be using resources."""
     return not (is_terminal(worker.pod) or worker.refusal)

@@ -1,7 +1,7 @@
 """The node heartbeat: updates the Node's status and renews its Lease.
 
-The Lease is renewed at every beat. The Node's status is written when something in it changed, when
-somebody else changed it (the node lifecycle controller, after we were silent), and once a minute.
+The Lease is renewed on every heartbeat. The Node's status is written when it changes, when another
+client has changed it (the node lifecycle controller, after missed heartbeats), and once a minute.
 Source: kubelet, pkg/kubelet/kubelet_node_status.go.
 """
 
@@ -43,18 +43,18 @@ from .machine import measure
 
 LEASE_NAMESPACE = "kube-node-lease"
 LEASE_BEATS = 4
-"""A Lease lasts so many beats. Source: kubelet, 40 s for a beat of 10 s."""
+"""The Lease duration in heartbeat intervals. Source: kubelet, 40 s for a 10 s interval."""
 RETRY_S = 0.5
-"""After a beat that failed: an API server that comes back hears of us at once."""
+"""Retry delay after a failed heartbeat; short, to recover quickly from an outage."""
 IMAGES_S: Final = 30.0
-"""How old the list of images may be. Source: kubelet, pkg/kubelet/images/image_gc_manager.go."""
+"""Maximum age of the cached image list. Source: kubelet, pkg/kubelet/images/image_gc_manager.go."""
 
 log = get_logger("heartbeat")
 
 
 @dataclass(slots=True)
 class _LastReport:
-    """What the API server has last been told."""
+    """The state last reported to the API server."""
 
     reported_at: datetime | None = None
     reachable: bool = True
@@ -64,14 +64,14 @@ class _LastReport:
 
 @dataclass(slots=True)
 class _Images:
-    """Those that the runtime had when it was last asked."""
+    """The cached image list from the runtime."""
 
     trees: Sequence[Json] = ()
     asked_at_s: float = float("-inf")
 
 
 class Heartbeat:
-    """Registers the node and keeps telling that it lives."""
+    """Registers the node and sends its heartbeats."""
 
     def __init__(
         self,
@@ -96,13 +96,13 @@ class Heartbeat:
         self._fault = ""
         self._is_known = False
         self.on_known: Callable[[], None] = lambda: None
-        """Called when the API server knows of the node, at first and after it was away."""
+        """Called after the first successful heartbeat, and after each API server outage."""
         self.on_node: Callable[[Node], None] = lambda _: None
         """Called with the Node at each heartbeat."""
         self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
         """Returns capacity and allocatable of the resources of device plugins."""
         self.annotations: Callable[[], Mapping[str, str]] = dict
-        """Returns further annotations of the Node."""
+        """Returns additional annotations for the Node."""
         self._poked = asyncio.Event()
         self._news = 0
         client.progress.add(self)
@@ -110,7 +110,7 @@ class Heartbeat:
         self._images = _Images()
         self._underlay: dict[str, str] = {}
         self.itself = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
-        """Whom events are about; kubectl looks for a node's under its name in place of a uid."""
+        """The involved object of events; kubectl expects a node's name in place of its UID."""
         self._port = int(config.listen.rpartition(":")[2])
         cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
         relayed = ",".join(each.job for each in metrics_targets.parse(config.metrics_targets))
@@ -130,7 +130,7 @@ class Heartbeat:
         )
 
     async def run(self) -> None:
-        """Beat for ever; an API server that is away is asked again soon."""
+        """Send heartbeats until cancelled, retrying quickly after errors."""
         self._recorder.event(self.itself, "Normal", "Starting", "Starting kubelet.")
         while True:
             self._poked.clear()
@@ -158,22 +158,22 @@ class Heartbeat:
     name = "node"
 
     def left(self) -> Iterator[str]:
-        """Say whether there is something new to tell."""
+        """Yield a description if a status update is pending."""
         if self._news != self._said.news:
             yield "node status update pending"
 
     def not_ready(self, why: str) -> None:
-        """Let the node say from now on that it takes no pods."""
+        """Report the node as NotReady from now on."""
         self._fault = why
         self.poke()
 
     def poke(self) -> None:
-        """Something is to be told at once."""
+        """Request an immediate status update."""
         self._news += 1
         self._poked.set()
 
     async def beat(self) -> None:
-        """Bring Node and Lease up to date, once. Raises ApiError."""
+        """Update the Node and the Lease once. Raises ApiError."""
         node = await self._registered()
         machine = await asyncio.to_thread(measure, self._config.data_dir)
         now = self._clock.now()
@@ -216,17 +216,17 @@ class Heartbeat:
         }
 
     async def _listed_images(self) -> Sequence[Json]:
-        """Return the images of the node, asked for anew when the list has become old."""
+        """Return the node's images, refreshing the cache when it has expired."""
         known, now_s = self._images, self._clock.monotonic_s()
         if now_s - known.asked_at_s >= IMAGES_S:
-            with suppress(ConnectionError):  # `fault` tells of it
+            with suppress(ConnectionError):  # reported through `runtime.fault`
                 found = await self._runtime.images()
                 known.trees = report.images_of(found, self._config.node_status_max_images)
                 known.asked_at_s = now_s
         return known.trees
 
     def _tell(self, node: Node, machine: Machine, judged: Sequence[Json]) -> None:
-        """Record what is new of the node."""
+        """Emit events for a reboot and for condition changes."""
         name, boot = self._config.node_name, node.status.node_info.boot_id
         if boot not in ("", machine.boot_id):
             text = f"Node {name} has been rebooted, boot id: {machine.boot_id}"
@@ -239,7 +239,7 @@ class Heartbeat:
         self._recorder.event(self.itself, "Normal", reason, text)
 
     async def _registered(self) -> Node:
-        """Return our Node; made if there is none, unless that is somebody else's to do."""
+        """Fetch and repair the Node; create it if it is missing and --register-node is set."""
         name, neighbors = self._config.node_name, self._neighbors()
         try:
             node = await self._client.get(Node, name)
@@ -278,7 +278,7 @@ class Heartbeat:
         return self._underlay
 
     async def _renew(self, node: Node, now: datetime) -> None:
-        """Renew the Lease; make it if there is none."""
+        """Renew the Lease, creating it if necessary."""
         name = self._config.node_name
         spec: Json = {
             "holderIdentity": name,

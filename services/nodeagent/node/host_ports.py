@@ -1,6 +1,6 @@
 """Publishes the hostPorts of this node's pods on the Node object, for the proxy to listen on.
 
-So a port stays while its pod runs, whether this agent does or not.
+A port therefore stays open while its pod runs, even if this agent is down.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -13,7 +13,7 @@ from .addresses import AddressPool
 
 
 class HostPorts:
-    """What the node's annotation should say."""
+    """Computes the Node's hostPorts annotation."""
 
     def __init__(
         self,
@@ -22,7 +22,7 @@ class HostPorts:
         *,
         shares_network: bool,
     ) -> None:
-        """`pods` returns all that the node looks after."""
+        """`pods` returns all pods of the node."""
         self.on_change: Callable[[], None] = lambda: None
         self.fixed: Iterable[host_ports.Claim] = ()
         """Ports that belong to no pod."""
@@ -33,7 +33,7 @@ class HostPorts:
         addresses.on_change = self._look
 
     def annotations(self) -> Mapping[str, str | None]:
-        """Return the annotation; None: there is to be none. Nothing before all pods are known."""
+        """Return the annotation; a value of None removes it. Empty until addresses are restored."""
         if not self._addresses.is_known:
             return {}
         by_pod, shares_network = self._addresses.by_pod, self._shares_network
@@ -42,7 +42,7 @@ class HostPorts:
         return {host_ports.ANNOTATION: self._text}
 
     def _look(self) -> None:
-        """An address was given to a pod, or taken from it."""
+        """Call `on_change` if an address change has affected the annotation."""
         before = self._text
         self.annotations()
         if self._text != before:
