@@ -14,7 +14,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
 from pybernetes.services.nodeagent.images import archives
-from pybernetes.services.nodeagent.images.store import Listed, Store
+from pybernetes.services.nodeagent.images.store import ImageEntry, Store
 from pybernetes.services.nodeagent.runtime.choice import START_TIMEOUT_S, detect_runtime
 from pybernetes.services.nodeagent.runtime.choose import auto_choice
 
@@ -57,7 +57,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
     raise ClusterError(f"nodes of runtime {runtime} have no images")
 
 
-def images_of(spec: ClusterSpec) -> list[Listed]:
+def images_of(spec: ClusterSpec) -> list[ImageEntry]:
     """Return the images that the nodes of a cluster have. Raises ClusterError."""
     runtime = _runtime_of(spec)
     if runtime != "process":

@@ -25,7 +25,7 @@ from .extension import Extension
 from .http.serve import Drain, serve
 from .node import private_dirs
 from .node.addresses import AddressPool
-from .node.credentials import credentials_of, renewing
+from .node.credentials import credentials_of, rotate_certificates
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
@@ -117,7 +117,9 @@ async def start(
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
-    tasks.create_task(renewing(credentials, config, client, channel, clock), name="certificates")
+    tasks.create_task(
+        rotate_certificates(credentials, config, client, channel, clock), name="certificates"
+    )
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
 
@@ -135,7 +137,7 @@ def _connect(
 
     heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
-    heartbeat.on_known = manager.tell_of_static
+    heartbeat.on_registered = manager.tell_of_static
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 
 

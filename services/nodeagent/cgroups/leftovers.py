@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.component.logs import get_logger
 
 from ..core.resources.groups import PODS, Values
-from ..images.folders import ALONE, SHARED, lock
+from ..images.folders import EXCLUSIVE, SHARED, lock
 from .hierarchy import Hierarchy
 
 ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")
@@ -43,7 +43,7 @@ def hold(hierarchy: Hierarchy, root: str) -> int:
 def clear(hierarchy: Hierarchy) -> None:
     """Remove the root cgroups that are unlocked and have no processes."""
     for name in filter(ROOT.fullmatch, hierarchy.children("/")):
-        lock_fd = lock(hierarchy.directory(name), ALONE)
+        lock_fd = lock(hierarchy.directory(name), EXCLUSIVE)
         if lock_fd is None:
             continue  # its agent is running
         try:

@@ -78,7 +78,7 @@ class Drivers:
     def __init__(self) -> None:
         self.on_driver: Callable[[str], None] = lambda _name: None
         """Called with the name of each driver that is added, removed or replaced."""
-        self.left = asyncio.Event()
+        self.deregistered = asyncio.Event()
         """Set when a driver deregisters."""
         self._drivers: Sequence[Driver] = ()
 
@@ -106,7 +106,7 @@ class Drivers:
         before = {each.name: each for each in self._drivers}
         after = {each.name: each for each in plugins}
         if before.keys() - after.keys():
-            self.left.set()
+            self.deregistered.set()
         self._drivers = plugins
         for name in sorted(before | after):
             if before.get(name) is not after.get(name):

@@ -39,14 +39,14 @@ class PublishedSlices:
     async def run(self) -> None:
         """Delete the slices of unregistered drivers until cancelled."""
         while True:
-            self._drivers.left.clear()
+            self._drivers.deregistered.clear()
             await asyncio.sleep(self._delay_s)
             try:
                 await self._delete_stale()
             except ApiError as error:
                 log.info("cannot clean up ResourceSlices, will retry", why=error.message)
                 continue
-            await self._drivers.left.wait()
+            await self._drivers.deregistered.wait()
 
     async def _delete_stale(self) -> None:
         selector = f"spec.nodeName={self._node}"

@@ -25,7 +25,7 @@ from ..servicers.node import PodLookup, container_names
 from . import files
 from .claims import PvcMetrics
 from .relay import Relay
-from .responses import JSON_TYPE, Refused, Response, json_response, text_response
+from .responses import JSON_TYPE, RequestError, Response, json_response, text_response
 from .server import NOT_FOUND, Route
 from .stats import StatsProvider
 from .streams import Streams
@@ -167,17 +167,17 @@ class KubeletApi:
         namespace, name, container = segments
         pod = self._pods.find(namespace, name, "")
         if pod is None:
-            raise Refused(404, "pod does not exist")
+            raise RequestError(404, "pod does not exist")
         if container not in container_names(pod):
-            raise Refused(404, f"container {container} does not exist")
-        raise Refused(500, f"checkpointing of {'/'.join(segments)} failed ({NO_CHECKPOINTS})")
+            raise RequestError(404, f"container {container} does not exist")
+        raise RequestError(500, f"checkpointing of {'/'.join(segments)} failed ({NO_CHECKPOINTS})")
 
     async def _debug(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
         match segments:
             case ["pprof", *_]:
-                raise Refused(405, PROFILING)
+                raise RequestError(405, PROFILING)
             case ["flags", "v"]:
-                raise Refused(405, FLAGS)
+                raise RequestError(405, FLAGS)
         return NOT_FOUND
 
 

@@ -13,7 +13,7 @@ from pybernetes.machinery.metrics_targets import Target
 from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import HttpError, Request
 
-from .responses import Refused
+from .responses import RequestError
 
 TIMEOUT_S: Final = 120.0
 """As long as a scrape of state metrics may take. A caller that gives up ends it earlier."""
@@ -31,7 +31,7 @@ class Relay:
         """Stream the component's response: it can be over 100 MB. Raises Refused, HttpError."""
         target = self._targets.get(job)
         if target is None:
-            raise Refused(404, f"this node does not relay the metrics of {job!r}")
+            raise RequestError(404, f"this node does not relay the metrics of {job!r}")
         import aiohttp
 
         headers = {"Accept-Encoding": request.header("accept-encoding") or "identity"}

@@ -11,7 +11,7 @@ JSON_TYPE = "application/json"
 TEXT_TYPE = "text/plain; charset=utf-8"
 
 
-class Refused(Exception):
+class RequestError(Exception):
     """An error that is returned as a plain-text response."""
 
     def __init__(self, status: int, text: str) -> None:

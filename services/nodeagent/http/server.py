@@ -21,7 +21,7 @@ from pybernetes.transport.http.request import Request
 
 from ..core.http.authorization import VERBS, subresources
 from .requests import Requests
-from .responses import Refused, Response, text_response
+from .responses import RequestError, Response, text_response
 
 Route = Callable[[Request, Reply, list[str]], Awaitable[Response | None]]
 """Handles a request, given the path segments after the first. None if already sent."""
@@ -88,7 +88,7 @@ class KubeletServer:
             first, *segments = request.path.strip("/").split("/")
             route = self._routes.get(first)
             return NOT_FOUND if route is None else await route(request, reply, segments)
-        except Refused as error:
+        except RequestError as error:
             return text_response(error.text, error.status)
         except ApiError as error:
             if reply.is_started:
@@ -101,7 +101,7 @@ class KubeletServer:
             user = await self._callers.identify(request)
         except Unauthorized as error:
             log.info("authentication failed", path=request.path, why=error.message)
-            raise Refused(401, "Unauthorized") from None
+            raise RequestError(401, "Unauthorized") from None
         verb, needed = VERBS.get(request.method, ""), subresources(request.path)
         for subresource in needed:
             access = Access(verb, resource="nodes", subresource=subresource, name=self._node_name)
@@ -113,8 +113,8 @@ class KubeletServer:
                 attributes = (
                     f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
                 )
-                raise Refused(500, f"Authorization error ({attributes})") from None
+                raise RequestError(500, f"Authorization error ({attributes})") from None
         attributes = (
             f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"
         )
-        raise Refused(403, f"Forbidden ({attributes})\n")
+        raise RequestError(403, f"Forbidden ({attributes})\n")

@@ -23,13 +23,13 @@ from pybernetes.transport.http.request import Request
 
 from ..servicers.node import NodeAgent, PodLookup, container_names, has_terminal
 from .local_calls import local_agent
-from .responses import JSON_TYPE, TEXT_TYPE, Refused, Response
+from .responses import JSON_TYPE, TEXT_TYPE, RequestError, Response
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
-RUN_S: Final = 4 * 3600.0
+RUN_TIMEOUT_S: Final = 4 * 3600.0
 """The time limit of `/run`; the same as the kubelet's connection timeout."""
 LOG_STREAMS: Final = ("", "All", "Stdout", "Stderr")
-LEAST: Final = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
+LOG_OPTION_MINIMUMS: Final = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
 """The minimum value of each numeric log option."""
 
 log = get_logger("streams")
@@ -43,41 +43,41 @@ class Streams:
         self._pods = pods
         self._calls = local_agent(agent, tasks)
 
-    async def logs(self, request: Request, reply: Reply, words: list[str]) -> None:
+    async def logs(self, request: Request, reply: Reply, segments: list[str]) -> None:
         """Stream a container's log, optionally following it."""
-        namespace, name, container = words
-        wanted = _log_options(Query(request.query))
+        namespace, name, container = segments
+        options = _log_options(Query(request.query))
         pod = self._pods.find(namespace, name, "")
         if pod is None:
-            raise Refused(404, f'pod "{name}" does not exist')
+            raise RequestError(404, f'pod "{name}" does not exist')
         if container not in container_names(pod):
-            raise Refused(404, f'container "{container}" not found in pod "{name}"')
-        wanted.container.CopyFrom(_ref(pod, container))
+            raise RequestError(404, f'container "{container}" not found in pod "{name}"')
+        options.container.CopyFrom(_ref(pod, container))
         try:
-            found = await self._agent.open_logs(wanted)
+            found = await self._agent.open_logs(options)
         except ApiError as error:
-            raise Refused(400, error.message) from None
+            raise RequestError(400, error.message) from None
         async with aclosing(found):
             reply.start(200, [("Content-Type", TEXT_TYPE)])
-            async for piece in found:
-                await reply.write(piece)
+            async for chunk in found:
+                await reply.write(chunk)
         reply.end()
 
-    async def execute(self, request: Request, reply: Reply, words: list[str]) -> None:
+    async def execute(self, request: Request, reply: Reply, segments: list[str]) -> None:
         """Handle `exec`."""
         command = Query(request.query).all("command")
         if not command:
-            raise Refused(400, "you must specify at least 1 command for the container")
-        await self._converse(request, reply, words, command)
+            raise RequestError(400, "you must specify at least 1 command for the container")
+        await self._run_session(request, reply, segments, command)
 
-    async def attach(self, request: Request, reply: Reply, words: list[str]) -> None:
-        await self._converse(request, reply, words, [])
+    async def attach(self, request: Request, reply: Reply, segments: list[str]) -> None:
+        await self._run_session(request, reply, segments, [])
 
-    async def forward(self, request: Request, reply: Reply, words: list[str]) -> None:
+    async def forward(self, request: Request, reply: Reply, segments: list[str]) -> None:
         """Handle `portForward`."""
         from pybernetes.streaming.portforward import PortForward, ports_of
 
-        pod = self._pod(*words)
+        pod = self._pod(*segments)
         ports = ports_of(Query(request.query).all("port"))
         protocols = _protocols(request)
         start = pb.ForwardStart(
@@ -86,41 +86,43 @@ class Streams:
         async with _opening(request, reply) as opening:
             await PortForward(start, ports, protocols).run(self._calls, opening)
 
-    async def run(self, request: Request, reply: Reply, words: list[str]) -> Response:
+    async def run(self, request: Request, reply: Reply, segments: list[str]) -> Response:
         """Run a command to completion and return its output."""
-        pod = self._pod(*words[:-1])
+        pod = self._pod(*segments[:-1])
         command = Query(request.query).text("cmd").split(" ")
-        call: Any = self._calls.Exec(timeout=RUN_S)
-        start = pb.ExecStart(container=_ref(pod, words[-1]), command=command)
-        said = {"stdout": b"", "stderr": b""}
+        call: Any = self._calls.Exec(timeout=RUN_TIMEOUT_S)
+        start = pb.ExecStart(container=_ref(pod, segments[-1]), command=command)
+        outputs = {"stdout": b"", "stderr": b""}
         try:
             await call.write(pb.ExecInput(start=start))
             while (output := await call.read()).WhichOneof("output") != "exit":
-                for stream in said:
-                    said[stream] += getattr(output, stream)
+                for stream in outputs:
+                    outputs[stream] += getattr(output, stream)
         except grpc.aio.AioRpcError as error:
-            raise Refused(500, translated(error).message) from None
+            raise RequestError(500, translated(error).message) from None
         finally:
             call.cancel()
-        end = output.exit
-        if end.error:
-            raise Refused(500, end.error)
-        if end.code:
-            text = said["stderr"].decode(errors="replace")
-            raise Refused(500, f"command '{' '.join(command)}' exited with {end.code}: {text}")
-        return Response(said["stdout"] + said["stderr"], JSON_TYPE)
+        exit_status = output.exit
+        if exit_status.error:
+            raise RequestError(500, exit_status.error)
+        if exit_status.code:
+            text = outputs["stderr"].decode(errors="replace")
+            raise RequestError(
+                500, f"command '{' '.join(command)}' exited with {exit_status.code}: {text}"
+            )
+        return Response(outputs["stdout"] + outputs["stderr"], JSON_TYPE)
 
-    async def _converse(
-        self, request: Request, reply: Reply, words: list[str], command: list[str]
+    async def _run_session(
+        self, request: Request, reply: Reply, segments: list[str], command: list[str]
     ) -> None:
         """Run an exec session, or an attach session if `command` is empty."""
         from pybernetes.streaming.exec import Session
 
-        pod = self._pod(*words[:-1])
+        pod = self._pod(*segments[:-1])
         query = Query(request.query)
-        tty = query.text("tty") == "1" if command else has_terminal(pod, words[-1])
+        tty = query.text("tty") == "1" if command else has_terminal(pod, segments[-1])
         start = pb.ExecStart(
-            container=_ref(pod, words[-1]),
+            container=_ref(pod, segments[-1]),
             command=command,
             tty=tty,
             stdin=query.text("input") == "1",
@@ -128,7 +130,7 @@ class Streams:
             stderr=query.text("error") == "1" and not tty,
         )
         if not (start.stdin or start.stdout or start.stderr):
-            raise Refused(400, "you must specify at least 1 of stdin, stdout, stderr")
+            raise RequestError(400, "you must specify at least 1 of stdin, stdout, stderr")
         protocols = _protocols(request)
         async with _opening(request, reply) as opening:
             await Session(start, protocols).run(self._calls, opening)
@@ -136,19 +138,19 @@ class Streams:
     def _pod(self, namespace: str, name: str, uid: str = "") -> Pod:
         pod = self._pods.find(namespace, name, uid)
         if pod is None:
-            raise Refused(404, "pod does not exist")
+            raise RequestError(404, "pod does not exist")
         return pod
 
 
 @asynccontextmanager
 async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening, None]:
     """Provide a connection to upgrade, and close it afterwards."""
-    made = HttpOpening(request, reply, is_secure=True, message_bytes_max=MESSAGE_BYTES_MAX)
+    opening = HttpOpening(request, reply, is_secure=True, message_bytes_max=MESSAGE_BYTES_MAX)
     try:
-        yield made
+        yield opening
     except Disconnected:
         log.debug("client disconnected", path=request.path)
-    await made.close()
+    await opening.close()
 
 
 def _ref(pod: Pod, container: str) -> pb.ContainerRef:
@@ -161,27 +163,30 @@ def _ref(pod: Pod, container: str) -> pb.ContainerRef:
 def _protocols(request: Request) -> list[str]:
     """Return the client's SPDY protocols. Raises RequestError if there is no upgrade."""
     if request.upgrade not in ("websocket", "spdy/3.1"):
-        raise Refused(400, "Upgrade request required")
-    wanted = request.header(PROTOCOL_HEADER).split(",")
-    return [each.strip() for each in wanted if each.strip()]
+        raise RequestError(400, "Upgrade request required")
+    offered = request.header(PROTOCOL_HEADER).split(",")
+    return [each.strip() for each in offered if each.strip()]
 
 
 def _log_options(query: Query) -> pb.LogsRequest:
     """Parse the log options of a query. Raises RequestError."""
     tail = query.text("tail") or query.text("tailLines")
     try:
-        numbers = {name: query.number(name) for name in LEAST}
+        numbers = {name: query.number(name) for name in LOG_OPTION_MINIMUMS}
         numbers["tailLines"] = int(tail) if tail not in ("", "all") else None
     except (BadRequest, ValueError):
-        raise Refused(400, '{"message": "Unable to decode query."}') from None
+        raise RequestError(400, '{"message": "Unable to decode query."}') from None
     stream = query.text("stream")
     if (
-        any(value is not None and value < LEAST[name] for name, value in numbers.items())
+        any(
+            value is not None and value < LOG_OPTION_MINIMUMS[name]
+            for name, value in numbers.items()
+        )
         or (query.text("sinceTime") and query.text("sinceSeconds"))
         or stream not in LOG_STREAMS
         or (stream in LOG_STREAMS[2:] and tail)
     ):
-        raise Refused(422, '{"message": "Invalid request."}')
+        raise RequestError(422, '{"message": "Invalid request."}')
     return pb.LogsRequest(
         follow=query.flag("follow"),
         previous=query.flag("previous"),

@@ -20,7 +20,7 @@ from ..core.images.manifests import Blob, ImageError, Manifest
 from ..core.images.references import parse
 from .keep import keep
 from .store import Store
-from .unpack import CHUNK, plain
+from .unpack import CHUNK, decompress
 
 DOCKER, OCI = "manifest.json", "index.json"
 FULL_NAME = "io.containerd.image.name"
@@ -33,7 +33,7 @@ Open = Callable[[str], IO[bytes]]
 
 
 @dataclass(frozen=True, slots=True)
-class Archived:
+class ArchivedImage:
     """An image in an archive."""
 
     names: tuple[str, ...]
@@ -50,23 +50,23 @@ class Archive:
         self._open = open
         self._machine = machine
 
-    def images(self) -> Iterator[Archived]:
+    def images(self) -> Iterator[ArchivedImage]:
         """Yield every image for this machine. Raises ImageError."""
         try:
-            described = self._read(DOCKER)
+            entries = self._read(DOCKER)
         except KeyError:
             yield from self._layout()
             return
-        for each in described:
+        for each in entries:
             manifests.check_layer_count(len(each["Layers"]))
             layers = tuple(Blob(name, self._size(name)) for name in each["Layers"])
             with self._open(each["Config"]) as file:
                 data = file.read(DOCUMENT_BYTES_MAX)
             config = Blob(manifests.digest_of(data), len(data))
             names = tuple(str(parse(tag)) for tag in each.get("RepoTags") or ())
-            yield Archived(names, Manifest(config, layers), json.loads(data))
+            yield ArchivedImage(names, Manifest(config, layers), json.loads(data))
 
-    def _layout(self) -> Iterator[Archived]:
+    def _layout(self) -> Iterator[ArchivedImage]:
         """Yield the images of an OCI layout: those with a name, or the one for this machine."""
         try:
             index = self._read(OCI)
@@ -79,17 +79,17 @@ class Archive:
             while (chosen := manifests.choose(document, self._machine)) is not None:
                 document = self._blob(chosen.digest)
             manifest = manifests.parse(document)
-            yield Archived(names, manifest, self._blob(manifest.config.digest))
+            yield ArchivedImage(names, manifest, self._blob(manifest.config.digest))
 
     async def content(self, blob: Blob) -> AsyncGenerator[bytes, None]:
         """Yield a blob's data in chunks."""
-        with self._open(_place(blob.digest)) as file:
+        with self._open(_blob_path(blob.digest)) as file:
             while data := file.read(CHUNK):
                 yield data
 
     def _blob(self, digest: str) -> Any:
         try:
-            return self._read(_place(digest), digest)
+            return self._read(_blob_path(digest), digest)
         except KeyError:
             raise ImageError(f"{digest} is missing from the archive") from None
 
@@ -111,7 +111,7 @@ async def load(store: Store, path: Path, machine: str, name: str = "") -> list[s
     `name` overrides the name of a single-image archive.
     """
     loaded: list[str] = []
-    with opened(path, machine) as archive:
+    with open_archive(path, machine) as archive:
         for each in archive.images():
             names = (str(parse(name)),) if name else each.names
             if not names:
@@ -122,22 +122,22 @@ async def load(store: Store, path: Path, machine: str, name: str = "") -> list[s
 
 
 @contextmanager
-def opened(path: Path, machine: str) -> Iterator[Archive]:
+def open_archive(path: Path, machine: str) -> Iterator[Archive]:
     """Open an archive: a directory or a tar file, possibly compressed. Raises ImageError."""
-    with ExitStack() as held:
+    with ExitStack() as stack:
         if path.is_dir():
             yield Archive(partial(_in_directory, path), machine)
             return
-        file: IO[bytes] = held.enter_context(path.open("rb"))
+        file: IO[bytes] = stack.enter_context(path.open("rb"))
         magic = file.read(4)
         file.seek(0)
-        if (stream := plain(file, magic)) is not file:
-            whole = held.enter_context(TemporaryFile())
-            copyfileobj(stream, whole, CHUNK)
-            whole.seek(0)
-            file = whole
+        if (stream := decompress(file, magic)) is not file:
+            decompressed = stack.enter_context(TemporaryFile())
+            copyfileobj(stream, decompressed, CHUNK)
+            decompressed.seek(0)
+            file = decompressed
         try:
-            tar = held.enter_context(tarfile.open(fileobj=file, mode="r:"))
+            tar = stack.enter_context(tarfile.open(fileobj=file, mode="r:"))
         except tarfile.TarError as error:
             raise ImageError(f"{path} is not an image archive: {error}") from error
         yield Archive(partial(_in_tar, tar), machine)
@@ -164,7 +164,7 @@ def _in_tar(tar: tarfile.TarFile, name: str) -> IO[bytes]:
     return file
 
 
-def _place(digest: str) -> str:
+def _blob_path(digest: str) -> str:
     """Return a blob's path in an OCI layout; file names are returned unchanged."""
     return f"blobs/{digest.replace(':', '/')}" if digest.startswith("sha256:") else digest
 

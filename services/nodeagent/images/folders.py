@@ -11,8 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-SHARED, ALONE = fcntl.LOCK_SH, fcntl.LOCK_EX
-FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+SHARED, EXCLUSIVE = fcntl.LOCK_SH, fcntl.LOCK_EX
+DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
@@ -21,12 +21,12 @@ def lock(path: Path, kind: int, *, wait: bool = False) -> int | None:
     Return None if the directory is missing, or if it is locked and `wait` is false.
     """
     try:
-        descriptor = os.open(path, FOLDER)
+        descriptor = os.open(path, DIRECTORY_FLAGS)
     except FileNotFoundError:
         return None
     try:
         fcntl.flock(descriptor, kind | (0 if wait else fcntl.LOCK_NB))
-        if _is(path, descriptor):
+        if _is_same(path, descriptor):
             return descriptor
     except BlockingIOError:
         pass
@@ -55,7 +55,7 @@ def remove(path: Path) -> None:
 
 def sync(path: Path) -> None:
     """Flush the file system of `path` to disk with syncfs; this may be slow."""
-    descriptor = os.open(path, FOLDER)
+    descriptor = os.open(path, DIRECTORY_FLAGS)
     try:
         if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
             number = ctypes.get_errno()
@@ -64,7 +64,7 @@ def sync(path: Path) -> None:
         os.close(descriptor)
 
 
-def _is(path: Path, descriptor: int) -> bool:
+def _is_same(path: Path, descriptor: int) -> bool:
     """Return whether `path` still refers to the opened directory."""
     try:
         return os.path.samestat(os.stat(path, follow_symlinks=False), os.fstat(descriptor))

@@ -26,10 +26,10 @@ async def keep(
     credentials.
     """
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
-    with ExitStack() as held:
+    with ExitStack() as locks:
         image = StoredImage(
             id=manifest.config.digest,
-            layers=await ensure(store, manifest.layers, diff_ids, content, held),
+            layers=await ensure(store, manifest.layers, diff_ids, content, locks),
             size_bytes=manifest.size,
             document=config,
             digest=digest,

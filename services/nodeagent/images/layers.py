@@ -19,7 +19,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..core.images.manifests import Blob, ImageError, layer_names
 from ..runtime.process import namespaces
 from ..uninterrupted import in_thread
-from .folders import FOLDER
+from .folders import DIRECTORY_FLAGS
 from .store import Store
 
 UNPACK = Path(__file__).with_name("unpack.py")
@@ -29,11 +29,11 @@ UNPACKERS = ("isal", "backports.zstd")
 """The unpacker's decompression packages; Python 3.14 has zstd in its standard library."""
 DOWNLOADS = 3
 """Concurrent downloads per image, as in Docker."""
-LOOK_S = 0.1
+POLL_INTERVAL_S = 0.1
 """Poll interval while another process unpacks a layer; flock has no notification."""
-ROOM_BYTES_MIN = 256 << 20
+FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
-NOTHING = "empty"
+EMPTY_LAYER = "empty"
 """The placeholder layer for an image without layers: overlayfs needs at least one."""
 
 Content = Callable[[Blob], AsyncGenerator[bytes, None]]
@@ -53,17 +53,17 @@ class Layer:
 
 
 async def ensure(
-    store: Store, blobs: Sequence[Blob], diff_ids: Sequence[str], content: Content, held: ExitStack
+    store: Store, blobs: Sequence[Blob], diff_ids: Sequence[str], content: Content, locks: ExitStack
 ) -> tuple[str, ...]:
     """Ensure that all layers are in the store; return their names, topmost first.
 
     They stay locked until `locks` is closed. Raises ImageError.
     """
     if not blobs:
-        held.callback(os.close, _nothing(store))
-        return (NOTHING,)
+        locks.callback(os.close, _lock_empty_layer(store))
+        return (EMPTY_LAYER,)
     names = layer_names(diff_ids)
-    gate = asyncio.Semaphore(DOWNLOADS)
+    semaphore = asyncio.Semaphore(DOWNLOADS)
     last: asyncio.Task[None] | None = None
     try:
         async with asyncio.TaskGroup() as group:
@@ -71,50 +71,52 @@ async def ensure(
                 zip(names, blobs, diff_ids, strict=True)
             ):
                 layer = Layer(name, blob, diff_id, names[:number][::-1])
-                last = group.create_task(_have(store, layer, content, gate, last, held))
+                last = group.create_task(
+                    _ensure_layer(store, layer, content, semaphore, last, locks)
+                )
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
     return names[::-1]
 
 
-async def _have(
+async def _ensure_layer(
     store: Store,
     layer: Layer,
     content: Content,
-    gate: asyncio.Semaphore,
+    semaphore: asyncio.Semaphore,
     below: "asyncio.Task[None] | None",
-    held: ExitStack,
+    locks: ExitStack,
 ) -> None:
     """Lock an existing layer, or unpack it and commit it after the one `below`."""
     # The thread stores its lock itself: a cancelled `in_thread` drops its result.
-    begun: list[tuple[Path, int]] = []
+    pending: list[tuple[Path, int]] = []
 
     def hold_or_begin() -> bool:
         if (lock := store.hold(layer.name)) is not None:
-            held.callback(os.close, lock)
+            locks.callback(os.close, lock)
         elif started := store.begin(layer.name):
-            begun.append(started)
-        return lock is not None or bool(begun)
+            pending.append(started)
+        return lock is not None or bool(pending)
 
     try:
         while not await in_thread(hold_or_begin):  # noqa: ASYNC110 - another process has it
-            await asyncio.sleep(LOOK_S)
-        if not begun:
+            await asyncio.sleep(POLL_INTERVAL_S)
+        if not pending:
             return
-        directory, lock = begun[0]
-        async with gate:
+        directory, lock = pending[0]
+        async with semaphore:
             implied = await _unpack(store, layer, directory, lock, content)
         if below is not None:
             await asyncio.wait([below])
             below.result()
         lower = [store.layer(name) for name in layer.children]
-        await in_thread(_adopt_all, directory, lower, implied)
+        await in_thread(_inherit_all, directory, lower, implied)
         store.finish(layer.name, lock)
-        begun.clear()
-        held.callback(os.close, lock)
+        pending.clear()
+        locks.callback(os.close, lock)
     finally:
-        if begun:
-            await in_thread(store.abandon, *begun[0])
+        if pending:
+            await in_thread(store.abandon, *pending[0])
 
 
 async def _unpack(
@@ -124,15 +126,15 @@ async def _unpack(
 
     The child process inherits the lock, so no new attempt starts while it still writes.
     """
-    room = shutil.disk_usage(store.path).free - ROOM_BYTES_MIN
-    ours, theirs = socket.socketpair()
-    ours.setblocking(False)
-    with ours:
-        with theirs:
+    bytes_max = shutil.disk_usage(store.path).free - FREE_BYTES_MIN
+    parent_socket, child_socket = socket.socketpair()
+    parent_socket.setblocking(False)
+    with parent_socket:
+        with child_socket:
             child = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-I", "-S", str(UNPACK), str(directory), str(room)),
+                *(sys.executable, "-I", "-S", str(UNPACK), str(directory), str(bytes_max)),
                 *_packages(),
-                stdin=theirs.fileno(),
+                stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.PIPE,
                 pass_fds=(lock,),
             )
@@ -141,9 +143,9 @@ async def _unpack(
             with suppress(ConnectionError):  # the child has exited and reports why
                 async with aclosing(content(layer.blob)) as chunks:
                     async for chunk in chunks:
-                        await asyncio.get_running_loop().sock_sendall(ours, chunk)
-            ours.shutdown(socket.SHUT_WR)
-            said = (await child.stdout.read()).decode()
+                        await asyncio.get_running_loop().sock_sendall(parent_socket, chunk)
+            parent_socket.shutdown(socket.SHUT_WR)
+            output = (await child.stdout.read()).decode()
             code = await child.wait()
         finally:
             if child.returncode is None:
@@ -152,14 +154,16 @@ async def _unpack(
     if code == FORBIDDEN and (restriction := namespaces.restriction(network=False)):
         raise ImageError(f"unpacking an image needs a user namespace, but {restriction}")
     if code != 0:
-        raise ImageError(f"layer {layer.blob.digest}: {said or f'unpacking it ended with {code}'}")
-    report: dict[str, Any] = json.loads(said)
-    for wanted, found in (
+        raise ImageError(
+            f"layer {layer.blob.digest}: {output or f'unpacking it ended with {code}'}"
+        )
+    report: dict[str, Any] = json.loads(output)
+    for expected, found in (
         (layer.blob.digest, report["digest"]),
         (layer.diff_id, report["diff_id"]),
     ):
-        if wanted.startswith("sha256:") and wanted != found:
-            raise ImageError(f"layer {wanted} has the wrong digest {found}")
+        if expected.startswith("sha256:") and expected != found:
+            raise ImageError(f"layer {expected} has the wrong digest {found}")
     return list(report["implied"])
 
 
@@ -175,33 +179,33 @@ def _packages() -> tuple[str, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _nothing(store: Store) -> int:
+def _lock_empty_layer(store: Store) -> int:
     """Create the empty layer if necessary, and return its lock descriptor."""
-    while (found := store.hold(NOTHING)) is None:
-        if (begun := store.begin(NOTHING)) is not None:
-            store.finish(NOTHING, begun[1])
-            return begun[1]
+    while (found := store.hold(EMPTY_LAYER)) is None:
+        if (pending := store.begin(EMPTY_LAYER)) is not None:
+            store.finish(EMPTY_LAYER, pending[1])
+            return pending[1]
     return found
 
 
-def _adopt_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:
+def _inherit_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:
     """Copy owner and mode from lower layers to a layer's implicit directories.
 
     Otherwise /tmp, for example, would be writable only by root.
     """
     for path in implied:
         for lower in below:
-            if _adopt(top, lower, path.split("/")[1:]):
+            if _inherit(top, lower, path.split("/")[1:]):
                 break
 
 
-def _adopt(top: Path, lower: Path, parts: Sequence[str]) -> bool:
+def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
     """Copy one directory's owner and mode, following no symlinks; False if `lower` lacks it."""
     opened: list[int] = []
     try:
-        opened += [os.open(lower, FOLDER), os.open(top, FOLDER)]
+        opened += [os.open(lower, DIRECTORY_FLAGS), os.open(top, DIRECTORY_FLAGS)]
         for part in parts:
-            opened += [os.open(part, FOLDER, dir_fd=each) for each in opened[-2:]]
+            opened += [os.open(part, DIRECTORY_FLAGS, dir_fd=each) for each in opened[-2:]]
         found = os.fstat(opened[-2])
         with suppress(PermissionError):  # rootless: every file has the same owner
             os.fchown(opened[-1], found.st_uid, found.st_gid)

@@ -41,8 +41,8 @@ class ImageRoot:
 
     def spec(self, config: ContainerConfig, hostname: str) -> dict[str, Any]:
         """Return the image's part of the shim's spec. Raises StartError."""
-        wanted = self.image.configuration
-        argv = arguments(wanted, config.command, config.args)
+        image_config = self.image.configuration
+        argv = arguments(image_config, config.command, config.args)
         if not argv:
             text = f"no command specified: neither container {config.name} nor its image has one"
             raise StartError("CreateContainerError", text)
@@ -53,12 +53,12 @@ class ImageRoot:
             "image_name": str(self.name),
             "image_id": f"{self.name.name}@{digest}" if digest else self.image.id,
             "layers": [str(each) for each in self.layers],
-            "volumes": anonymous_volumes(wanted, [each.target for each in config.mounts]),
+            "volumes": anonymous_volumes(image_config, [each.target for each in config.mounts]),
             "argv": argv,
-            "env": {**defaults, **wanted.env, **config.env},
-            "working_dir": config.working_dir or wanted.working_dir,
+            "env": {**defaults, **image_config.env, **config.env},
+            "working_dir": config.working_dir or image_config.working_dir,
             "user": self.user,
-            "stop_signal": config.stop_signal or wanted.stop_signal,
+            "stop_signal": config.stop_signal or image_config.stop_signal,
         }
 
 
@@ -70,34 +70,36 @@ class LocalImages:
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
         self._store = Store((config.image_dir or config.data_dir / "images").absolute())
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def start(self) -> None:
         """Clean up unfinished work of a previous agent."""
         if self._mode != NEVER:
             await in_thread(self._store.open)
-            self._settle()
+            self._flush_in_background()
 
     def is_needed(self, config: ContainerConfig) -> bool:
         """Return whether a container runs on its image, not the host's files. Raises StartError."""
         if self._mode == NEVER:
             return False
-        is_here = self.usable(config) is not None
+        is_present = self.usable(config) is not None
         has_program = bool(config.command) and _has_program(config)
-        return wants_image(self._mode, config.command, is_present=is_here, has_program=has_program)
+        return wants_image(
+            self._mode, config.command, is_present=is_present, has_program=has_program
+        )
 
-    async def root_of(self, config: ContainerConfig, held: ExitStack, tell: Tell) -> ImageRoot:
+    async def root_of(self, config: ContainerConfig, locks: ExitStack, tell: Tell) -> ImageRoot:
         """Return a container's image, pulling it if needed. Raises StartError.
 
         Its layers stay locked until `locks` is closed.
         """
-        image = await self._held(config, held, tell)
+        image = await self._acquire(config, locks, tell)
         return ImageRoot(
             image, _reference(config.image), tuple(map(self._store.layer, image.layers))
         )
 
     async def layers_of(
-        self, config: ContainerConfig, held: ExitStack, tell: Tell
+        self, config: ContainerConfig, locks: ExitStack, tell: Tell
     ) -> tuple[Path, ...]:
         """Return an image volume's layers, topmost first. Raises StartError.
 
@@ -106,14 +108,14 @@ class LocalImages:
         if self._mode == NEVER:
             text = f"volume {config.name}: this node does not use images"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
-        image = await self._held(config, held, tell)
+        image = await self._acquire(config, locks, tell)
         return tuple(map(self._store.layer, image.layers))
 
-    async def _held(self, config: ContainerConfig, held: ExitStack, tell: Tell) -> StoredImage:
+    async def _acquire(self, config: ContainerConfig, locks: ExitStack, tell: Tell) -> StoredImage:
         while True:
             await ensure_image(_ImagesOf(self, config), config, tell)
             image = self.usable(config)
-            if image is not None and await in_thread(self._store.hold_all, image, held):
+            if image is not None and await in_thread(self._store.hold_all, image, locks):
                 break  # otherwise the image was just removed
         self._store.use(image.id)
         return image
@@ -122,8 +124,8 @@ class LocalImages:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = _reference(config.image)
         found = self._store.find(str(name))
-        is_open = found is not None and may_use(found.keys, matching(name, config.logins))
-        return found if is_open else None
+        is_allowed = found is not None and may_use(found.keys, matching(name, config.logins))
+        return found if is_allowed else None
 
     async def pull(self, config: ContainerConfig) -> StoredImage:
         """Pull a container's image. Raises StartError with the registry's error.
@@ -134,8 +136,8 @@ class LocalImages:
         from .pull import Puller  # its HTTP client takes 100 ms to import
 
         name = _reference(config.image)
-        turn = self._turns.setdefault(str(name), asyncio.Lock())
-        async with turn:
+        lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
+        async with lock:
             found = self.usable(config)
             if found is None or (found.digest and config.pull_policy == "Always"):
                 puller = Puller(self._store, platform.machine(), self._insecure, self._mirrors)
@@ -143,18 +145,18 @@ class LocalImages:
                     found = await puller.pull(name, matching(name, config.logins))
                 except ImageError as error:
                     raise StartError("ErrImagePull", str(error)) from error
-                self._settle()
+                self._flush_in_background()
         return found
 
-    def _settle(self) -> None:
+    def _flush_in_background(self) -> None:
         """Flush new images to disk in the background, since that may be slow."""
         Thread(target=self._store.settle, name="images-settle", daemon=True).start()
 
     async def images(self) -> list[Image]:
         if self._mode == NEVER:
             return []
-        listed = await in_thread(lambda: list(self._store.images()))
-        return [_describe(each.image, each.names, each.used_at) for each in listed]
+        entries = await in_thread(lambda: list(self._store.images()))
+        return [_describe(each.image, each.names, each.used_at) for each in entries]
 
     async def remove(self, id: str) -> None:
         """Remove an image unless a container uses it."""
@@ -202,14 +204,16 @@ def _reference(name: str) -> Reference:
 def _has_program(config: ContainerConfig) -> bool:
     """Return whether the container's command exists on the host or in its volumes."""
     program = config.command[0]
-    places = [config.working_dir or "/"]
+    directories = [config.working_dir or "/"]
     if "/" not in program:
-        own = f"{STANDARD_PATH}:{os.environ.get('PATH', '')}"
-        places = (config.env.get("PATH") or own).split(":")
-    return any(os.access(_seen(config, f"{each}/{program}"), os.X_OK) for each in places if each)
+        default_path = f"{STANDARD_PATH}:{os.environ.get('PATH', '')}"
+        directories = (config.env.get("PATH") or default_path).split(":")
+    return any(
+        os.access(_host_path(config, f"{each}/{program}"), os.X_OK) for each in directories if each
+    )
 
 
-def _seen(config: ContainerConfig, path: str) -> str:
+def _host_path(config: ContainerConfig, path: str) -> str:
     """Translate a container path to a host path, taking volume mounts into account."""
     path = os.path.normpath(path)
     for mount in sorted(config.mounts, key=lambda each: -len(each.target)):

@@ -10,7 +10,7 @@ from ..core.images.manifests import ImageError, Manifest
 from ..core.images.pull_credentials import Login, key_of
 from ..core.images.references import Reference
 from .keep import keep
-from .registry import Refused, Registry, is_loopback, registry_of
+from .registry import ImageNotAccessible, Registry, is_loopback, registry_of
 from .store import Store, StoredImage
 
 INDEX_DEPTH_MAX = 8
@@ -50,19 +50,19 @@ class Puller:
                     log.info(
                         "skipping registry mirror", image=str(image), mirror=mirror, why=str(error)
                     )
-        refused: list[Refused] = []
+        errors: list[ImageNotAccessible] = []
         for login in logins or (None,):
             try:
                 return await self._pull(image, login, image.registry)
-            except Refused as error:
-                refused.append(error)
-        raise ImageError("; ".join(dict.fromkeys(map(str, refused))))
+            except ImageNotAccessible as error:
+                errors.append(error)
+        raise ImageError("; ".join(dict.fromkeys(map(str, errors))))
 
     async def _pull(self, image: Reference, login: Login | None, host: str) -> StoredImage:
         is_insecure = host in self._insecure or is_loopback(host)
         async with registry_of(image, login, host, is_insecure=is_insecure) as registry:
-            if known := await self._known(image, registry, key_of(login)):
-                return known
+            if stored := await self._find_by_digest(image, registry, key_of(login)):
+                return stored
             document, digest = await registry.manifest(image.version)
             manifest = await self._resolve(registry, document)
             config = await registry.configuration(manifest.config)
@@ -82,7 +82,9 @@ class Puller:
             document, _digest = await registry.manifest(chosen.digest)
         raise ImageError(f"its indexes are nested more than {INDEX_DEPTH_MAX} deep")
 
-    async def _known(self, image: Reference, registry: Registry, key: str) -> StoredImage | None:
+    async def _find_by_digest(
+        self, image: Reference, registry: Registry, key: str
+    ) -> StoredImage | None:
         """Return the stored image for a tag's current digest, if any.
 
         The HEAD request for the digest does not count against pull quotas.

@@ -30,20 +30,20 @@ from ..core.images.references import HUB, Reference
 HUB_HOST = f"registry-1.{HUB}"
 DOCUMENT_BYTES_MAX = 4 << 20
 """The size limit of a manifest or config, as in registries."""
-CONNECT_TIMEOUT_S, SILENCE_TIMEOUT_S = 10.0, 60.0
+CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 10.0, 60.0
 TRIES, RETRY_S = 5, 0.2
 """Retries of a stalled download, with exponential backoff."""
 READ_BYTES = 1 << 20
 CLIENT = "pybernetes"
 PARTIAL, BAD_REQUEST, UNAUTHORIZED, FORBIDDEN, NOT_FOUND = 206, 400, 401, 403, 404
-TOO_MANY, SERVER_ERROR = 429, 500
+TOO_MANY_REQUESTS, SERVER_ERROR = 429, 500
 NETWORK_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
 
 
 log = get_logger("registry")
 
 
-class Refused(ImageError):
+class ImageNotAccessible(ImageError):
     """The image is missing or access is denied; another login may succeed."""
 
 
@@ -56,7 +56,7 @@ async def registry_of(
     An insecure host may have an untrusted certificate or use plain HTTP.
     """
     timeout = aiohttp.ClientTimeout(
-        total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=SILENCE_TIMEOUT_S
+        total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=READ_TIMEOUT_S
     )
     connector = aiohttp.TCPConnector(ssl=False if is_insecure else client_context())
     async with aiohttp.ClientSession(
@@ -99,7 +99,7 @@ class Registry:
     async def digest(self, tag: str) -> str:
         """Return the manifest digest of a tag; empty if the registry does not report it."""
         headers = {"Accept": ", ".join(ACCEPTED)}
-        async with self._answered("HEAD", f"manifests/{tag}", headers) as response:
+        async with self._checked_request("HEAD", f"manifests/{tag}", headers) as response:
             return response.headers.get("Docker-Content-Digest", "")
 
     async def configuration(self, blob: Blob) -> Any:
@@ -116,7 +116,9 @@ class Registry:
         while done < blob.size:
             before = done
             try:
-                async with self._ask("GET", f"blobs/{blob.digest}", _rest(done)) as response:
+                async with self._request(
+                    "GET", f"blobs/{blob.digest}", _range_header(done)
+                ) as response:
                     skip = done if response.status != PARTIAL else 0
                     async for chunk in response.content.iter_any():
                         skipped = min(skip, len(chunk))
@@ -134,11 +136,11 @@ class Registry:
                     raise ImageError(f"{text}: {_reason(error)}") from error
                 await asyncio.sleep(RETRY_S * 2**tries)
 
-    async def _document(self, path: str, accept: str, wanted: str) -> tuple[Any, str]:
-        async with self._answered("GET", path, {"Accept": accept}) as response:
+    async def _document(self, path: str, accept: str, expected: str) -> tuple[Any, str]:
+        async with self._checked_request("GET", path, {"Accept": accept}) as response:
             data = await _body(response, path)
         digest = digest_of(data)
-        if wanted.startswith("sha256:") and digest != wanted:
+        if expected.startswith("sha256:") and digest != expected:
             raise ImageError(f"{path} has the wrong digest {digest}")
         try:
             return json.loads(data), digest
@@ -146,18 +148,18 @@ class Registry:
             raise ImageError(f"{path} is not JSON: {error}") from error
 
     @asynccontextmanager
-    async def _answered(
+    async def _checked_request(
         self, method: str, path: str, headers: dict[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Like `_request`, but raise ImageError for network errors."""
         try:
-            async with self._ask(method, path, headers) as response:
+            async with self._request(method, path, headers) as response:
                 yield response
         except NETWORK_ERRORS as error:
             raise ImageError(f"{self._image.registry}: {_reason(error)}") from error
 
     @asynccontextmanager
-    async def _ask(
+    async def _request(
         self, method: str, path: str, headers: dict[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield a successful response, retrying once after an authentication challenge.
@@ -165,33 +167,35 @@ class Registry:
         Redirect targets are accessed anonymously. Raises ImageError or an aiohttp error.
         """
         response = await self._send(method, path, headers)
-        is_own = response.url.origin() == URL(self._addresses[0]).origin()
+        is_registry = response.url.origin() == URL(self._addresses[0]).origin()
         if response.status == UNAUTHORIZED:
             response.release()
-            answer = await self._authorize(response, self._login if is_own else None)
-            if is_own:
-                self._authorization = answer
+            authorization = await self._authorize(response, self._login if is_registry else None)
+            if is_registry:
+                self._authorization = authorization
                 response = await self._send(method, path, headers)
             else:
                 url = response.url
-                response = await self._session.request(method, url, headers={**headers, **answer})
+                response = await self._session.request(
+                    method, url, headers={**headers, **authorization}
+                )
         async with response:
-            if response.status >= BAD_REQUEST and not is_own:
-                raise _Busy(f"{response.url.host}: {response.status} {response.reason}")
+            if response.status >= BAD_REQUEST and not is_registry:
+                raise _TemporaryError(f"{response.url.host}: {response.status} {response.reason}")
             if response.status >= BAD_REQUEST:
-                raise await _refusal(response, self._image)
+                raise await _error_from(response, self._image)
             yield response
 
     async def _send(
         self, method: str, path: str, headers: dict[str, str]
     ) -> aiohttp.ClientResponse:
         """Send a request to the first reachable address, and use only that one afterwards."""
-        sent = {**headers, **self._authorization}
+        all_headers = {**headers, **self._authorization}
         while True:
             url = f"{self._addresses[0]}/v2/{self._image.path}/{path}"
             try:
                 response = await self._session.request(
-                    method, url, headers=sent, allow_redirects=True
+                    method, url, headers=all_headers, allow_redirects=True
                 )
             except aiohttp.ClientConnectionError:
                 if len(self._addresses) == 1:
@@ -209,41 +213,41 @@ class Registry:
         bearer = [each for each in challenges if each.lower().startswith("bearer ")]
         if not bearer:
             return _basic(login) if login and login.password else {}
-        said = dict(re.findall(r'(\w+)="([^"]*)"', bearer[0]))
-        realm = URL(said.get("realm", ""))
+        challenge = dict(re.findall(r'(\w+)="([^"]*)"', bearer[0]))
+        realm = URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise ImageError(f"{self._image.registry} requires a token, but names no realm")
         if login and realm.scheme == "http" and response.url.scheme == "https":
             raise ImageError(
                 f"{self._image.registry} asks for credentials to be sent to {realm} without TLS"
             )
-        wanted = {
-            "service": said.get("service", ""),
-            "scope": said.get("scope") or f"repository:{self._image.path}:pull",
+        params = {
+            "service": challenge.get("service", ""),
+            "scope": challenge.get("scope") or f"repository:{self._image.path}:pull",
         }
-        return {"Authorization": f"Bearer {await self._token(realm, wanted, login)}"}
+        return {"Authorization": f"Bearer {await self._token(realm, params, login)}"}
 
-    async def _token(self, realm: URL, wanted: dict[str, str], login: Login | None) -> str:
+    async def _token(self, realm: URL, params: dict[str, str], login: Login | None) -> str:
         """Fetch a bearer token, using the login if there is one. Raises ImageError."""
         if login and login.token:
-            form = {**wanted, "grant_type": "refresh_token", "client_id": CLIENT}
+            form = {**params, "grant_type": "refresh_token", "client_id": CLIENT}
             form["refresh_token"] = login.token
             request = self._session.post(realm, data=form)
         else:
             headers = _basic(login) if login else {}
-            query = realm.update_query(wanted)
+            query = realm.update_query(params)
             request = self._session.get(query, headers=headers)
         async with request as response:
             if response.status >= BAD_REQUEST:
-                raise await _refusal(response, self._image)
+                raise await _error_from(response, self._image)
             try:
-                answer = json.loads(await _body(response, f"the token of {realm}"))
-                return str(answer.get("token") or answer["access_token"])
+                body = json.loads(await _body(response, f"the token of {realm}"))
+                return str(body.get("token") or body["access_token"])
             except (ValueError, KeyError, AttributeError) as error:
                 raise ImageError(f"{realm} returned no token") from error
 
 
-class _Busy(aiohttp.ClientError):
+class _TemporaryError(aiohttp.ClientError):
     """A temporary error from the registry or its redirect target."""
 
 
@@ -256,26 +260,26 @@ def is_loopback(registry: str) -> bool:
         return host == "localhost"
 
 
-def _rest(done: int) -> dict[str, str]:
+def _range_header(done: int) -> dict[str, str]:
     return {"Range": f"bytes={done}-"} if done else {}
 
 
 def _basic(login: Login) -> dict[str, str]:
-    packed = base64.b64encode(f"{login.user}:{login.password}".encode()).decode()
-    return {"Authorization": f"Basic {packed}"}
+    encoded = base64.b64encode(f"{login.user}:{login.password}".encode()).decode()
+    return {"Authorization": f"Basic {encoded}"}
 
 
-async def _body(response: aiohttp.ClientResponse, what: str) -> bytes:
+async def _body(response: aiohttp.ClientResponse, description: str) -> bytes:
     """Read a response to its end. Raises ImageError if it is too long for a document."""
     data = bytearray()
     async for chunk in response.content.iter_any():
         data += chunk
         if len(data) > DOCUMENT_BYTES_MAX:
-            raise ImageError(f"{what} is longer than {DOCUMENT_BYTES_MAX} bytes")
+            raise ImageError(f"{description} is longer than {DOCUMENT_BYTES_MAX} bytes")
     return bytes(data)
 
 
-async def _refusal(response: aiohttp.ClientResponse, image: Reference) -> Exception:
+async def _error_from(response: aiohttp.ClientResponse, image: Reference) -> Exception:
     """Convert an error response to an exception, with the registry's message if any."""
     text = f"{response.status} {response.reason}"
     try:
@@ -284,11 +288,11 @@ async def _refusal(response: aiohttp.ClientResponse, image: Reference) -> Except
     except (ValueError, KeyError, TypeError, AttributeError, ImageError, *NETWORK_ERRORS):
         log.debug("registry error without a message", url=str(response.url))
     if response.status in (UNAUTHORIZED, FORBIDDEN):
-        return Refused(f"{image.registry} denies access to {image.path}: {text}")
+        return ImageNotAccessible(f"{image.registry} denies access to {image.path}: {text}")
     if response.status == NOT_FOUND:
-        return Refused(f"{image}: not found at {image.registry}: {text}")
-    if response.status == TOO_MANY or response.status >= SERVER_ERROR:
-        return _Busy(f"{response.status}: {text}")
+        return ImageNotAccessible(f"{image}: not found at {image.registry}: {text}")
+    if response.status == TOO_MANY_REQUESTS or response.status >= SERVER_ERROR:
+        return _TemporaryError(f"{response.status}: {text}")
     return ImageError(f"{image.registry}: {text}")
 
 

@@ -49,7 +49,7 @@ class StoredImage:
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ImageEntry:
     """An image with its names and time of last use."""
 
     image: StoredImage
@@ -73,33 +73,33 @@ class Store:
         for name in ("layers", "making", "images", "names"):
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
-        noted = self.path / "boot"
-        if not noted.exists() or noted.read_text() != self._boot:
+        boot_file = self.path / "boot"
+        if not boot_file.exists() or boot_file.read_text() != self._boot:
             for path in (self.path / "images").glob("*.json"):
                 if (_read(path) or {}).get("boot") not in (None, self._boot):
                     path.unlink(missing_ok=True)
-            self._replace(noted, self._boot)
+            self._replace(boot_file, self._boot)
         self.sweep()
-        self._empty()
+        self._clear_staging()
 
     # --- images -------------------------------------------------------------------------------
 
     def find(self, name: str) -> StoredImage | None:
         """Look up an image by fully qualified name or ID."""
-        known = {"id": name} if name.startswith("sha256:") else _read(self._name(name))
-        found = _read(self._image(known["id"])) if known else None
-        if not known or not found or not all(self.layer(each).exists() for each in found["layers"]):
+        entry = {"id": name} if name.startswith("sha256:") else _read(self._name(name))
+        found = _read(self._image(entry["id"])) if entry else None
+        if not entry or not found or not all(self.layer(each).exists() for each in found["layers"]):
             return None
         return StoredImage(
-            id=known["id"],
+            id=entry["id"],
             layers=tuple(found["layers"]),
             size_bytes=found["size"],
             document=found["document"],
-            digest=known.get("digest", ""),
-            keys=tuple(known.get("keys", ("",))),
+            digest=entry.get("digest", ""),
+            keys=tuple(entry.get("keys", ("",))),
         )
 
-    def images(self) -> Iterator[Listed]:
+    def images(self) -> Iterator[ImageEntry]:
         """Yield every image."""
         names: dict[str, list[str]] = {}
         for path in (self.path / "names").glob("*.json"):
@@ -110,7 +110,7 @@ class Store:
             with suppress(FileNotFoundError):
                 used_at = datetime.fromtimestamp(path.stat().st_mtime, UTC)
                 if image is not None:
-                    yield Listed(image, tuple(sorted(names.get(image.id, ()))), used_at)
+                    yield ImageEntry(image, tuple(sorted(names.get(image.id, ()))), used_at)
 
     def add(self, image: StoredImage) -> None:
         """Record an image whose layers are present and locked."""
@@ -133,30 +133,30 @@ class Store:
 
     def settle(self) -> None:
         """Flush all new images to disk; this may be slow."""
-        fresh = [
+        unflushed = [
             path
             for path in (self.path / "images").glob("*.json")
             if (_read(path) or {}).get("boot") is not None
         ]
-        if not fresh:
+        if not unflushed:
             return
         with suppress(FileNotFoundError):  # the store was removed meanwhile
             folders.sync(self.path)
-        for path in fresh:
-            with suppress(FileNotFoundError), self.alone():
+        for path in unflushed:
+            with suppress(FileNotFoundError), self.exclusive():
                 used, content = path.stat().st_mtime, _read(path)
                 if content is not None:
                     self._replace(path, json.dumps({**content, "boot": None}), used)
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
+    def exclusive(self) -> Iterator[None]:
         """Lock the image records, so that a rewrite cannot resurrect a removed image."""
-        held = folders.lock(self.path / "images", folders.ALONE, wait=True)
+        lock_fd = folders.lock(self.path / "images", folders.EXCLUSIVE, wait=True)
         try:
             yield
         finally:
-            if held is not None:
-                os.close(held)
+            if lock_fd is not None:
+                os.close(lock_fd)
 
     def use(self, id: str) -> None:
         """Update an image's time of last use."""
@@ -169,13 +169,13 @@ class Store:
         if image is None:
             return True
         top = self.layer(image.layers[0])
-        descriptor = folders.lock(top, folders.ALONE)
+        descriptor = folders.lock(top, folders.EXCLUSIVE)
         if descriptor is None and top.exists():
             return False
         for path in (self.path / "names").glob("*.json"):
             if (_read(path) or {}).get("id") == id:
                 path.unlink(missing_ok=True)
-        with self.alone():
+        with self.exclusive():
             self._image(id).unlink(missing_ok=True)
         if descriptor is not None:
             os.close(descriptor)
@@ -192,13 +192,13 @@ class Store:
         """Take a shared lock on a layer and return its descriptor; None if it is missing."""
         return folders.lock(self.layer(layer), folders.SHARED, wait=True)
 
-    def hold_all(self, image: StoredImage, held: ExitStack) -> bool:
+    def hold_all(self, image: StoredImage, locks: ExitStack) -> bool:
         """Lock an image's layers until `locks` is closed; False if one is missing."""
         for layer in image.layers:
             descriptor = self.hold(layer)
             if descriptor is None:
                 return False
-            held.callback(os.close, descriptor)
+            locks.callback(os.close, descriptor)
         return True
 
     def begin(self, layer: str) -> tuple[Path, int] | None:
@@ -208,15 +208,15 @@ class Store:
         """
         path = self.path / "making" / layer
         path.mkdir(exist_ok=True)
-        descriptor = folders.lock(path, folders.ALONE)
+        descriptor = folders.lock(path, folders.EXCLUSIVE)
         if descriptor is None:
             return None
-        is_made, is_left = self.layer(layer).exists(), any(path.iterdir())
-        if not is_made and not is_left:
+        exists, has_leftovers = self.layer(layer).exists(), any(path.iterdir())
+        if not exists and not has_leftovers:
             path.chmod(0o755)
             return path, descriptor
         self.abandon(path, descriptor)
-        return None if is_made else self.begin(layer)
+        return None if exists else self.begin(layer)
 
     def abandon(self, path: Path, descriptor: int) -> None:
         """Remove a staging directory and release its lock."""
@@ -230,31 +230,31 @@ class Store:
 
     def sweep(self) -> None:
         """Remove the layers that are unreferenced and unlocked; this may be slow."""
-        gone = []
+        removed = []
         with ExitStack() as locks:
-            alone = []
+            unlocked = []
             for path in (self.path / "layers").iterdir():
-                descriptor = folders.lock(path, folders.ALONE)
+                descriptor = folders.lock(path, folders.EXCLUSIVE)
                 if descriptor is not None:
                     locks.callback(os.close, descriptor)
-                    alone.append(path)
-            named = {  # read after locking: a new image's layers stay locked until it is recorded
+                    unlocked.append(path)
+            referenced = {  # read after locking: a new image's layers stay locked until it is recorded
                 layer
                 for path in (self.path / "images").glob("*.json")
                 for layer in (_read(path) or {"layers": ()})["layers"]
             }
-            for path in alone:
-                if path.name not in named:
-                    gone.append(self._hide(path))
-        for path in gone:
+            for path in unlocked:
+                if path.name not in referenced:
+                    removed.append(self._hide(path))
+        for path in removed:
             folders.remove(path)
 
-    def _empty(self) -> None:
+    def _clear_staging(self) -> None:
         """Remove staging entries left behind by other processes."""
         for path in (self.path / "making").iterdir():
             if path.is_file():
                 path.unlink(missing_ok=True)
-            elif (descriptor := folders.lock(path, folders.ALONE)) is not None:
+            elif (descriptor := folders.lock(path, folders.EXCLUSIVE)) is not None:
                 self.abandon(path, descriptor)
 
     def _hide(self, path: Path) -> Path:

@@ -26,7 +26,7 @@ from shutil import rmtree
 CHUNK = 1 << 20
 WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
 XATTR = "SCHILY.xattr."
-OWN_XATTRS = ("trusted.overlay.", "user.overlay.")
+OVERLAY_XATTRS = ("trusted.overlay.", "user.overlay.")
 """Xattrs that overlayfs trusts; a layer must not set them."""
 NESTED_WHITEOUTS_SINCE = (6, 8)
 """The Linux version that introduced xattr whiteouts."""
@@ -74,9 +74,9 @@ class Stream:
     def tell(self):
         return self.at
 
-    def seek(self, to):
+    def seek(self, offset):
         """Skip forward to an offset."""
-        while self.at < to and self.read(min(CHUNK, to - self.at)):
+        while self.at < offset and self.read(min(CHUNK, offset - self.at)):
             pass
 
     def digest(self):
@@ -84,19 +84,19 @@ class Stream:
         return f"sha256:{self._hash.hexdigest()}"
 
 
-def plain(packed, magic: bytes):
+def decompress(compressed, magic: bytes):
     """Return a layer's tar stream, decompressing gzip or zstd as needed."""
     if magic.startswith(b"\x1f\x8b"):
         from isal import igzip
 
-        return igzip.open(packed, "rb")
+        return igzip.open(compressed, "rb")
     if magic.startswith(b"\x28\xb5\x2f\xfd") or magic[1:4] == b"\x2a\x4d\x18":
         if sys.version_info >= (3, 14):
             from compression import zstd
         else:
             from backports import zstd
-        return zstd.open(packed, "rb")
-    return packed
+        return zstd.open(compressed, "rb")
+    return compressed
 
 
 class Layer:
@@ -107,7 +107,7 @@ class Layer:
         """Parent directories without a tar entry of their own."""
         self._tar = tar
         self._stream = stream
-        self._left = bytes_max
+        self._bytes_left = bytes_max
         self._parents = {"/"}
         self._times = {}
         self._is_root = is_root
@@ -138,7 +138,7 @@ class Layer:
         elif name == OPAQUE:
             self._make_opaque(parent)
         elif not name.startswith(RESERVED):
-            self._hide(f"{parent.rstrip('/')}/{name[len(WHITEOUT) :]}")
+            self._whiteout(f"{parent.rstrip('/')}/{name[len(WHITEOUT) :]}")
 
     def _ensure(self, directory):
         """Create an implicit parent directory; a later entry or lower layer may define it."""
@@ -148,7 +148,7 @@ class Layer:
             self.implied.add(directory)
         self._parents.add(directory)
 
-    def _hide(self, path):
+    def _whiteout(self, path):
         """Create a whiteout, which hides the path in lower layers."""
         try:
             os.mknod(path, stat.S_IFCHR, 0)
@@ -156,9 +156,9 @@ class Layer:
             if os.path.isdir(path) and not os.path.islink(path):
                 self._make_opaque(path)
         except PermissionError:
-            self._hide_nested(path)
+            self._whiteout_with_xattr(path)
 
-    def _hide_nested(self, path):
+    def _whiteout_with_xattr(self, path):
         """Create an xattr whiteout, since overlayfs (a container's root) rejects the device."""
         if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < NESTED_WHITEOUTS_SINCE:
             raise LayerError("images cannot be stored on overlayfs; put --data-dir on a volume")
@@ -182,7 +182,7 @@ class Layer:
             old = os.lstat(path)
             if member.isdir() and stat.S_ISDIR(old.st_mode):
                 self.implied.discard(path)
-                self._describe(member, path)
+                self._set_metadata(member, path)
                 return
             was_hidden = path in self._whiteouts or (stat.S_ISCHR(old.st_mode) and not old.st_rdev)
             self._whiteouts.discard(path)
@@ -213,11 +213,11 @@ class Layer:
             self._write(member, path)
         else:
             raise LayerError(f"{member.name}: entries of type {member.type!r} are not supported")
-        self._describe(member, path)
+        self._set_metadata(member, path)
 
     def _write(self, member, path):
-        self._left -= member.size
-        if self._left < 0:
+        self._bytes_left -= member.size
+        if self._bytes_left < 0:
             raise LayerError(f"{member.name}: not enough disk space for the layer")
         file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
@@ -234,15 +234,15 @@ class Layer:
             while data := content.read(CHUNK):
                 yield data
             return
-        missing = member.size
-        while missing:
-            data = self._stream.read(min(CHUNK, missing))
+        remaining = member.size
+        while remaining:
+            data = self._stream.read(min(CHUNK, remaining))
             if not data:
                 raise LayerError(f"{member.name}: the layer is truncated")
-            missing -= len(data)
+            remaining -= len(data)
             yield data
 
-    def _describe(self, member, path):
+    def _set_metadata(self, member, path):
         """Set owner, mode, xattrs and mtime, in that order: each step may reset the later ones."""
         is_link = member.issym()
         try:
@@ -254,7 +254,7 @@ class Layer:
             os.chmod(path, member.mode & 0o7777)
         for key, value in member.pax_headers.items():
             name = key.removeprefix(XATTR)
-            if name != key and not name.startswith(OWN_XATTRS):
+            if name != key and not name.startswith(OVERLAY_XATTRS):
                 try:
                     data = value.encode("utf-8", "surrogateescape")
                     os.setxattr(path, name, data, follow_symlinks=False)
@@ -304,10 +304,12 @@ def confine(directory):
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     sys.meta_path.clear()  # an import would run the layer's code
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
-    kept = KEPT_CAPABILITIES & capabilities()
-    if not kept & CAP_SYS_ADMIN:  # containers then have a single user, which must own every file
-        kept &= ~CAP_CHOWN
-    if libc.capset(header, (ctypes.c_uint32 * 6)(kept, kept, 0, 0, 0, 0)):
+    retained = KEPT_CAPABILITIES & capabilities()
+    if (
+        not retained & CAP_SYS_ADMIN
+    ):  # containers then have a single user, which must own every file
+        retained &= ~CAP_CHOWN
+    if libc.capset(header, (ctypes.c_uint32 * 6)(retained, retained, 0, 0, 0, 0)):
         raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")
 
 
@@ -315,19 +317,19 @@ def main(directory, bytes_max, *packages):
     """Unpack standard input."""
     sys.path += packages
     source = sys.stdin.buffer
-    packed = Stream(source)
-    opened = plain(packed, source.peek(4)[:4])
-    stream = packed if opened is packed else Stream(opened)
+    compressed = Stream(source)
+    decompressed = decompress(compressed, source.peek(4)[:4])
+    stream = compressed if decompressed is compressed else Stream(decompressed)
     is_root = is_machine_root()
     confine(directory)
     tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
     layer = Layer(tar, stream, int(bytes_max), is_root=is_root)
     layer.unpack()
-    while stream.read() or packed.read():  # trailing data is part of the digest
+    while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
     return {
-        "digest": packed.digest(),
-        "size": packed.at,
+        "digest": compressed.digest(),
+        "size": compressed.at,
         "diff_id": stream.digest(),
         "implied": sorted(layer.implied),
     }
@@ -336,12 +338,12 @@ def main(directory, bytes_max, *packages):
 def run(arguments):
     """Print the result or the error, and return the exit code."""
     try:
-        said, code = json.dumps(main(*arguments)), 0
+        output, code = json.dumps(main(*arguments)), 0
     except LayerError as error:
-        said, code = str(error), FORBIDDEN if isinstance(error, Forbidden) else 1
+        output, code = str(error), FORBIDDEN if isinstance(error, Forbidden) else 1
     except Exception as error:
-        said, code = f"damaged: {error or type(error).__name__}", 1
-    os.write(1, said.encode(errors="replace"))
+        output, code = f"damaged: {error or type(error).__name__}", 1
+    os.write(1, output.encode(errors="replace"))
     return code
 
 

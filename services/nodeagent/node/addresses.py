@@ -9,7 +9,7 @@ class AddressPool:
     """The addresses of one node's pods."""
 
     def __init__(self, cidr: str) -> None:
-        self.is_known = False
+        self.is_restored = False
         """Whether the addresses of pre-existing pods have been restored."""
         self.on_change: Callable[[], None] = lambda: None
         self._cidr = cidr
@@ -34,9 +34,9 @@ class AddressPool:
         self._by_pod[uid] = address
         self._last = address
 
-    def know_all(self) -> None:
+    def finish_restore(self) -> None:
         """Mark the restore as complete."""
-        self.is_known = True
+        self.is_restored = True
         self.on_change()
 
     def release(self, uid: str) -> None:

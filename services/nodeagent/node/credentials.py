@@ -64,18 +64,18 @@ def with_cluster_settings(config: Config) -> Config:
 
     Explicit flags take precedence. The node name defaults to the hostname. Raises ConfigError.
     """
-    own = config.data_dir / "kubeconfig"
-    source = own if own.exists() else config.bootstrap_kubeconfig
+    kubeconfig_path = config.data_dir / "kubeconfig"
+    source = kubeconfig_path if kubeconfig_path.exists() else config.bootstrap_kubeconfig
     if source is None or config.tls_cert is not None:
         return config
     from pybernetes.client import kubeconfig
 
     try:
-        told = kubeconfig.node_settings(source)
+        settings = kubeconfig.node_settings(source)
     except kubeconfig.KubeconfigError as error:
         raise ConfigError(f"--bootstrap-kubeconfig: {error}") from error
-    usual = {"node-name": socket.gethostname().lower()}
-    return overlaid(config, "pybernetes-nodeagent", usual | dict(told))
+    defaults = {"node-name": socket.gethostname().lower()}
+    return overlaid(config, "pybernetes-nodeagent", defaults | dict(settings))
 
 
 async def credentials_of(config: Config, clock: Clock) -> Credentials:
@@ -83,16 +83,16 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
 
     Raises ConfigError if that fails.
     """
-    given = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    own = config.data_dir.absolute() / "kubeconfig"
-    if given is not None or not (config.bootstrap_kubeconfig or own.exists()):
-        return Credentials(config.apiserver, given, given)
+    provided = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
+    kubeconfig_path = config.data_dir.absolute() / "kubeconfig"
+    if provided is not None or not (config.bootstrap_kubeconfig or kubeconfig_path.exists()):
+        return Credentials(config.apiserver, provided, provided)
     from .joining import joined
 
-    return await joined(config, clock, own)
+    return await joined(config, clock, kubeconfig_path)
 
 
-async def renewing(
+async def rotate_certificates(
     credentials: Credentials,
     config: Config,
     client: ObjectsClient,
@@ -117,5 +117,5 @@ def address_towards(target: str) -> str:
             probe.connect((host, int(port)))  # sends nothing
         except OSError:
             return ""
-        own: str = probe.getsockname()[0]
-    return "" if own == host or own.startswith("127.") else own
+        source: str = probe.getsockname()[0]
+    return "" if source == host or source.startswith("127.") else source

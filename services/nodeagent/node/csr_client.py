@@ -29,7 +29,7 @@ class CsrClient(Protocol):
         ...
 
 
-class ByToken:
+class BootstrapTokenClient:
     """A CSR client that authenticates with a bootstrap token."""
 
     def __init__(self, access: TokenAccess) -> None:

@@ -21,7 +21,7 @@ def disk_of(path: Path) -> Disk:
     )
 
 
-def kept_below(directory: Path) -> DiskUsage:
+def directory_usage(directory: Path) -> DiskUsage:
     """Return a directory's disk usage; zero if it is missing or unreadable."""
     try:
         found = of_directory(directory)
@@ -30,7 +30,7 @@ def kept_below(directory: Path) -> DiskUsage:
     return DiskUsage(found.bytes, found.inodes)
 
 
-def kept_in(files: Iterable[Path]) -> DiskUsage:
+def files_usage(files: Iterable[Path]) -> DiskUsage:
     """Return the total size of files, skipping those that no longer exist."""
     total = DiskUsage()
     for file in files:

@@ -29,16 +29,16 @@ from .image_garbage import ImageGarbage
 from .machine import measure
 from .statistics import Statistics
 
-LOOK_S: Final = 2.0
+CHECK_INTERVAL_S: Final = 2.0
 """Interval between node checks, which take 0.5 ms each.
 
 The kubelet's cost more and run every 10 s, but programs can fill memory faster than that.
 """
-STUCK_S: Final = 10.0
+RECLAIM_RETRY_S: Final = 10.0
 """Interval between reclaim attempts when no pod is left to evict."""
-FILES_S: Final = 10.0
+STORAGE_INTERVAL_S: Final = 10.0
 """Interval between checks of ephemeral storage limits."""
-ENDING_S: Final = 30.0
+CLEANUP_TIMEOUT_S: Final = 30.0
 """How long to wait for an evicted pod before evicting another. Source: podCleanupTimeout."""
 
 log = get_logger("evictions")
@@ -58,7 +58,7 @@ class Evictions:
         clock: Clock,
     ) -> None:
         self._node = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
-        self._is_pretended = config.runtime == "fake"
+        self._is_fake = config.runtime == "fake"
         self._settings = settings
         self._thresholds = settings.thresholds()
         self._statistics = statistics
@@ -68,7 +68,7 @@ class Evictions:
         self._clock = clock
         self._allocatable = amounts(capacity_of(measure(config.data_dir), settings).allocatable)
         self._pressure = Pressure()
-        self._files_at_s = 0.0
+        self._storage_check_at_s = 0.0
         self._reclaim_at_s = 0.0
         self._evicted: Sequence[PodWorker] = ()
         self._evicted_until_s = 0.0
@@ -93,65 +93,69 @@ class Evictions:
 
     async def run(self) -> None:
         """Check periodically, and again right after an eviction. No-op for the fake runtime."""
-        if self._is_pretended:
+        if self._is_fake:
             return
         while True:
             try:
-                going = await self._relieve()
+                evicted = await self._synchronize()
             except Exception:  # boundary: a runtime outage must not stop the agent
                 log.exception("eviction check failed")
-                going = ()
-            if going:
-                await self._until_ended(going)
+                evicted = ()
+            if evicted:
+                await self._wait_for_termination(evicted)
             else:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(CHECK_INTERVAL_S)
 
-    async def _relieve(self) -> Sequence[PodWorker]:
+    async def _synchronize(self) -> Sequence[PodWorker]:
         """Run one eviction cycle; return the workers of the pods being evicted."""
-        left = await self._look()
-        ending = [each for each in self._evicted if not each.over.is_set()]
-        if ending and self._clock.monotonic_s() < self._evicted_until_s:
-            return ending
+        availability = await self._update_pressure()
+        terminating = [each for each in self._evicted if not each.over.is_set()]
+        if terminating and self._clock.monotonic_s() < self._evicted_until_s:
+            return terminating
         await self._images.tidy_now_and_then()
-        workers = {each.pod.metadata.uid: each for each in self._workers() if _runs(each)}
-        going = await self._over_limits(workers) or await self._under_pressure(left, workers)
-        for each in going:
+        workers = {each.pod.metadata.uid: each for each in self._workers() if _is_active(each)}
+        evictions = await self._over_limits(workers) or await self._under_pressure(
+            availability, workers
+        )
+        for each in evictions:
             self._evict(workers[each.pod.metadata.uid], each)
-        self._evicted = [workers[each.pod.metadata.uid] for each in going]
-        self._evicted_until_s = self._clock.monotonic_s() + ENDING_S
+        self._evicted = [workers[each.pod.metadata.uid] for each in evictions]
+        self._evicted_until_s = self._clock.monotonic_s() + CLEANUP_TIMEOUT_S
         return self._evicted
 
-    async def _look(self) -> Mapping[str, Availability]:
+    async def _update_pressure(self) -> Mapping[str, Availability]:
         """Update the pressure state, and call `on_change` if the conditions changed."""
-        left = pressure.observe(await self._statistics.node())
+        availability = pressure.observe(await self._statistics.node())
         before, now_s = self._pressure, self._clock.monotonic_s()
         transition_s = self._settings.eviction_pressure_transition_period
-        self._pressure = pressure.evaluate(before, self._thresholds, left, now_s, transition_s)
+        self._pressure = pressure.evaluate(
+            before, self._thresholds, availability, now_s, transition_s
+        )
         if self._pressure.conditions != before.conditions:
             log.warning("node pressure changed", under=" ".join(sorted(self._pressure.conditions)))
             self.on_change()
-        return left
+        return availability
 
     async def _over_limits(self, workers: Mapping[str, PodWorker]) -> Sequence[Eviction]:
         """Return evictions for exceeded storage limits; only pods with limits are measured."""
         now_s = self._clock.monotonic_s()
-        if now_s < self._files_at_s:
+        if now_s < self._storage_check_at_s:
             return ()
-        self._files_at_s = now_s + FILES_S
+        self._storage_check_at_s = now_s + STORAGE_INTERVAL_S
         pods = [each.pod for each in workers.values() if eviction.limits_storage(each.pod)]
         if not pods:
             return ()
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
-        own_disk = self._statistics.has_image_disk
+        has_image_fs = self._statistics.has_image_disk
         found = (
-            eviction.for_limits(pod, seen, has_image_fs=own_disk)
+            eviction.for_limits(pod, usage, has_image_fs=has_image_fs)
             for pod in pods
-            if (seen := stats.get(pod.metadata.uid)) is not None
+            if (usage := stats.get(pod.metadata.uid)) is not None
         )
         return [each for each in found if each is not None]
 
     async def _under_pressure(
-        self, left: Mapping[str, Availability], workers: Mapping[str, PodWorker]
+        self, availability: Mapping[str, Availability], workers: Mapping[str, PodWorker]
     ) -> Sequence[Eviction]:
         """Return the eviction that node pressure requires, if any."""
         due = self._pressure.due
@@ -162,17 +166,19 @@ class Evictions:
         self._recorder.event(self._node, "Warning", "EvictionThresholdMet", text)
         if resource in (eviction.STORAGE, eviction.INODES):
             await self._images.remove_unused()
-            left = pressure.observe(await self._statistics.node())
-            if pressure.is_relieved(self._thresholds, left):
+            availability = pressure.observe(await self._statistics.node())
+            if pressure.is_relieved(self._thresholds, availability):
                 return ()
         pods = [each.pod for each in workers.values()]
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
         grace_s = self._settings.eviction_max_pod_grace_period
-        own_disk = self._statistics.has_image_disk
-        found = eviction.for_pressure(due, left, pods, stats, grace_s, has_image_fs=own_disk)
+        has_image_fs = self._statistics.has_image_disk
+        found = eviction.for_pressure(
+            due, availability, pods, stats, grace_s, has_image_fs=has_image_fs
+        )
         if found is None:
             log.warning("no pod can be evicted", resource=resource)
-            self._reclaim_at_s = self._clock.monotonic_s() + STUCK_S
+            self._reclaim_at_s = self._clock.monotonic_s() + RECLAIM_RETRY_S
             return ()
         return (found,)
 
@@ -183,14 +189,14 @@ class Evictions:
         self.counts[why.signal] += 1
         worker.fail(PodFailure(eviction.REASON, why.message, why.grace_s, why.is_disruption))
 
-    async def _until_ended(self, workers: Iterable[PodWorker]) -> None:
+    async def _wait_for_termination(self, workers: Iterable[PodWorker]) -> None:
         """Wait until the pods have terminated, or until the next check is due."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(LOOK_S):
+            async with asyncio.timeout(CHECK_INTERVAL_S):
                 for each in workers:
                     await each.over.wait()
 
 
-def _runs(worker: PodWorker) -> bool:
+def _is_active(worker: PodWorker) -> bool:
     """Return whether a pod may still be using resources."""
     return not (is_terminal(worker.pod) or worker.refusal)

@@ -46,7 +46,7 @@ LEASE_BEATS = 4
 """The Lease duration in heartbeat intervals. Source: kubelet, 40 s for a 10 s interval."""
 RETRY_S = 0.5
 """Retry delay after a failed heartbeat; short, to recover quickly from an outage."""
-IMAGES_S: Final = 30.0
+IMAGES_TTL_S: Final = 30.0
 """Maximum age of the cached image list. Source: kubelet, pkg/kubelet/images/image_gc_manager.go."""
 
 log = get_logger("heartbeat")
@@ -59,15 +59,15 @@ class _LastReport:
     reported_at: datetime | None = None
     reachable: bool = True
     unschedulable: bool = False
-    news: int = 0
+    revision: int = 0
 
 
 @dataclass(slots=True)
-class _Images:
+class _ImageCache:
     """The cached image list from the runtime."""
 
     trees: Sequence[Json] = ()
-    asked_at_s: float = float("-inf")
+    fetched_at_s: float = float("-inf")
 
 
 class Heartbeat:
@@ -94,8 +94,8 @@ class Heartbeat:
         self._settings = settings
         self._evictions = evictions
         self._fault = ""
-        self._is_known = False
-        self.on_known: Callable[[], None] = lambda: None
+        self._is_registered = False
+        self.on_registered: Callable[[], None] = lambda: None
         """Called after the first successful heartbeat, and after each API server outage."""
         self.on_node: Callable[[Node], None] = lambda _: None
         """Called with the Node at each heartbeat."""
@@ -104,12 +104,12 @@ class Heartbeat:
         self.annotations: Callable[[], Mapping[str, str]] = dict
         """Returns additional annotations for the Node."""
         self._poked = asyncio.Event()
-        self._news = 0
+        self._revision = 0
         client.progress.add(self)
-        self._said = _LastReport()
-        self._images = _Images()
+        self._last_report = _LastReport()
+        self._images = _ImageCache()
         self._underlay: dict[str, str] = {}
-        self.itself = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
+        self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """The involved object of events; kubectl expects a node's name in place of its UID."""
         self._port = int(config.listen.rpartition(":")[2])
         cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
@@ -131,24 +131,24 @@ class Heartbeat:
 
     async def run(self) -> None:
         """Send heartbeats until cancelled, retrying quickly after errors."""
-        self._recorder.event(self.itself, "Normal", "Starting", "Starting kubelet.")
+        self._recorder.event(self.node_ref, "Normal", "Starting", "Starting kubelet.")
         while True:
             self._poked.clear()
-            news = self._news
+            revision = self._revision
             try:
                 await self.beat()
             except ApiError as error:
-                if self._said.reachable:
+                if self._last_report.reachable:
                     log.warning("heartbeat failed", reason=error.reason, message=error.message)
-                self._said.reachable = self._is_known = False
+                self._last_report.reachable = self._is_registered = False
                 activation.notify(activation.NODE_NOT_READY)
                 await asyncio.sleep(min(RETRY_S, self._config.heartbeat_s))
             else:
-                self._said.reachable = True
-                if not self._is_known:
-                    self._is_known = True
-                    self.on_known()
-                self._said.news = news
+                self._last_report.reachable = True
+                if not self._is_registered:
+                    self._is_registered = True
+                    self.on_registered()
+                self._last_report.revision = revision
                 activation.notify(activation.NODE_READY)
                 self._client.progress.moved()
                 with suppress(TimeoutError):
@@ -159,45 +159,45 @@ class Heartbeat:
 
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""
-        if self._news != self._said.news:
+        if self._revision != self._last_report.revision:
             yield "node status update pending"
 
-    def not_ready(self, why: str) -> None:
+    def not_ready(self, message: str) -> None:
         """Report the node as NotReady from now on."""
-        self._fault = why
+        self._fault = message
         self.poke()
 
     def poke(self) -> None:
         """Request an immediate status update."""
-        self._news += 1
+        self._revision += 1
         self._poked.set()
 
     async def beat(self) -> None:
         """Update the Node and the Lease once. Raises ApiError."""
-        node = await self._registered()
+        node = await self._ensure_node()
         machine = await asyncio.to_thread(measure, self._config.data_dir)
         now = self._clock.now()
-        wanted = await self._status(machine, node)
+        desired = await self._status(machine, node)
         faults = [each for each in (self._runtime.fault, self._fault) if each]
-        judged = conditions(report.health_of(self._evictions.pressures, faults), node, now)
-        if report.needs_report(node, wanted, judged, self._said.reported_at, now):
+        node_conditions = conditions(report.health_of(self._evictions.pressures, faults), node, now)
+        if report.needs_report(node, desired, node_conditions, self._last_report.reported_at, now):
             await self._client.patch(
                 Node,
                 self._config.node_name,
-                report.patch(node, wanted, judged),
+                report.patch(node, desired, node_conditions),
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
-            self._said.reported_at = now
-            self._tell(node, machine, judged)
+            self._last_report.reported_at = now
+            self._emit_events(node, machine, node_conditions)
         await self._renew(node, now)
 
     async def _status(self, machine: Machine, node: Node) -> Json:
         config, runtime = self._config, self._runtime
-        room = report.with_devices(report.capacity_of(machine, self._settings), self.devices())
-        said = report.status(
+        resources = report.with_devices(report.capacity_of(machine, self._settings), self.devices())
+        status = report.status(
             machine,
-            report.with_extended(room, node),
+            report.with_extended(resources, node),
             node_name=config.node_name,
             node_ip=config.node_ip,
             external_ip=config.external_ip,
@@ -205,40 +205,40 @@ class Heartbeat:
             runtime_version=f"{runtime.name}://{runtime.version}",
         )
         if config.cloud_provider:
-            del said["addresses"]
+            del status["addresses"]
         volumes = await asyncio.to_thread(in_use, config.data_dir)
-        return said | {
-            "images": await self._listed_images(),
+        return status | {
+            "images": await self._node_images(),
             "runtimeHandlers": report.handlers_of(runtime.handlers),
             "features": {"supplementalGroupsPolicy": runtime.keeps_strict_groups},
             "volumesInUse": volumes,
             "volumesAttached": [{"name": each, "devicePath": ""} for each in volumes],
         }
 
-    async def _listed_images(self) -> Sequence[Json]:
+    async def _node_images(self) -> Sequence[Json]:
         """Return the node's images, refreshing the cache when it has expired."""
-        known, now_s = self._images, self._clock.monotonic_s()
-        if now_s - known.asked_at_s >= IMAGES_S:
+        cache, now_s = self._images, self._clock.monotonic_s()
+        if now_s - cache.fetched_at_s >= IMAGES_TTL_S:
             with suppress(ConnectionError):  # reported through `runtime.fault`
                 found = await self._runtime.images()
-                known.trees = report.images_of(found, self._config.node_status_max_images)
-                known.asked_at_s = now_s
-        return known.trees
+                cache.trees = report.images_of(found, self._config.node_status_max_images)
+                cache.fetched_at_s = now_s
+        return cache.trees
 
-    def _tell(self, node: Node, machine: Machine, judged: Sequence[Json]) -> None:
+    def _emit_events(self, node: Node, machine: Machine, node_conditions: Sequence[Json]) -> None:
         """Emit events for a reboot and for condition changes."""
         name, boot = self._config.node_name, node.status.node_info.boot_id
         if boot not in ("", machine.boot_id):
             text = f"Node {name} has been rebooted, boot id: {machine.boot_id}"
-            self._recorder.event(self.itself, "Warning", "Rebooted", text)
-        for reason in events(node, judged):
-            self._turned(reason)
+            self._recorder.event(self.node_ref, "Warning", "Rebooted", text)
+        for reason in events(node, node_conditions):
+            self._emit_transition(reason)
 
-    def _turned(self, reason: str) -> None:
+    def _emit_transition(self, reason: str) -> None:
         text = f"Node {self._config.node_name} status is now: {reason}"
-        self._recorder.event(self.itself, "Normal", reason, text)
+        self._recorder.event(self.node_ref, "Normal", reason, text)
 
-    async def _registered(self) -> Node:
+    async def _ensure_node(self) -> Node:
         """Fetch and repair the Node; create it if it is missing and --register-node is set."""
         name, neighbors = self._config.node_name, self._neighbors()
         try:
@@ -254,13 +254,15 @@ class Heartbeat:
             except AlreadyExists:
                 node = await self._client.get(Node, name)
         self.on_node(node)
-        changing = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
-        correction = self._registration.repair_patch(node, changing)
-        if correction:
-            node = await self._client.patch(Node, name, correction)
-        if node.spec.unschedulable != self._said.unschedulable:
-            self._said.unschedulable = node.spec.unschedulable
-            self._turned("NodeNotSchedulable" if node.spec.unschedulable else "NodeSchedulable")
+        dynamic = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
+        patch = self._registration.repair_patch(node, dynamic)
+        if patch:
+            node = await self._client.patch(Node, name, patch)
+        if node.spec.unschedulable != self._last_report.unschedulable:
+            self._last_report.unschedulable = node.spec.unschedulable
+            self._emit_transition(
+                "NodeNotSchedulable" if node.spec.unschedulable else "NodeSchedulable"
+            )
         return node
 
     def _neighbors(self) -> dict[str, str]:

@@ -30,18 +30,18 @@ class HostPorts:
         self._addresses = addresses
         self._shares_network = shares_network
         self._text: str | None = None
-        addresses.on_change = self._look
+        addresses.on_change = self._on_address_change
 
     def annotations(self) -> Mapping[str, str | None]:
         """Return the annotation; a value of None removes it. Empty until addresses are restored."""
-        if not self._addresses.is_known:
+        if not self._addresses.is_restored:
             return {}
         by_pod, shares_network = self._addresses.by_pod, self._shares_network
         found = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
         self._text = host_ports.encode(found) if found else None
         return {host_ports.ANNOTATION: self._text}
 
-    def _look(self) -> None:
+    def _on_address_change(self) -> None:
         """Call `on_change` if an address change has affected the annotation."""
         before = self._text
         self.annotations()

@@ -33,7 +33,7 @@ from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline
 from ..uninterrupted import in_thread
 from .credentials import Credentials
-from .csr_client import ByToken, CsrClient
+from .csr_client import BootstrapTokenClient, CsrClient
 from .key_files import KeyFiles, write
 
 RETRY_MIN_S: Final = 1.0
@@ -80,7 +80,7 @@ async def _join(config: Config, clock: Clock, files: KeyFiles, own: Path) -> Non
         )
     access = kubeconfigs.load_token(own.parent / "pki", config.bootstrap_kubeconfig)
     log.info("joining", server=access.server, node=config.node_name)
-    await _until_signed(CLIENT, config, clock, files, ByToken(access))
+    await _until_signed(CLIENT, config, clock, files, BootstrapTokenClient(access))
     await in_thread(_write_kubeconfig, own, access, files.current)
 
 

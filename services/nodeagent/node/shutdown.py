@@ -60,7 +60,7 @@ class Shutdown:
             return
         log.info("the host is shutting down", seconds=self.longest_s)
         text = "Shutdown manager detected shutdown event"
-        self._recorder.event(self._heartbeat.itself, "Normal", "Shutdown", text)
+        self._recorder.event(self._heartbeat.node_ref, "Normal", "Shutdown", text)
         self._pods.refusal = REJECTION
         self._heartbeat.not_ready(FAULT)
         workers = {

@@ -89,7 +89,7 @@ class PodManager:
         await self._pods.synced.wait()
         self._pods.add_handler(self._changed)
         self.known.set()
-        self._actions.addresses.know_all()
+        self._actions.addresses.finish_restore()
         self._progress.moved()
         while True:
             self._swept_at_s = self._clock.monotonic_s()

@@ -356,7 +356,7 @@ async def test_an_image_that_goes_while_it_is_brought_to_the_disk_does_not_come_
 ) -> None:
     await pull(store, registry_.add("app:1", image(BASE)))
     (file,) = (store.path / "images").iterdir()
-    with store.alone():
+    with store.exclusive():
         settling = asyncio.create_task(asyncio.to_thread(store.settle))
         while not waits_for_a_lock():  # noqa: ASYNC110
             await asyncio.sleep(0.001)

@@ -76,7 +76,7 @@ def new(group: Group, index: int, addresses: NodeAddresses, now: datetime) -> Js
         taints=taints(group.taints),
         annotations=_annotations(addresses),
     )
-    node_status, node_conditions = _status(Node(), name, group.room, addresses, now)
+    node_status, node_conditions = _status(Node(), name, group.full_capacity, addresses, now)
     return {**registration.tree(), "status": {**node_status, "conditions": node_conditions}}
 
 
@@ -100,7 +100,7 @@ def repair_patches(
     if not node.spec.pod_cidr:
         yield "", {"spec": {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
-    capacity = group.room if group else node.status.capacity or DEFAULT_CAPACITY
+    capacity = group.full_capacity if group else node.status.capacity or DEFAULT_CAPACITY
     node_status, node_conditions = _status(node, node.metadata.name, capacity, addresses, now)
     if report.needs_report(node, node_status, node_conditions, now, now):
         yield "status", report.patch(node, node_status, node_conditions)

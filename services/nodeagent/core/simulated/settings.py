@@ -47,12 +47,12 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
                 quantity.parse(amount)
             except ValueError as error:
                 raise ValueError(f"capacity.{name}: Invalid value: {amount!r}: {error}") from error
-        if quantity.value(self.room["pods"]) > PODS_MAX:
+        if quantity.value(self.full_capacity["pods"]) > PODS_MAX:
             raise ValueError(f"capacity.pods: must be {PODS_MAX} or less: a node has a /24")
         taints(self.taints, "taints")
 
     @property
-    def room(self) -> dict[str, str]:
+    def full_capacity(self) -> dict[str, str]:
         """The capacity of each node, including defaults."""
         return {**DEFAULT_CAPACITY, **{name: str(amount) for name, amount in self.capacity.items()}}
 

@@ -15,7 +15,7 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 from ... import log_links
 from ...core.node.settings import Settings
 from ...core.resources.storage import Storage
-from ...node.disks import kept_in
+from ...node.disks import files_usage
 from ..process.logs import POLL_S, LogReader
 from ..protocol import LogLine
 from .client import CALL_TIMEOUT_S, CriClient, RpcError
@@ -36,7 +36,7 @@ class Logs:
     def storage(self, uid: str) -> dict[str, Storage]:
         """Return what the logs of each container of a pod take."""
         folders = (self.root / uid).glob("*")
-        return {each.name: Storage(logs=kept_in(each.glob("*/log*"))) for each in folders}
+        return {each.name: Storage(logs=files_usage(each.glob("*/log*"))) for each in folders}
 
     async def read(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None

@@ -24,7 +24,7 @@ from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Sandbox
 from ...core.resources.storage import DiskUsage, Storage
-from ...node.disks import kept_in
+from ...node.disks import files_usage
 from ...uninterrupted import finish, in_thread
 from ..choice import START_TIMEOUT_S, detect_runtime
 from ..container_process import verified_pid
@@ -266,7 +266,7 @@ class DockerRuntime(ContainerRuntime):
                 before = found.get(name, Storage())
                 layer = DiskUsage(each.get("SizeRw", 0))
                 folder = (self.folder or Path()) / "containers" / each["Id"]
-                logs = await in_thread(kept_in, folder.glob("*-json.log*"))
+                logs = await in_thread(files_usage, folder.glob("*-json.log*"))
                 found[name] = Storage(before.layer.plus(layer), before.logs.plus(logs))
         return found
 

@@ -30,7 +30,7 @@ from ...core.pods.observed import (
 )
 from ...core.resources.storage import Storage
 from ...images.folders import remove
-from ...node.disks import kept_below, kept_in
+from ...node.disks import directory_usage, files_usage
 
 KEPT_RUNS = 2
 """The newest run and the one before, for `kubectl logs --previous`."""
@@ -197,8 +197,8 @@ class PodFiles:
         found: dict[str, Storage] = {}
         for run in self.all_runs():
             before = found.get(run.path.parent.name, Storage())
-            layer = kept_below(run.path / "scratch" / "upper")
-            logs = kept_in(run.path.glob("log*"))
+            layer = directory_usage(run.path / "scratch" / "upper")
+            logs = files_usage(run.path.glob("log*"))
             found[run.path.parent.name] = Storage(before.layer.plus(layer), before.logs.plus(logs))
         return found
 
