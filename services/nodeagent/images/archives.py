@@ -18,7 +18,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..core.images import manifests
 from ..core.images.manifests import Blob, ImageError, Manifest
 from ..core.images.references import parse
-from .keep import keep
+from .add import keep
 from .store import Store
 from .unpack import CHUNK, decompress
 

@@ -9,7 +9,7 @@ from ..core.images import manifests
 from ..core.images.manifests import ImageError, Manifest
 from ..core.images.pull_credentials import Login, key_of
 from ..core.images.references import Reference
-from .keep import keep
+from .add import keep
 from .registry import ImageNotAccessible, Registry, is_loopback, registry_of
 from .store import Store, StoredImage
 
