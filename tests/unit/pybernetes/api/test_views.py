@@ -1,4 +1,4 @@
-"""Typed views: what they read, what they write, and that they cover every kind."""
+"""Typed views: decoding, encoding, and coverage of every kind."""
 
 import importlib
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""Costs are those of Kubernetes, while an expression runs and before."""
+"""CEL runtime costs and cost estimates match Kubernetes."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What expressions are worth."""
+"""Evaluation of CEL expressions."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Expressions are refused in cel-go's words, which people and test suites read."""
+"""Compile errors have cel-go's messages, which users and test suites rely on."""
 
 import pytest
 

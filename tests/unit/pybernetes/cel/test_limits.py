@@ -1,4 +1,4 @@
-"""Nothing that a user writes hangs or crashes the process."""
+"""No user-supplied CEL expression hangs or crashes the process."""
 
 import time
 from typing import Any
@@ -10,11 +10,11 @@ from pybernetes.cel.environment import Environment
 from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 
 SECONDS_MAX = 20
-"""Far more than any of this takes on a slow machine, far less than what would take for ever."""
+"""Generous for a slow machine, but far below the time of a runaway evaluation."""
 
 
 def attempt(text: str, **values: Any) -> str:
-    """Return what becomes of an expression."""
+    """Return an expression's value or error as text, and check its CPU time."""
     started = time.process_time()
     environment = Environment(dict.fromkeys(values, types.DYN))
     try:

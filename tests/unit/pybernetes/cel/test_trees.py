@@ -1,4 +1,4 @@
-"""What a schema says of a value in a JSON tree decides how it is read."""
+"""The schema determines how CEL reads the values of a JSON tree."""
 
 from typing import Any
 

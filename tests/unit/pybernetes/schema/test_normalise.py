@@ -1,4 +1,4 @@
-"""Normalise: what Go's decoder and encoder would make of an object."""
+"""Normalisation gives the same result as Go's decoder and encoder."""
 
 import copy
 from typing import Any

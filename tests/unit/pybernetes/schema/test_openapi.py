@@ -1,4 +1,4 @@
-"""OpenAPI v3: what kubectl explain and kubectl apply look for."""
+"""OpenAPI v3: the parts that kubectl explain and kubectl apply use."""
 
 from typing import Any
 

@@ -1,6 +1,6 @@
-"""Our operations against those of the official Python client, which is generated from Kubernetes'.
+"""The OpenAPI operations match those of the official, generated Python client.
 
-The client is of a later version and for more groups: what is served here must be as it is there.
+The client is newer and covers more groups, so only the operations served here must match.
 """
 
 import inspect
@@ -15,16 +15,16 @@ from pybernetes.schema.openapi_operations import Operation, Path, identifier, na
 
 LOADED = scheme.load()
 _WORDS = re.compile(r"(?<=[a-z0-9])([A-Z])|(?<=[A-Z])([A-Z][a-z])")
-_NOT_OURS = {"self", "async_req", "shard_selector", "path2"}  # path2: a path within a path
+_NOT_OURS = {"self", "async_req", "shard_selector", "path2"}  # path2: the subpath of a proxy URL
 _METHODS = (
     *("connect_", "create_", "delete_", "list_"),
     *("patch_", "read_", "replace_"),
 )
 _NEWER_KINDS = re.compile("cluster_trust_bundle|pod_certificate_request|device_taint_rule")
-"""What the client has of a later version than the one we claim."""
+"""Kinds that the client has from a later Kubernetes version than the supported one."""
 
 _CUSTOM = ("autoscaling.k8s.io", "metrics.k8s.io")
-"""Behind the official client's class for custom objects."""
+"""Groups that the official client reaches through CustomObjectsApi."""
 
 PLACES = [place for place in LOADED.group_versions() if place[0] not in _CUSTOM]
 
@@ -36,7 +36,9 @@ def snake(text: str) -> str:
 
 
 def operations(group: str, version: str) -> Iterator[tuple[str, Path, Operation]]:
-    """Yield each operation by the client's name for it; watches of their own it leaves out."""
+    """Yield each operation with its client method name; the client has no separate watch
+    methods.
+    """
     prefix, _ = names(group, version)
     for path in paths(LOADED, group, version):
         for operation in path.operations:

@@ -1,4 +1,4 @@
-"""OpenAPI as gnostic's protobuf: the way there and back, and the numbers of its fields."""
+"""OpenAPI as gnostic protobuf: round trips and field numbers."""
 
 import json
 from typing import Any
@@ -16,7 +16,7 @@ NAMED = {
 
 
 def tree(message: Any) -> Any:
-    """Return what a message stands for, as JSON: the way back, for tests only."""
+    """Convert a gnostic message back to JSON; only tests need this direction."""
     kind, fields = message.DESCRIPTOR.name, message.ListFields()
     if kind == "Any":
         return json.loads(message.yaml)
@@ -47,9 +47,9 @@ def parsed(document: Any, version: str) -> Any:
 
 
 def without_object_defaults(value: Any) -> Any:
-    """Return a v3 document without the defaults that gnostic has no message for.
+    """Return a v3 document without the object defaults that gnostic cannot represent.
 
-    A dict with a description is no default: it is a property of that name.
+    A dict with a description is a property named `default`, and is kept.
     """
     if isinstance(value, list):
         return [without_object_defaults(item) for item in value]

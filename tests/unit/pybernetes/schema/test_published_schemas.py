@@ -1,4 +1,4 @@
-"""Our derived OpenAPI against the JSON schemas of Kubernetes that kubernetes-validate ships."""
+"""The derived OpenAPI matches the Kubernetes JSON schemas that kubernetes-validate ships."""
 
 import json
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from pybernetes.schema.types import Type
 
 CLAIMED = "v1.36.0"
 ELSEWHERE = {"autoscaling_k8s_io.v1", "metrics.v1beta1"}
-"""In Kubernetes custom resources, or another server's, which publishes them apart."""
+"""Groups that Kubernetes serves as CRDs or from an aggregated server, with separate schemas."""
 
 NOT_PUBLISHED = {
     # carried in URLs or embedded in wire formats: no schema describes them
@@ -55,7 +55,7 @@ def ours() -> Iterator[tuple[str, Type]]:
 
 
 def shape(schema: dict[str, Any]) -> dict[str, Any]:
-    """What both sides must agree on, in one spelling."""
+    """Return the compared keywords of a schema, in normalised form."""
     if "allOf" in schema:
         schema = {**schema, **schema["allOf"][0]}
     found = {key: schema[key] for key in COMPARED if key in schema}

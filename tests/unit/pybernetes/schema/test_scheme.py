@@ -1,4 +1,4 @@
-"""Scheme: kinds and resources by every name they have."""
+"""Scheme: lookup of kinds and resources."""
 
 from pybernetes.machinery.resource import Resource
 from pybernetes.schema import scheme

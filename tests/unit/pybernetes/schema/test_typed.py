@@ -1,4 +1,4 @@
-"""Configurations that cannot be applied, in the words of those who cannot apply them."""
+"""Invalid apply configurations, with structured-merge-diff's error messages."""
 
 from typing import Any
 

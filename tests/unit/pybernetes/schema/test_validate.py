@@ -1,4 +1,4 @@
-"""Validate: what the structure alone forbids, in Kubernetes' words."""
+"""Structural validation, with Kubernetes' error messages."""
 
 from typing import Any
 

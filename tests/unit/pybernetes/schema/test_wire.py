@@ -75,7 +75,7 @@ def test_bytes_are_those_of_kubernetes() -> None:
     metadata = (
         b"\x0a\x01a\x12\0\x1a\0\x22\0\x2a\0\x32\0\x38\0\x42\x08\x08\xc0\xdd\xf7\xcb\x06\x10\0"
     )
-    # Go writes strings and numbers that it holds by value though empty, and maps sorted.
+    # Go encodes non-pointer strings and numbers even if empty, and sorts maps.
     expected = b"\x0a" + varint(len(metadata)) + metadata
     expected += b"\x12\x05\x0a\x01a\x12\0" + b"\x12\x06\x0a\x01b\x12\x012"
     assert wire.encode(type_of("ConfigMap"), tree) == expected
@@ -135,12 +135,12 @@ def test_numbers_in_a_list_may_be_packed() -> None:
         b"\xff" * 20,
         b"\x08\x01",  # metadata as a number
         b"\x00\x00",
-        b"\x0a\x03\x0a\x01\xff",  # no UTF-8
+        b"\x0a\x03\x0a\x01\xff",  # invalid UTF-8
         b"\x0f\x00",
         b"\xfb\x07" * 1000,
         b"\xfb\x07",
         b"\x0a\x06\x42\x04\x0a\x02ab",  # a time whose seconds are text
-        b"\x0a\x0e\x42\x0c\x08" + b"\xff" * 8 + b"\x7f\x10\x00",  # beyond any year
+        b"\x0a\x0e\x42\x0c\x08" + b"\xff" * 8 + b"\x7f\x10\x00",  # a time out of range
     ],
 )
 def test_malformed_bytes_are_an_error_of_their_own(raw: bytes) -> None:

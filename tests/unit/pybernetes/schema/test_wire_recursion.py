@@ -1,4 +1,4 @@
-"""Types that contain themselves, as the schemas of custom resources do."""
+"""Recursive protobuf types, such as the schemas of CRDs."""
 
 from pathlib import Path
 from typing import Any

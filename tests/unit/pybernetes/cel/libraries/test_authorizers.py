@@ -5,7 +5,7 @@ from pybernetes.cel.libraries.authorizers import AUTHORIZERS, Authorizer, Decisi
 
 
 def _call(name: str, *arguments: object) -> object:
-    """Call what an expression would call: the overload for the type of the receiver."""
+    """Call the overload that matches the receiver's type, as an expression would."""
     receiver = getattr(arguments[0], "cel_type", None)
     for overload in AUTHORIZERS.overloads:
         if overload.name == name and overload.parameters[0] == receiver:

@@ -1,4 +1,4 @@
-"""The chain asks whom it concerns, in order, and nobody else."""
+"""The admission chain calls only the plugins that handle a request, in order."""
 
 from dataclasses import dataclass, field
 

@@ -1,4 +1,4 @@
-"""A webhook that says which images may run."""
+"""The ImagePolicyWebhook admission plugin."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from tests.support.webhook_server import WebhookServer
 
 
 def configuration(directory: Path, server: WebhookServer, **others: object) -> Json:
-    """Return the plugin's, with a kubeconfig that names the webhook."""
+    """Return the plugin's configuration, with a kubeconfig that points to the webhook."""
     cluster = {"server": f"{server.url}/images", "certificate-authority": str(server.files.ca)}
     context = {"cluster": "images", "user": ""}
     tree = {
