@@ -114,7 +114,7 @@ class Informer(Generic[T]):
         """List and watch until cancelled."""
         while True:
             try:
-                if await self._ask():
+                if await self._list_or_watch():
                     continue
                 self._reflector.failed(None)
             except errors.ApiError as error:
@@ -129,7 +129,7 @@ class Informer(Generic[T]):
                 )
             )
 
-    async def _ask(self) -> bool:
+    async def _list_or_watch(self) -> bool:
         """Make the Reflector's next list or watch request; return whether it delivered anything."""
         request = self._reflector.next_request()
         if isinstance(request, List):

@@ -128,8 +128,8 @@ def _reject_unsupported(
         for key in _UNSUPPORTED[kind]:
             if entry.get(key):
                 raise KubeconfigError(
-                    f"{path}: {kind}s[{context_entry.get(kind)}].{kind}.{key}: not supported; use a "
-                    "kubeconfig with a CA and a client certificate, token or tokenFile"
+                    f"{path}: {kind}s[{context_entry.get(kind)}].{kind}.{key}: not supported; "
+                    "use a kubeconfig with a CA and a client certificate, token or tokenFile"
                 )
 
 

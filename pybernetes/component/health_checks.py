@@ -30,7 +30,7 @@ class HealthChecks:
         self._checks = checks
         self._counts: Counter[tuple[str, str, str]] = Counter()
 
-    def answer(self, endpoint: str, segments: list[str], query: Query) -> tuple[int, str] | None:
+    def respond(self, endpoint: str, segments: list[str], query: Query) -> tuple[int, str] | None:
         """Return the HTTP status and body for all checks, or the named one; None if unknown."""
         if segments:
             if len(segments) > 1 or segments[0] not in self._checks:

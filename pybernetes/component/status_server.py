@@ -115,7 +115,7 @@ class StatusServer:
         """Return the status, content type and body. Raises ApiError."""
         first, *rest = request.path.strip("/").split("/")
         checks = self._checks.get(first)
-        if checks is not None and (result := checks.answer(first, rest, Query(request.query))):
+        if checks is not None and (result := checks.respond(first, rest, Query(request.query))):
             return result[0], TEXT_TYPE, result[1].encode()
         match first, *rest:
             case ["metrics"]:

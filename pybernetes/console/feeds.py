@@ -54,10 +54,14 @@ class Reader(Informer[Any]):
         """Return the objects that the handlers know, even in the middle of a list."""
         return [obj for each in self._indexes["namespace"].values() for obj in each.values()]
 
-    async def _ask(self) -> bool:
+    async def _list_or_watch(self) -> bool:
         is_list = isinstance(self._reflector.next_request(), List)
         try:
-            return await (super()._ask() if is_list else self._until_recheck(super()._ask()))
+            return await (
+                super()._list_or_watch()
+                if is_list
+                else self._until_recheck(super()._list_or_watch())
+            )
         except errors.ApiError as error:
             if isinstance(error, _TRANSIENT) or not (
                 is_list or isinstance(error, errors.Forbidden)

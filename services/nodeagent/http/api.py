@@ -103,7 +103,7 @@ class KubeletApi:
     async def _healthz(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
-        found = self._health.answer("healthz", segments, Query(request.query))
+        found = self._health.respond("healthz", segments, Query(request.query))
         return NOT_FOUND if found is None else text_response(found[1], found[0])
 
     def _list_route(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:

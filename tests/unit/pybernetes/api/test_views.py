@@ -34,7 +34,7 @@ def test_a_pod_is_read_with_snake_case_names() -> None:
     assert pod.status.qos_class == "Burstable"
 
 
-def test_only_what_differs_from_the_default_is_written_and_always_the_kind() -> None:
+def test_encoding_omits_defaults_but_includes_the_kind() -> None:
     deployment = apps_v1.Deployment(metadata=ObjectMeta(name="web"))
     assert msgspec.to_builtins(deployment) == {
         "apiVersion": "apps/v1",

@@ -44,7 +44,7 @@ SELF = types.object_of(
         ("self.m[?'b'].orValue(0) == 1", 4),
     ],
 )
-def test_running_costs_what_kubernetes_charges(text: str, cost: int) -> None:
+def test_runtime_cost_matches_kubernetes(text: str, cost: int) -> None:
     values = {"self": {name: value for name, (_, value) in FIELDS.items()}}
     assert Environment({"self": SELF}).compile(text).evaluate(values, 1000)[1] == cost
 
@@ -64,6 +64,6 @@ def test_running_costs_what_kubernetes_charges(text: str, cost: int) -> None:
         ("oldSelf.size() == self.size()", map_of(STRING, INT, 10), 5),
     ],
 )
-def test_the_worst_case_is_what_kubernetes_estimates(text: str, kind: CelType, cost: int) -> None:
+def test_estimated_cost_matches_kubernetes(text: str, kind: CelType, cost: int) -> None:
     program = Environment({"self": kind, "oldSelf": kind}).compile(text)
     assert program.estimate(kind) == cost

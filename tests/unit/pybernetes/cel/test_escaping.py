@@ -4,7 +4,7 @@ from pybernetes.cel.escaping import escape, unescape
 
 
 @pytest.mark.parametrize(
-    ("name", "spelled"),
+    ("name", "escaped"),
     [
         ("replicas", "replicas"),
         ("namespace", "__namespace__"),
@@ -14,11 +14,11 @@ from pybernetes.cel.escaping import escape, unescape
         ("a_b", "a_b"),
     ],
 )
-def test_names_that_cel_has_no_room_for_are_escaped(name: str, spelled: str) -> None:
-    assert escape(name) == spelled
-    assert unescape(spelled) == name
+def test_reserved_words_and_special_characters_are_escaped(name: str, escaped: str) -> None:
+    assert escape(name) == escaped
+    assert unescape(escaped) == name
 
 
-def test_some_names_cannot_be_spelled() -> None:
+def test_some_names_cannot_be_escaped() -> None:
     assert [escape(name) for name in ("", "1a", "a b", "ä", "a$")] == [None] * 5
     assert unescape("a__plus__b") is None

@@ -82,7 +82,7 @@ def run(text: str, budget: int = BUDGET, **values: Any) -> Any:
         ("1 + 1 // a comment\n + 1", 3),
     ],
 )
-def test_expressions_have_the_value_of_the_specification(text: str, value: Any) -> None:
+def test_expressions_evaluate_as_the_cel_spec_defines(text: str, value: Any) -> None:
     found = run(text)
     assert (type(found), found) == (type(value), value)
 
@@ -105,7 +105,7 @@ def test_expressions_have_the_value_of_the_specification(text: str, value: Any) 
         ("[1, 2].transformMapEntry(i, v, {'a': v})", "insert failed: key a already exists"),
     ],
 )
-def test_errors_say_what_is_wrong(text: str, problem: str) -> None:
+def test_evaluation_errors_have_specific_messages(text: str, problem: str) -> None:
     with pytest.raises(EvaluationError) as raised:
         run(text, x=1)
     assert str(raised.value) == problem
@@ -124,11 +124,11 @@ def test_errors_say_what_is_wrong(text: str, problem: str) -> None:
         "x.none > 1 || x.a == 1",
     ],
 )
-def test_what_another_operand_decides_hides_an_error(text: str) -> None:
+def test_logical_operators_absorb_an_error_if_the_other_operand_decides(text: str) -> None:
     assert run(text, x={"a": 1, "none": None}) is True
 
 
-def test_a_spent_budget_is_never_hidden() -> None:
+def test_cost_limit_error_is_never_absorbed() -> None:
     many = list(range(1000))
     with pytest.raises(CostExceeded, match="actual cost limit exceeded") as raised:
         run("many.all(x, x >= 0) || true", 500, many=many)
@@ -142,7 +142,7 @@ def test_variables_are_json_trees() -> None:
     assert run(text, object=pod) is True
 
 
-def test_who_changes_a_result_does_not_change_the_program() -> None:
+def test_mutating_a_result_does_not_change_the_program() -> None:
     program = Environment({}).compile("[{'a': [1]}]")
     first = program.evaluate({}, BUDGET)[0]
     first[0]["a"].append(2)

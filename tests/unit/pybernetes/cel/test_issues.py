@@ -16,20 +16,20 @@ EXPRESSION = (
 )
 
 
-def refusal(text: str, wanted: types.CelType | None = None) -> str:
+def compile_error(text: str, result_type: types.CelType | None = None) -> str:
     with pytest.raises(CompileError) as raised:
-        Environment({"self": SELF}).compile(text, wanted)
+        Environment({"self": SELF}).compile(text, result_type)
     return str(raised.value)
 
 
 def test_a_problem_is_shown_with_its_source_line() -> None:
-    assert refusal("1 +\n  x") == (
+    assert compile_error("1 +\n  x") == (
         "ERROR: <input>:2:3: undeclared reference to 'x' (in container '')\n |   x\n | ..^"
     )
 
 
 def test_wide_characters_are_counted_as_one() -> None:
-    assert refusal("'é' + x").splitlines()[1:] == [" | 'é' + x", " | .．....^"]
+    assert compile_error("'é' + x").splitlines()[1:] == [" | 'é' + x", " | .．....^"]
 
 
 @pytest.mark.parametrize(
@@ -85,16 +85,16 @@ def test_wide_characters_are_counted_as_one() -> None:
         ),
     ],
 )
-def test_problems_are_worded_as_users_know_them(text: str, problems: list[str]) -> None:
-    lines = refusal(text).splitlines()
-    shown = [line.removeprefix("ERROR: <input>:") for line in lines if line.startswith("ERROR")]
-    assert shown == problems
+def test_compile_errors_match_cel_go(text: str, problems: list[str]) -> None:
+    lines = compile_error(text).splitlines()
+    errors = [line.removeprefix("ERROR: <input>:") for line in lines if line.startswith("ERROR")]
+    assert errors == problems
 
 
-def test_the_type_of_the_result_matters() -> None:
-    assert refusal("self.replicas", types.BOOL) == "must evaluate to bool but got int"
+def test_result_type_is_checked() -> None:
+    assert compile_error("self.replicas", types.BOOL) == "must evaluate to bool but got int"
     assert Environment({"self": SELF}).compile("self.replicas > 1", types.BOOL).type == types.BOOL
 
 
-def test_lists_for_format_may_mix_types() -> None:
-    assert "expected type 'int' but found 'string'" in refusal("[1, 'a'].size() == 2")
+def test_mixed_list_literal_is_rejected_outside_format() -> None:
+    assert "expected type 'int' but found 'string'" in compile_error("[1, 'a'].size() == 2")

@@ -42,17 +42,17 @@ def attempt(text: str, **values: Any) -> str:
         ("1" * 90_000, "invalid int literal"),
     ],
 )
-def test_odd_expressions_end_soon(text: str, outcome: str) -> None:
+def test_pathological_expressions_finish_quickly(text: str, outcome: str) -> None:
     assert outcome in attempt(text, x={})
 
 
-def test_work_that_the_sizes_hide_is_paid_for() -> None:
+def test_deep_comparison_and_list_concatenation_are_charged() -> None:
     deep = [[list(range(100_000))]]
     assert "cost limit exceeded" in attempt("m.all(x, a == b)", m=[0] * 100_000, a=deep, b=deep)
     lists = attempt("m.all(x, size(n + n) > 0)", m=[0] * 100_000, n=[0] * 100_000)
     assert "cost limit exceeded" in lists
 
 
-def test_strings_cannot_grow_without_end() -> None:
+def test_string_growth_is_limited_by_cost() -> None:
     text = "[1, 1, 1, 1, 1, 1, 1, 1].map(i, s + s).map(t, t + t + t + t)"
     assert "cost limit exceeded" in attempt(text, s="a" * 1_000_000)

@@ -68,16 +68,16 @@ def run(text: str) -> Any:
         "!has(self.nothing) && has(self.ratio) && self.?nothing.orValue('none') == 'none'",
     ],
 )
-def test_values_are_what_their_schema_says(text: str) -> None:
+def test_values_have_the_types_of_their_schema(text: str) -> None:
     assert run(text) is True
 
 
-def test_null_is_as_good_as_nothing() -> None:
+def test_null_field_is_treated_as_missing() -> None:
     with pytest.raises(EvaluationError, match="no such key: nothing"):
         run("self.nothing == 'a'")
 
 
-def test_expressions_make_objects_of_types_that_are_found_by_name() -> None:
+def test_object_literals_use_types_from_the_library() -> None:
     spec = types.object_of(
         "Object.spec", lambda name: types.Field(name, DYN) if name == "replicas" else None
     )
@@ -87,9 +87,9 @@ def test_expressions_make_objects_of_types_that_are_found_by_name() -> None:
     library = Library(find_type={"Object": root, "Object.spec": spec}.get)
     environment = Environment({"n": types.INT}, [library])
     program = environment.compile("Object{spec: Object.spec{replicas: n + 1}}")
-    made, _ = program.evaluate({"n": 2}, 1000)
-    assert made == {"spec": {"replicas": 3}}
-    assert (program.type, made.cel_type, made["spec"].cel_type) == (root, root, spec)
+    obj, _ = program.evaluate({"n": 2}, 1000)
+    assert obj == {"spec": {"replicas": 3}}
+    assert (program.type, obj.cel_type, obj["spec"].cel_type) == (root, root, spec)
     with pytest.raises(CompileError, match="undefined field 'size'"):
         environment.compile("Object.spec{size: 3}")
     with pytest.raises(CompileError, match="expected type of field 'spec' is 'Object.spec'"):
@@ -107,7 +107,7 @@ class Lazy(dict[str, Any]):
         return self[key]
 
 
-def test_variables_may_be_computed_when_they_are_read() -> None:
+def test_variables_can_be_computed_lazily() -> None:
     kinds = {"null": DYN, "one": types.INT}
     variables = types.object_of(
         "variables", lambda name: types.Field(name, kinds[name]) if name in kinds else None

@@ -53,7 +53,7 @@ def test_defaults_that_are_objects_are_not_shared() -> None:
     assert second["spec"]["securityContext"] == {}
 
 
-def test_nulls_and_empty_values_vanish_but_pointers_and_kept_fields_stay() -> None:
+def test_nulls_and_empty_values_are_omitted_except_pointers_and_required() -> None:
     tree = pod(image="", args=[], stdin=False, command=None, ports=[{"containerPort": 0}])
     tree["spec"]["activeDeadlineSeconds"] = 0
     tree["spec"]["runtimeClassName"] = ""
@@ -65,13 +65,13 @@ def test_nulls_and_empty_values_vanish_but_pointers_and_kept_fields_stay() -> No
     assert tree["spec"]["runtimeClassName"] == ""
 
 
-def test_a_zero_of_a_value_with_a_default_becomes_the_default() -> None:
+def test_zero_value_is_replaced_by_the_default() -> None:
     tree = pod(livenessProbe={"periodSeconds": 0, "exec": {"command": ["x"]}})
     normalise(POD, tree)
     assert tree["spec"]["containers"][0]["livenessProbe"]["periodSeconds"] == 10
 
 
-def test_optional_fields_that_go_always_writes_are_written() -> None:
+def test_fields_without_omitempty_are_always_written() -> None:
     tree: Json = {}
     normalise(type_of("PodDisruptionBudget", "policy"), tree)
     assert tree["status"]["disruptionsAllowed"] == 0
@@ -84,7 +84,7 @@ def test_optional_fields_that_go_always_writes_are_written() -> None:
     ("given_", "stored"),
     [("1000m", "1"), ("1.5", "1500m"), ("2048Ki", "2Mi"), (2, "2"), (0.5, "500m"), ("1e3", "1e3")],
 )
-def test_quantities_get_their_canonical_spelling(given_: object, stored: str) -> None:
+def test_quantities_are_canonicalised(given_: object, stored: str) -> None:
     tree = pod(resources={"limits": {"cpu": given_}})
     assert normalise(POD, tree) == []
     assert tree["spec"]["containers"][0]["resources"]["limits"]["cpu"] == stored
@@ -98,7 +98,7 @@ def test_times_are_utc_to_the_second_and_micro_times_to_the_microsecond() -> Non
     assert lease["metadata"]["creationTimestamp"] == "2026-01-01T00:00:00Z"
 
 
-def test_the_first_moment_of_all_is_none() -> None:
+def test_zero_time_is_omitted() -> None:
     lease = {"spec": {"renewTime": "0001-01-01T00:00:00.000000Z", "holderIdentity": "a"}}
     lease["metadata"] = {"creationTimestamp": "0001-01-01T00:00:00Z", "name": "a"}
     assert normalise(type_of("Lease", "coordination.k8s.io"), lease) == []
@@ -113,9 +113,7 @@ def test_the_first_moment_of_all_is_none() -> None:
         ("2026-01-01T00:00:00.5Z", 'parsing time "2026-01-01T00:00:00.5Z" as "2006-01-02T15:04:05'),
     ],
 )
-def test_a_value_that_reads_itself_is_reported_before_what_else_is_wrong(
-    value: object, why: str
-) -> None:
+def test_custom_unmarshal_error_is_reported_first(value: object, why: str) -> None:
     lease = {"metadata": {"name": 1}, "spec": {"holderIdentity": 2, "renewTime": value}}
     problems = normalise(type_of("Lease", "coordination.k8s.io"), lease)
     assert [problem.path for problem in problems] == [
@@ -126,7 +124,7 @@ def test_a_value_that_reads_itself_is_reported_before_what_else_is_wrong(
     assert problems[0].message.startswith(why)
 
 
-def test_a_fault_in_a_map_is_placed_as_go_does_without_the_key() -> None:
+def test_map_value_error_message_omits_the_key_as_in_go() -> None:
     (problem,) = normalise(type_of("ConfigMap"), {"data": {"size": 5}})
     assert problem.path == "data.size"
     assert problem.message == (
@@ -143,7 +141,7 @@ def test_integral_floats_are_integers() -> None:
 
 
 @pytest.mark.parametrize("port", [2**31, -(2**31) - 1, 1e185, 1.5, True, []])
-def test_an_int_or_string_is_of_32_bits(port: object) -> None:
+def test_int_or_string_must_fit_int32(port: object) -> None:
     tree = pod(livenessProbe={"httpGet": {"port": port}})
     (problem,) = normalise(POD, tree)
     field = "HTTPGetAction.spec.containers.livenessProbe.httpGet.port"
@@ -189,7 +187,7 @@ def test_unknown_fields_are_pruned_and_named_with_their_path() -> None:
         ),
     ],
 )
-def test_wrong_types_are_named_as_go_names_them(container: Json, path: str, message: str) -> None:
+def test_wrong_type_has_go_error_message(container: Json, path: str, message: str) -> None:
     (problem,) = normalise(POD, pod(**container))
     assert (problem.path, problem.code) == (f"spec.containers[0].{path}", "type")
     assert message in problem.message
@@ -249,7 +247,7 @@ def trees(type_: Type, depth: int) -> st.SearchStrategy[Any]:
 
 
 @pytest.mark.parametrize("kind", ["Service", "Secret", "ResourceQuota", "Event"])
-def test_normalising_twice_changes_nothing_more(kind: str) -> None:
+def test_normalise_is_idempotent(kind: str) -> None:
     type_ = type_of(kind)
 
     @given(trees(type_, 2))

@@ -20,10 +20,10 @@ def references(value: Any) -> set[str]:
 
 
 @pytest.mark.parametrize("place", LOADED.group_versions())
-def test_every_reference_leads_somewhere(place: tuple[str, str]) -> None:
+def test_every_reference_resolves(place: tuple[str, str]) -> None:
     document = openapi.document(LOADED, *place)
-    known = {f"#/components/schemas/{name}" for name in document["components"]["schemas"]}
-    assert references(document) <= known
+    defined = {f"#/components/schemas/{name}" for name in document["components"]["schemas"]}
+    assert references(document) <= defined
 
 
 def test_every_patch_operation_of_a_kind_takes_field_validation() -> None:
@@ -47,7 +47,7 @@ def test_paths_follow_scope_and_verbs() -> None:
     assert "delete" not in core["/api/v1/namespaces"]
 
 
-def test_schemas_say_how_lists_merge_and_what_is_default() -> None:
+def test_schemas_have_merge_keys_defaults_and_enums() -> None:
     spec = APPS["components"]["schemas"]["io.k8s.api.core.v1.PodSpec"]["properties"]
     assert spec["containers"]["x-kubernetes-patch-merge-key"] == "name"
     assert spec["containers"]["x-kubernetes-list-map-keys"] == ["name"]
@@ -55,7 +55,7 @@ def test_schemas_say_how_lists_merge_and_what_is_default() -> None:
     assert spec["restartPolicy"]["enum"] == ["Always", "Never", "OnFailure"]
 
 
-def test_kinds_are_marked() -> None:
+def test_kinds_have_the_group_version_kind_extension() -> None:
     schemas = APPS["components"]["schemas"]
     assert schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"] == [
         {"group": "apps", "version": "v1", "kind": "Deployment"}
@@ -71,7 +71,7 @@ def test_the_index_links_each_document_by_its_hash() -> None:
     }
 
 
-def test_there_is_a_document_for_each_part_of_the_api() -> None:
+def test_every_group_and_version_has_a_document() -> None:
     found = openapi.documents(LOADED)
     assert {"api", "api/v1", "apis", "apis/apps", "apis/apps/v1", "version"} <= found.keys()
     assert found["apis/apps/v1"]() == APPS
@@ -84,12 +84,12 @@ def test_a_group_that_is_not_served_has_no_document() -> None:
 
 
 @pytest.mark.parametrize("place", LOADED.group_versions())
-def test_everything_is_explained(place: tuple[str, str]) -> None:
+def test_every_schema_and_property_has_a_description(place: tuple[str, str]) -> None:
     schemas = openapi.document(LOADED, *place)["components"]["schemas"]
-    mute = [
+    undocumented = [
         (name, field)
         for name, schema in schemas.items()
         for field, found in (("", schema), *schema.get("properties", {}).items())
         if not found.get("description")
     ]
-    assert mute == []
+    assert undocumented == []

@@ -15,7 +15,12 @@ from pybernetes.schema.openapi_operations import Operation, Path, identifier, na
 
 LOADED = scheme.load()
 _WORDS = re.compile(r"(?<=[a-z0-9])([A-Z])|(?<=[A-Z])([A-Z][a-z])")
-_NOT_OURS = {"self", "async_req", "shard_selector", "path2"}  # path2: the subpath of a proxy URL
+_CLIENT_ONLY_PARAMETERS = {
+    "self",
+    "async_req",
+    "shard_selector",
+    "path2",
+}  # path2: the subpath of a proxy URL
 _METHODS = (
     *("connect_", "create_", "delete_", "list_"),
     *("patch_", "read_", "replace_"),
@@ -26,7 +31,7 @@ _NEWER_KINDS = re.compile("cluster_trust_bundle|pod_certificate_request|device_t
 _CUSTOM = ("autoscaling.k8s.io", "metrics.k8s.io")
 """Groups that the official client reaches through CustomObjectsApi."""
 
-PLACES = [place for place in LOADED.group_versions() if place[0] not in _CUSTOM]
+GROUP_VERSIONS = [place for place in LOADED.group_versions() if place[0] not in _CUSTOM]
 
 NEWER = {f"{verb}_csi_node_status" for verb in ("patch", "read", "replace")}
 
@@ -58,32 +63,34 @@ def parameters_of(path: Path, operation: Operation) -> set[str]:
     return {snake(name) for name in found}
 
 
-@pytest.mark.parametrize("place", PLACES)
-def test_every_operation_is_the_clients_with_the_same_parameters(place: tuple[str, str]) -> None:
+@pytest.mark.parametrize("place", GROUP_VERSIONS)
+def test_operation_parameters_match_the_official_client(place: tuple[str, str]) -> None:
     differences = {}
-    theirs = client_class(*place)
+    official = client_class(*place)
     for name, path, operation in operations(*place):
-        given = set(inspect.signature(getattr(theirs, name)).parameters)
-        expected = {one for one in given if not one.startswith("_")} - _NOT_OURS
-        expected |= {"continue"} & {one.removeprefix("_") for one in given}
-        mine = parameters_of(path, operation)
-        if mine != expected:
-            differences[operation.id] = mine ^ expected
+        client_parameters = set(inspect.signature(getattr(official, name)).parameters)
+        expected = {
+            one for one in client_parameters if not one.startswith("_")
+        } - _CLIENT_ONLY_PARAMETERS
+        expected |= {"continue"} & {one.removeprefix("_") for one in client_parameters}
+        actual = parameters_of(path, operation)
+        if actual != expected:
+            differences[operation.id] = actual ^ expected
     assert differences == {}
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("place", GROUP_VERSIONS)
 def test_no_operation_of_the_client_is_missing(place: tuple[str, str]) -> None:
-    theirs = {
+    official = {
         name
         for name, _ in inspect.getmembers(client_class(*place), inspect.isfunction)
         if name.startswith(_METHODS) and not name.endswith("_with_http_info")
     }
-    missing = theirs - {name for name, _, _ in operations(*place)} - NEWER
+    missing = official - {name for name, _, _ in operations(*place)} - NEWER
     assert not [name for name in missing if not _NEWER_KINDS.search(name)]
 
 
-def test_groups_become_parts_of_names() -> None:
+def test_operation_id_prefix_and_tag_come_from_the_group() -> None:
     assert names("rbac.authorization.k8s.io", "v1") == (
         "RbacAuthorizationV1",
         "rbacAuthorization_v1",
@@ -103,7 +110,7 @@ def test_identifiers_are_unique() -> None:
     assert len(found) == len(set(found))
 
 
-def test_what_operations_do_follows_verbs() -> None:
+def test_operations_have_the_right_action_and_kind() -> None:
     found = {
         operation.id: operation for path in paths(LOADED, "", "v1") for operation in path.operations
     }

@@ -18,13 +18,13 @@ def references(value: Any) -> set[str]:
     return set()
 
 
-def test_every_reference_leads_somewhere() -> None:
-    known = {f"#/definitions/{name}" for name in DOCUMENT["definitions"]}
-    known |= {f"#/parameters/{name}" for name in DOCUMENT["parameters"]}
-    assert references(DOCUMENT) <= known
+def test_every_reference_resolves() -> None:
+    defined = {f"#/definitions/{name}" for name in DOCUMENT["definitions"]}
+    defined |= {f"#/parameters/{name}" for name in DOCUMENT["parameters"]}
+    assert references(DOCUMENT) <= defined
 
 
-def test_a_definition_says_how_it_merges_and_nothing_that_v2_cannot() -> None:
+def test_definitions_have_merge_keys_and_no_v3_only_keywords() -> None:
     spec = DOCUMENT["definitions"]["io.k8s.api.core.v1.PodSpec"]
     containers = spec["properties"]["containers"]
     assert containers["x-kubernetes-patch-merge-key"] == "name"
@@ -39,15 +39,15 @@ def test_a_definition_says_how_it_merges_and_nothing_that_v2_cannot() -> None:
     assert '"oneOf"' not in text
 
 
-def test_a_patch_carries_its_parameters_itself() -> None:
+def test_patch_operation_has_inline_parameters() -> None:
     pod = DOCUMENT["paths"]["/api/v1/namespaces/{namespace}/pods/{name}"]
-    given = {parameter["name"] for parameter in pod["patch"]["parameters"]}
-    assert given == {"body", "dryRun", "fieldManager", "fieldValidation", "force"}
+    names = {parameter["name"] for parameter in pod["patch"]["parameters"]}
+    assert names == {"body", "dryRun", "fieldManager", "fieldValidation", "force"}
     assert "application/apply-patch+yaml" in pod["patch"]["consumes"]
     assert {"$ref": "#/parameters/namespace"} in pod["parameters"]
 
 
-def test_what_streams_says_so() -> None:
+def test_watch_and_log_operations_declare_their_media_types() -> None:
     pods = DOCUMENT["paths"]["/api/v1/namespaces/{namespace}/pods"]
     assert "application/json;stream=watch" in pods["get"]["produces"]
     assert pods["post"]["responses"].keys() == {"200", "201", "202", "401"}

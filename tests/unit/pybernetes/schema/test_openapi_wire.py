@@ -62,12 +62,12 @@ def without_object_defaults(value: Any) -> Any:
     }
 
 
-def test_nothing_of_v2_is_lost() -> None:
+def test_v2_document_round_trips() -> None:
     assert tree(parsed(V2, "v2")) == V2
 
 
 @pytest.mark.parametrize("name", sorted(openapi.documents(LOADED)))
-def test_nothing_of_v3_is_lost_but_defaults_that_are_objects(name: str) -> None:
+def test_v3_document_round_trips_except_object_defaults(name: str) -> None:
     document = openapi.documents(LOADED)[name]()
     assert tree(parsed(document, "v3")) == without_object_defaults(document)
 
@@ -89,7 +89,7 @@ def test_nothing_of_v3_is_lost_but_defaults_that_are_objects(name: str) -> None:
         ("v3", "Document", "openapi:1 info:2 paths:4 components:5"),
     ],
 )
-def test_field_numbers_are_gnostics(version: str, message: str, expected: str) -> None:
+def test_field_numbers_match_gnostic(version: str, message: str, expected: str) -> None:
     file = openapi_wire.message_class(version).DESCRIPTOR.file
     numbers = {field.name: field.number for field in file.message_types_by_name[message].fields}
     for pair in expected.split():

@@ -11,8 +11,8 @@ import pytest
 from pybernetes.schema import openapi_schemas, scheme
 from pybernetes.schema.types import Type
 
-CLAIMED = "v1.36.0"
-ELSEWHERE = {"autoscaling_k8s_io.v1", "metrics.v1beta1"}
+KUBERNETES_VERSION = "v1.36.0"
+EXTERNAL_PACKAGES = {"autoscaling_k8s_io.v1", "metrics.v1beta1"}
 """Groups that Kubernetes serves as CRDs or from an aggregated server, with separate schemas."""
 
 NOT_PUBLISHED = {
@@ -44,11 +44,11 @@ COMPARED = (
 @cache
 def published() -> dict[str, Any]:
     folder = resources.files("kubernetes_validate").joinpath("kubernetes-json-schema")
-    text = folder.joinpath(f"{CLAIMED}-local", "_definitions.json").read_text()
+    text = folder.joinpath(f"{KUBERNETES_VERSION}-local", "_definitions.json").read_text()
     return dict(json.loads(text)["$defs"])
 
 
-def ours() -> Iterator[tuple[str, Type]]:
+def derived_types() -> Iterator[tuple[str, Type]]:
     for type_ in scheme.load().types:
         if type_.json != "strings":
             yield openapi_schemas.schema_name(type_), type_
@@ -69,28 +69,28 @@ def shape(schema: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def test_every_type_is_published_but_those_known_not_to_be() -> None:
+def test_every_type_is_published_upstream_except_known_exceptions() -> None:
     missing = {
         type_.short_name
-        for name, type_ in ours()
-        if name not in published() and type_.package not in ELSEWHERE
+        for name, type_ in derived_types()
+        if name not in published() and type_.package not in EXTERNAL_PACKAGES
     }
     assert missing == NOT_PUBLISHED
 
 
-@pytest.mark.parametrize("package", sorted({type_.package for _, type_ in ours()}))
-def test_properties_types_and_required_are_those_published(package: str) -> None:
+@pytest.mark.parametrize("package", sorted({type_.package for _, type_ in derived_types()}))
+def test_properties_types_and_required_match_upstream(package: str) -> None:
     loaded = scheme.load()
     differences: list[Any] = []
-    for name, type_ in ours():
+    for name, type_ in derived_types():
         if type_.package != package or name not in published() or type_.json:
             continue
-        mine, theirs = openapi_schemas.schema(type_, loaded), published()[name]
+        derived, upstream = openapi_schemas.schema(type_, loaded), published()[name]
         for key, order in (("required", sorted), ("x-kubernetes-map-type", str)):
-            a, b = order(mine.get(key, "")), order(theirs.get(key, ""))
+            a, b = order(derived.get(key, "")), order(upstream.get(key, ""))
             if a != b:
                 differences.append((name, key, a, b))
-        properties = mine.get("properties", {}), theirs.get("properties", {})
+        properties = derived.get("properties", {}), upstream.get("properties", {})
         for field in sorted({*properties[0], *properties[1]}):
             a, b = (shape(side[field]) if field in side else None for side in properties)
             if a != b:
@@ -98,13 +98,13 @@ def test_properties_types_and_required_are_those_published(package: str) -> None
     assert differences == []
 
 
-def test_kinds_are_those_published() -> None:
-    elsewhere = {"autoscaling.k8s.io", "metrics.k8s.io"}
-    for name, type_ in ours():
+def test_group_version_kinds_match_upstream() -> None:
+    external_groups = {"autoscaling.k8s.io", "metrics.k8s.io"}
+    for name, type_ in derived_types():
         if type_.kind is None or name not in published():
             continue
-        theirs = published()[name].get("x-kubernetes-group-version-kind", [])
+        upstream = published()[name].get("x-kubernetes-group-version-kind", [])
         for place in openapi_schemas.schema(type_, scheme.load()).get(
             "x-kubernetes-group-version-kind", []
         ):
-            assert place in theirs or place["group"] in elsewhere, name
+            assert place in upstream or place["group"] in external_groups, name

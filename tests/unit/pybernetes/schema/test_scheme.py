@@ -24,7 +24,7 @@ def test_a_resource_is_found_by_plural_and_by_kind() -> None:
     )
 
 
-def test_what_is_not_served_is_not_found() -> None:
+def test_unserved_resource_is_not_found() -> None:
     assert LOADED.by_plural("apps", "v1", "pods") is None
     assert LOADED.by_kind("autoscaling", "v1", "Scale") is None
     assert LOADED.kind("autoscaling", "v1", "Scale") is not None
@@ -50,7 +50,7 @@ def test_the_core_group_comes_first() -> None:
     assert ("autoscaling", "v2") in LOADED.group_versions()
 
 
-def test_inlined_messages_are_dissolved() -> None:
+def test_inlined_messages_are_flattened() -> None:
     volume = LOADED.types["core.v1.Volume"]
     assert {"name", "emptyDir", "configMap"} <= volume.fields.keys()
     assert "volumeSource" not in volume.fields

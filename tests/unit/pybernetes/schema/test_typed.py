@@ -11,7 +11,7 @@ NO_ITEM = ".spec.containers: element 0: associative list with keys may not have"
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({"color": "red"}, [".spec.color: field not declared in schema"]),
         ({"containers": {}}, [".spec.containers: expected list, got &{map[]}"]),
@@ -46,19 +46,19 @@ NO_ITEM = ".spec.containers: element 0: associative list with keys may not have"
         ({"overhead": {"cpu": [1]}}, [".spec.overhead.cpu: expected any scalar, got &{[1]}"]),
     ],
 )
-def test_what_the_schema_does_not_allow_is_named_with_its_place(
-    spec: dict[str, Any], said: list[str]
+def test_schema_violations_are_reported_with_their_path(
+    spec: dict[str, Any], messages: list[str]
 ) -> None:
-    assert typed.faults(TYPES["core.v1.Pod"], {"spec": spec}) == said
+    assert typed.faults(TYPES["core.v1.Pod"], {"spec": spec}) == messages
 
 
-def test_lists_within_what_is_owned_as_a_whole_are_looked_at_too() -> None:
+def test_lists_inside_atomic_fields_are_validated() -> None:
     endpoints = [{"addresses": ["10.0.0.1", "10.0.0.1"]}]
     (found,) = typed.faults(TYPES["discovery.v1.EndpointSlice"], {"endpoints": endpoints})
     assert found == '.endpoints[0].addresses: duplicate entries for key [="10.0.0.1"]'
 
 
-def test_numbers_and_texts_are_all_fine_for_what_has_two_forms() -> None:
+def test_int_or_string_and_quantity_accept_numbers_and_strings() -> None:
     ports = [{"port": 80, "targetPort": "web"}, {"port": 81, "targetPort": 8080}]
     assert typed.faults(TYPES["core.v1.Service"], {"spec": {"ports": ports}}) == []
     limits = {"cpu": 1, "memory": "1Gi", "storage": 0.5}
@@ -66,6 +66,6 @@ def test_numbers_and_texts_are_all_fine_for_what_has_two_forms() -> None:
     assert typed.faults(TYPES["core.v1.Pod"], {"spec": {"containers": [container]}}) == []
 
 
-def test_several_faults_are_one_message() -> None:
+def test_several_errors_are_joined_into_one_message() -> None:
     assert typed.listed(["a"]) == "a"
     assert typed.listed(["a", "b"]) == "errors:\n  a\n  b"

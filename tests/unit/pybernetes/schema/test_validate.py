@@ -25,7 +25,7 @@ def pod(*containers: dict[str, Any], **spec: Any) -> Json:
     return {"metadata": {"name": "a"}, "spec": {"containers": list(containers), **spec}}
 
 
-def test_a_good_pod_has_no_causes() -> None:
+def test_valid_pod_has_no_causes() -> None:
     assert causes("Pod", pod({"name": "c", "env": [{"name": "A"}, {"name": "A"}]})) == []
 
 
@@ -41,7 +41,7 @@ def test_missing_values_are_required() -> None:
     ]
 
 
-def test_an_empty_header_value_is_a_value() -> None:
+def test_empty_header_value_is_valid() -> None:
     probe = {"httpGet": {"port": 80, "httpHeaders": [{"name": "X", "value": ""}]}}
     assert causes("Pod", pod({"name": "c", "livenessProbe": probe})) == []
 
@@ -56,7 +56,7 @@ def test_values_outside_an_enum_list_the_supported_ones() -> None:
     ]
 
 
-def test_duplicates_are_named_by_the_later_item() -> None:
+def test_duplicate_is_reported_at_the_later_item() -> None:
     assert causes("Pod", pod({"name": "c"}, {"name": "c"})) == [
         ("spec.containers[1].name", "FieldValueDuplicate", 'Duplicate value: "c"')
     ]
@@ -70,13 +70,13 @@ def test_duplicates_are_named_by_the_later_item() -> None:
     ]
 
 
-def test_status_is_not_looked_at() -> None:
+def test_status_is_not_validated() -> None:
     tree = pod({"name": "c"})
     tree["status"] = {"containerStatuses": [{"name": "c", "image": ""}], "phase": "Strange"}
     assert causes("Pod", tree) == []
 
 
-def test_a_path_may_be_put_in_front() -> None:
+def test_field_paths_can_have_a_prefix() -> None:
     template = scheme.load().types["core.v1.PodTemplateSpec"]
     (cause,) = validate(template, {"spec": {}}, "spec.template")
     assert cause.field == "spec.template.spec.containers"

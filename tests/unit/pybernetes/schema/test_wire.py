@@ -60,14 +60,14 @@ def test_any_tree_survives_the_round_trip(type_: Type, seed: int, density: float
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_tree_or_an_error(raw: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_wire_error(raw: bytes) -> None:
     try:
         normalise(POD, wire.decode(POD, raw))
     except wire.WireError:
         return
 
 
-def test_bytes_are_those_of_kubernetes() -> None:
+def test_encoding_matches_kubernetes_bytes() -> None:
     tree = {
         "metadata": {"name": "a", "creationTimestamp": "2026-01-31T12:00:00Z"},
         "data": {"b": "2", "a": ""},
@@ -97,20 +97,20 @@ def test_inlined_structs_are_nested_on_the_wire() -> None:
     assert wire.decode(POD, raw)["spec"]["volumes"] == [volume]
 
 
-def test_a_pod_without_metadata_shows_an_empty_creation_timestamp_to_nobody() -> None:
+def test_empty_creation_timestamp_is_encoded_but_not_decoded() -> None:
     raw = wire.encode(POD, {"metadata": {"name": "a"}})
     assert b"\x42\x00" in raw
     assert "creationTimestamp" not in wire.decode(POD, raw)["metadata"]
 
 
-def test_unknown_fields_of_every_wire_type_are_passed_over() -> None:
-    known = wire.encode(POD, {"metadata": {"name": "a"}})
+def test_unknown_fields_of_every_wire_type_are_skipped() -> None:
+    encoded = wire.encode(POD, {"metadata": {"name": "a"}})
     unknown = b"\xf8\x07\x01" + b"\xf9\x07" + bytes(8) + b"\xfa\x07\x02ab" + b"\xfd\x07" + bytes(4)
     group = b"\xfb\x07\x08\x01\xfc\x07"
-    assert wire.decode(POD, unknown + known + group) == wire.decode(POD, known)
+    assert wire.decode(POD, unknown + encoded + group) == wire.decode(POD, encoded)
 
 
-def test_a_message_in_parts_is_merged() -> None:
+def test_repeated_occurrences_of_a_message_are_merged() -> None:
     first = wire.encode(POD, {"metadata": {"name": "a", "labels": {"x": "1"}}})
     second = b"\x0a\x0c" + b"\x5a\x06\x0a\x01y\x12\x012" + b"\x1a\x02ns"
     assert wire.decode(POD, first + second)["metadata"] == {
@@ -143,14 +143,14 @@ def test_numbers_in_a_list_may_be_packed() -> None:
         b"\x0a\x0e\x42\x0c\x08" + b"\xff" * 8 + b"\x7f\x10\x00",  # a time out of range
     ],
 )
-def test_malformed_bytes_are_an_error_of_their_own(raw: bytes) -> None:
+def test_malformed_bytes_raise_wire_error(raw: bytes) -> None:
     with pytest.raises(wire.WireError):
         wire.decode(POD, raw)
 
 
-def test_bytes_cut_off_or_changed_anywhere_never_do_worse() -> None:
+def test_truncated_or_corrupted_bytes_raise_only_wire_error() -> None:
     random = Random(1)
-    refused = 0
+    rejected = 0
     for tree in random_trees(POD):
         raw = wire.encode(POD, tree)
         for _ in range(150):
@@ -162,11 +162,11 @@ def test_bytes_cut_off_or_changed_anywhere_never_do_worse() -> None:
                 try:
                     wire.decode(POD, body)
                 except wire.WireError:
-                    refused += 1
-    assert refused > 100
+                    rejected += 1
+    assert rejected > 100
 
 
-def test_an_envelope_says_what_is_in_it() -> None:
+def test_envelope_carries_api_version_and_kind() -> None:
     body = wire.wrap("v1", "Pod", b"abc")
     assert body == b"k8s\0\x0a\x09\x0a\x02v1\x12\x03Pod\x12\x03abc\x1a\0\x22\0"
     assert wire.unwrap(body) == wire.Envelope("v1", "Pod", b"abc")
@@ -175,12 +175,12 @@ def test_an_envelope_says_what_is_in_it() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"k8s", b"k8s\0", b"{}", b"k8s\0\x0a\x05a", b"k8s\0\x08\x01\x10\x01"]
 )
-def test_what_is_no_envelope_is_refused(body: bytes) -> None:
+def test_invalid_envelope_is_rejected(body: bytes) -> None:
     with pytest.raises(wire.WireError):
         wire.unwrap(body)
 
 
-def test_a_list_is_the_join_of_its_items() -> None:
+def test_list_encoding_is_the_concatenation_of_its_items() -> None:
     pod_list = type_of("PodList")
     pods = [tree_of(POD, Random(seed), density=0.2) for seed in range(3)]
     whole = wire.encode(pod_list, {"metadata": {"resourceVersion": "7"}, "items": pods})

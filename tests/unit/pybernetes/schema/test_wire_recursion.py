@@ -56,11 +56,16 @@ message JSONSchemaPropsOrStringArray {
 def props(tmp_path_factory: pytest.TempPathFactory) -> Type:
     directory = tmp_path_factory.mktemp("protos")
     (directory / "schemas.proto").write_text(SCHEMAS)
-    made = directory / "schemas.fds"
+    descriptor_set = directory / "schemas.fds"
     google = Path(protoc.__file__).parent / "_proto"
-    arguments = [f"-I{directory}", f"-I{PROTOS}", f"-I{google}", f"--descriptor_set_out={made}"]
+    arguments = [
+        f"-I{directory}",
+        f"-I{PROTOS}",
+        f"-I{google}",
+        f"--descriptor_set_out={descriptor_set}",
+    ]
     assert protoc.main(["", *arguments, "--include_imports", "schemas.proto"]) == 0
-    return Types(made.read_bytes())["apiextensions.v1.JSONSchemaProps"]
+    return Types(descriptor_set.read_bytes())["apiextensions.v1.JSONSchemaProps"]
 
 
 @pytest.mark.parametrize(
@@ -100,7 +105,7 @@ def test_nesting_is_bounded(props: Type, field: str) -> None:
         wire.decode(props, nested(LEVELS_MAX + 1))
 
 
-def test_hostile_nesting_costs_no_more_than_its_bytes(props: Type) -> None:
+def test_deeply_nested_input_is_rejected_quickly(props: Type) -> None:
     body = b""
     while len(body) < 100_000:
         body = b"\xe2\x01" + varint(len(body)) + body

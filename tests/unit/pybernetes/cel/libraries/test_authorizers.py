@@ -13,11 +13,11 @@ def _call(name: str, *arguments: object) -> object:
     raise AssertionError(name)
 
 
-def test_a_check_asks_all_that_was_said() -> None:
-    asked: list[Question] = []
+def test_check_passes_all_attributes_to_the_authorizer() -> None:
+    questions: list[Question] = []
 
     def decide(question: Question) -> Decision:
-        asked.append(question)
+        questions.append(question)
         return Decision(True, "because")
 
     found: object = Authorizer(decide)
@@ -35,7 +35,7 @@ def test_a_check_asks_all_that_was_said() -> None:
 
     assert _call("allowed", found) is True
     assert _call("reason", found) == "because"
-    assert asked == [
+    assert questions == [
         Question(
             "update",
             ("default", "robot"),
@@ -49,7 +49,7 @@ def test_a_check_asks_all_that_was_said() -> None:
     ]
 
 
-def test_nobody_is_asked_about_nothing() -> None:
+def test_empty_or_invalid_attributes_are_errors() -> None:
     authorizer = Authorizer(lambda question: Decision(False))
     with pytest.raises(EvaluationError, match="path must not be empty"):
         _call("path", authorizer, " ")

@@ -19,13 +19,13 @@ from pybernetes.cel.libraries import formats
         ("datetime", "2021-01-01T00:00:00.5Z", "2021-01-01T25:00:00Z"),
     ],
 )
-def test_formats_tell_right_from_wrong(name: str, right: str, wrong: str) -> None:
+def test_formats_accept_valid_and_reject_invalid_strings(name: str, right: str, wrong: str) -> None:
     rule = formats.named(name).value
     assert not formats.validate(rule, right).present
     assert formats.validate(rule, wrong).value
 
 
-def test_formats_say_what_is_wrong() -> None:
+def test_format_error_has_a_message_and_unknown_format_is_absent() -> None:
     found = formats.validate(formats.named("date").value, "yesterday")
     assert found.value == ["invalid date"]
     assert not formats.named("colour").present

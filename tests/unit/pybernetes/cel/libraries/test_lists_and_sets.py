@@ -12,11 +12,11 @@ from pybernetes.cel.values import Duration
     ("items", "is_sorted"),
     [([], True), ([1], True), ([1, 2, 2], True), ([2.0, 1.0], False), (["a", "b"], True)],
 )
-def test_lists_know_whether_they_are_sorted(items: list[Any], is_sorted: bool) -> None:
+def test_is_sorted_detects_order(items: list[Any], is_sorted: bool) -> None:
     assert lists.is_sorted(items) is is_sorted
 
 
-def test_lists_have_sums_and_ends() -> None:
+def test_sum_min_and_max_of_lists() -> None:
     assert lists.total([1, 3]) == 4
     assert lists.total_duration([Duration(60), Duration(1)]) == Duration(61)
     assert lists.greatest([Duration(1), Duration(3)]) == Duration(3)
@@ -34,7 +34,7 @@ def test_items_are_found_by_equality_of_values() -> None:
     assert lists.index_of([{"a": [1]}], {"a": [1.0]}) == 0
 
 
-def test_lists_are_cut_flattened_and_ordered() -> None:
+def test_slice_flatten_distinct_sort_and_range() -> None:
     assert lists.part([1, 2, 3, 4], 1, 3) == [2, 3]
     assert lists.flat([1, [2, [3]]]) == [1, 2, [3]]
     assert lists.flat([1, [2, [3, [4]]]], 2) == [1, 2, 3, [4]]
@@ -43,7 +43,7 @@ def test_lists_are_cut_flattened_and_ordered() -> None:
     assert lists.counting(3) == [0, 1, 2]
 
 
-def test_what_cannot_be_cut_or_ordered_is_explained() -> None:
+def test_invalid_slice_sort_or_range_is_an_error() -> None:
     with pytest.raises(EvaluationError, match=r"cannot slice\(1, 9\), list is length 2"):
         lists.part([1, 2], 1, 9)
     with pytest.raises(EvaluationError, match="must have the same type"):
@@ -52,7 +52,7 @@ def test_what_cannot_be_cut_or_ordered_is_explained() -> None:
         lists.counting(2**40)
 
 
-def test_sets_are_lists_without_order_and_number() -> None:
+def test_set_functions_ignore_order_and_duplicates() -> None:
     assert sets.contains([1, 2.0], [2, 1, 1])
     assert not sets.contains([], [1])
     assert sets.equivalent([1], [1, 1])

@@ -28,13 +28,13 @@ def test_networks_contain_smaller_ones_and_themselves() -> None:
     assert not networks.contains_cidr(whole, cidr("10.0.0.0/24"))
 
 
-def test_masking_forgets_the_host() -> None:
+def test_masked_clears_the_host_bits() -> None:
     assert networks.masked(cidr("192.168.0.1/24")) == cidr("192.168.0.0/24")
     assert cidr("192.168.0.1/24") != cidr("192.168.0.0/24")
     assert str(cidr("2001:DB8::1/64")) == "2001:db8::1/64"
 
 
-def test_addresses_know_what_they_are_for() -> None:
+def test_global_unicast_and_link_local_multicast_are_detected() -> None:
     found = {
         text: (
             networks.is_global_unicast(ip(text).address),
@@ -52,7 +52,7 @@ def test_addresses_know_what_they_are_for() -> None:
     }
 
 
-def test_an_address_has_one_canonical_spelling() -> None:
+def test_is_canonical_accepts_only_the_shortest_form() -> None:
     assert networks.is_canonical("::1")
     assert not networks.is_canonical("0:0:0:0:0:0:0:1")
 
@@ -74,14 +74,14 @@ def test_an_address_has_one_canonical_spelling() -> None:
         ),
     ],
 )
-def test_strings_that_are_no_addresses_are_explained(text: str, reason: str) -> None:
+def test_invalid_ip_has_go_error_message(text: str, reason: str) -> None:
     with pytest.raises(EvaluationError) as raised:
         ip(text)
-    said = f'IP Address "{text}" parse error during conversion from string: {reason}'
-    assert str(raised.value) == said
+    expected = f'IP Address "{text}" parse error during conversion from string: {reason}'
+    assert str(raised.value) == expected
 
 
-def test_addresses_in_disguise_are_refused() -> None:
+def test_mapped_or_zoned_addresses_and_invalid_cidrs_are_rejected() -> None:
     with pytest.raises(EvaluationError, match="IPv4-mapped IPv6 address .* is not allowed"):
         ip("::ffff:1.2.3.4")
     with pytest.raises(EvaluationError, match="with zone value is not allowed"):

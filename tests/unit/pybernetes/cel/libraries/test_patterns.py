@@ -13,6 +13,6 @@ def test_matches_are_found() -> None:
     assert find_all("12a", "[0-9]*") == ["12", ""]
 
 
-def test_a_pattern_that_is_none_is_explained() -> None:
+def test_invalid_regex_is_an_evaluation_error() -> None:
     with pytest.raises(EvaluationError, match="Illegal regex: error parsing regexp"):
         find("abc", "(")

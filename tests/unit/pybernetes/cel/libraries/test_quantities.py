@@ -34,7 +34,7 @@ def test_quantities_add_up_with_integers_and_with_each_other() -> None:
         ("9999999999999999999999999999999999999G", False),
     ],
 )
-def test_what_is_an_integer_is_a_matter_of_spelling(text: str, is_integer: bool) -> None:
+def test_is_integer_depends_on_the_notation(text: str, is_integer: bool) -> None:
     assert quantities.is_integer(parse(text)) is is_integer
 
 
@@ -45,7 +45,7 @@ def test_what_is_an_integer_is_a_matter_of_spelling(text: str, is_integer: bool)
         ("10Mm", "unable to parse quantity's suffix"),
     ],
 )
-def test_other_strings_are_refused(text: str, message: str) -> None:
+def test_invalid_quantity_is_rejected(text: str, message: str) -> None:
     assert not quantities.is_quantity(text)
     with pytest.raises(EvaluationError, match=message):
         parse(text)

@@ -71,7 +71,7 @@ def test_clauses_are_replaced_by_arguments(
         ),
     ],
 )
-def test_clauses_that_do_not_fit_are_explained(
+def test_invalid_format_clause_has_an_error_message(
     pattern: str, arguments: list[Any], message: str
 ) -> None:
     with pytest.raises(EvaluationError) as raised:

@@ -50,7 +50,7 @@ from pybernetes.cel.libraries import strings
         (strings.quote, ('first\nsecond "line" \\',), '"first\\nsecond \\"line\\" \\\\"'),
     ],
 )
-def test_strings_are_taken_apart_and_put_together(
+def test_string_functions_return_the_expected_values(
     function: Callable[..., Any], arguments: tuple[Any, ...], expected: Any
 ) -> None:
     assert function(*arguments) == expected
@@ -67,7 +67,7 @@ def test_strings_are_taken_apart_and_put_together(
         (strings.substring, ("tacocat", 49, 1), "invalid substring range. start: 49, end: 1"),
     ],
 )
-def test_positions_outside_are_named(
+def test_out_of_range_index_is_named_in_the_error(
     function: Callable[..., Any], arguments: tuple[Any, ...], message: str
 ) -> None:
     with pytest.raises(EvaluationError) as raised:
@@ -75,7 +75,7 @@ def test_positions_outside_are_named(
     assert str(raised.value) == message
 
 
-def test_no_string_is_made_that_nothing_could_read() -> None:
+def test_oversized_string_result_exceeds_the_cost_limit() -> None:
     long = "x" * 100_000
     with pytest.raises(CostExceeded):
         strings.replace(long, "", long)

@@ -4,7 +4,7 @@ from pybernetes.cel.errors import EvaluationError
 from pybernetes.cel.libraries.url_functions import is_url, url
 
 
-def test_a_url_has_parts() -> None:
+def test_url_is_split_into_its_components() -> None:
     parts = url("https://user:pass@example.com:80/a%20b?k=v&k=w&q=%2B#fragment").parts
     assert (parts.scheme, parts.host, parts.hostname, parts.port) == (
         "https",
@@ -16,7 +16,7 @@ def test_a_url_has_parts() -> None:
     assert parts.values() == {"k": ["v", "w"], "q": ["+"]}
 
 
-def test_an_address_in_brackets_is_a_host() -> None:
+def test_bracketed_ipv6_address_is_parsed_as_the_host() -> None:
     parts = url("https://[::1]:80/path").parts
     assert (parts.host, parts.hostname, parts.port) == ("[::1]:80", "::1", "80")
     parts = url("https://[::1]").parts
@@ -27,7 +27,7 @@ def test_a_path_is_escaped_where_it_must_be() -> None:
     assert url("/a path/%C3%A9").parts.path == "/a%20path/%C3%A9"
 
 
-def test_urls_are_equal_if_they_say_the_same() -> None:
+def test_url_equality_ignores_the_case_of_the_scheme() -> None:
     assert url("HTTPS://example.com/") == url("https://example.com/")
     assert url("https://example.com/") != url("https://example.com")
 
@@ -45,9 +45,9 @@ def test_urls_are_equal_if_they_say_the_same() -> None:
         ("/%zz", 'invalid URL escape "%zz"'),
     ],
 )
-def test_strings_that_are_no_urls_are_explained(text: str, reason: str) -> None:
+def test_invalid_url_has_go_error_message(text: str, reason: str) -> None:
     assert not is_url(text)
     with pytest.raises(EvaluationError) as raised:
         url(text)
-    said = f'URL parse error during conversion from string: parse "{text}": {reason}'
-    assert str(raised.value) == said
+    expected = f'URL parse error during conversion from string: parse "{text}": {reason}'
+    assert str(raised.value) == expected

@@ -5,18 +5,18 @@ from pybernetes.cel.libraries import versions
 from pybernetes.cel.libraries.versions import parse
 
 
-def test_versions_have_an_order() -> None:
-    spelled = ["1.0.0-1", "1.0.0-2", "1.0.0-alpha", "1.0.0-alpha.1", "1.0.0", "1.0.1", "1.10.0"]
-    found = sorted({*spelled}, key=lambda text: parse(text).precedence)
-    assert found == spelled
+def test_versions_sort_by_semver_precedence() -> None:
+    ordered = ["1.0.0-1", "1.0.0-2", "1.0.0-alpha", "1.0.0-alpha.1", "1.0.0", "1.0.1", "1.10.0"]
+    found = sorted({*ordered}, key=lambda text: parse(text).precedence)
+    assert found == ordered
 
 
-def test_build_metadata_make_no_difference() -> None:
+def test_build_metadata_is_ignored_in_comparisons() -> None:
     assert parse("1.0.0+a") == parse("1.0.0+b")
     assert versions.compare(parse("1.2.3"), parse("1.2.3+x")) == 0
 
 
-def test_a_lenient_reading_adds_and_drops_what_is_usual() -> None:
+def test_normalize_accepts_v_prefix_short_versions_and_leading_zeros() -> None:
     assert parse("v1", True) == parse("1.0.0")
     assert parse("01.02", True) == parse("1.2.0")
     assert not versions.is_semver("v1.0.0")
@@ -35,7 +35,7 @@ def test_a_lenient_reading_adds_and_drops_what_is_usual() -> None:
         ("1.2.3+a_b", 'Invalid character(s) found in build meta data "a_b"'),
     ],
 )
-def test_strings_that_are_no_versions_are_explained(text: str, message: str) -> None:
+def test_invalid_semver_has_an_error_message(text: str, message: str) -> None:
     with pytest.raises(EvaluationError) as raised:
         parse(text)
     assert str(raised.value) == message

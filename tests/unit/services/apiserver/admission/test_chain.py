@@ -17,7 +17,7 @@ class Labels:
     """A plugin that labels new pods."""
 
     name: str
-    asked: list[str] = field(default_factory=list)
+    validated: list[str] = field(default_factory=list)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return (verb, resource.plural, subresource) == ("create", "pods", "")
@@ -27,7 +27,7 @@ class Labels:
         attributes.new.setdefault("labels", []).append(self.name)
 
     async def validate(self, attributes: Attributes) -> None:
-        self.asked.append(attributes.shown_name)
+        self.validated.append(attributes.shown_name)
         if attributes.name == "bad":
             raise Forbidden("bad")
 
@@ -40,7 +40,7 @@ def creation(name: str, **metadata: str) -> Attributes:
     return Attributes(user=None, verb="create", resource=PODS, name=name, new=new)
 
 
-async def test_plugins_work_in_order_and_the_first_refusal_ends_it() -> None:
+async def test_plugins_run_in_order_and_stop_at_the_first_rejection() -> None:
     first, second = Labels("a"), Labels("b")
     stages = Chain((first, second), (first, second)).of("create", PODS)
     attributes = creation("bad")
@@ -49,20 +49,22 @@ async def test_plugins_work_in_order_and_the_first_refusal_ends_it() -> None:
     assert attributes.new["labels"] == ["a", "b"]
     with pytest.raises(Forbidden):
         await stages.validate(attributes)
-    assert (first.asked, second.asked) == (["bad"], [])
+    assert (first.validated, second.validated) == (["bad"], [])
 
 
-async def test_a_name_to_be_is_shown_by_its_beginning() -> None:
+async def test_generate_name_prefix_is_shown_as_the_name() -> None:
     plugin = Labels("a")
     await Chain((), (plugin,)).of("create", PODS).validate(creation("", generateName="web-"))
-    assert plugin.asked == ["web-"]
+    assert plugin.validated == ["web-"]
 
 
 @pytest.mark.parametrize(
     ("verb", "resource", "subresource"),
     [("update", PODS, ""), ("create", NODES, ""), ("create", PODS, "eviction")],
 )
-def test_other_writes_concern_nobody(verb: str, resource: Resource, subresource: str) -> None:
+def test_unhandled_requests_have_no_plugins(
+    verb: str, resource: Resource, subresource: str
+) -> None:
     assert not Chain((Labels("a"),)).of(verb, resource, subresource)
 
 
@@ -70,7 +72,7 @@ def test_a_plugin_can_be_disabled() -> None:
     assert not Chain((Labels("a"),), (Labels("a"),), frozenset("b")).of("create", PODS)
 
 
-def test_what_a_write_depends_on_is_asked_of_everybody() -> None:
+def test_cache_basis_combines_all_plugins() -> None:
     stages = Chain((Labels("a"),), (Labels("b"),)).of("create", PODS)
     assert stages.basis(creation("usual")) == ("a", "b")
     assert stages.basis(creation("special")) is None

@@ -30,15 +30,15 @@ def spec(image: str) -> Json:
     return {"containers": [{"name": "a", "image": image}]}
 
 
-def judged(_: str, review: Json) -> Json:
+def review_images(_: str, review: Json) -> Json:
     images = [each["image"] for each in review["spec"]["containers"]]
     status = {"allowed": "evil" not in images, "reason": "known to be evil"}
     return {**review, "status": status}
 
 
-async def test_images_are_judged_outside_and_the_answer_remembered(tmp_path: Path) -> None:
+async def test_webhook_decides_on_images_and_its_response_is_cached(tmp_path: Path) -> None:
     clock = FakeClock()
-    with WebhookServer(tmp_path, judged) as server:
+    with WebhookServer(tmp_path, review_images) as server:
         plugin = ImagePolicyWebhook(configuration(tmp_path, server, denyTTL=10), clock)
         metadata = {"annotations": {"x.image-policy.k8s.io/ticket": "1", "other": "2"}}
         assert not await rejection_message(plugin, "Pod", spec=spec("good"), metadata=metadata)
@@ -60,21 +60,21 @@ async def test_images_are_judged_outside_and_the_answer_remembered(tmp_path: Pat
 
 
 @pytest.mark.parametrize("is_open", [True, False])
-async def test_without_an_answer_the_configuration_decides(tmp_path: Path, is_open: bool) -> None:
+async def test_default_allow_decides_when_the_webhook_fails(tmp_path: Path, is_open: bool) -> None:
     with WebhookServer(tmp_path, lambda *_: (503, "busy")) as server:
         found = configuration(tmp_path, server, defaultAllow=is_open)
         plugin = ImagePolicyWebhook(found, FakeClock())
-        said = await rejection_message(plugin, "Pod", spec=spec("good"))
-        assert (said == "") is is_open
+        message = await rejection_message(plugin, "Pod", spec=spec("good"))
+        assert (message == "") is is_open
         assert len(server.asked) == 5
         await plugin.close()
 
 
-def test_a_configuration_without_sense_is_refused(tmp_path: Path) -> None:
+def test_invalid_configuration_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="kubeConfigFile: Required value"):
         ImagePolicyWebhook({}, FakeClock())
     with (
-        WebhookServer(tmp_path, judged) as server,
+        WebhookServer(tmp_path, review_images) as server,
         pytest.raises(ValueError, match="allowTTL: valid value is between 1 s and 1800 s"),
     ):
         ImagePolicyWebhook(configuration(tmp_path, server, allowTTL=1801), FakeClock())
