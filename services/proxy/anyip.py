@@ -21,18 +21,18 @@ def install(service_cidr: str) -> None:
 
 
 def remove(service_cidr: str) -> None:
-    """Undo `install`; nothing to undo is fine. Blocks. Raises PermissionError as that does."""
+    """Undo `install`; idempotent. Blocks. Raises PermissionError without CAP_NET_ADMIN."""
     if not is_needed(service_cidr):
         return
     try:
         with _routes(service_cidr) as routes:
             routes.disown_network(IPv4Network(service_cidr))
-    except ProcessLookupError:  # what ESRCH means of a route: there is none
+    except ProcessLookupError:  # ESRCH: the route does not exist
         return
 
 
 def is_needed(service_cidr: str) -> bool:
-    """Tell whether the network needs a route: everything outside 127/8 does."""
+    """Return whether the network needs a route, which is true outside 127/8."""
     return not IPv4Network(service_cidr).is_loopback
 
 

@@ -83,7 +83,7 @@ class Config:
     )
 
     def __post_init__(self) -> None:
-        """Refuse addresses that are none: ValueError."""
+        """Raise ValueError for invalid addresses and ranges."""
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         with checking("--service-cidr", self.service_cidr):
@@ -122,10 +122,10 @@ def cluster_networks(config: Config) -> Networks:
 
 
 def reserved_fronts(config: Config) -> list[Front]:
-    """Return where cluster DNS and the API server listen."""
+    """Return the addresses of cluster DNS and the API server, which no Service may use."""
     fronts = [Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS]
     for address in targets.Targets(config.apiserver).in_order():
-        with suppress(ValueError):  # it may be a host name
+        with suppress(ValueError):  # skip host names
             fronts.append(_front(address))
     return [*fronts, *map(_front, config.reserved_addresses)]
 
@@ -142,7 +142,7 @@ def has_host_bridge(config: Config) -> bool:
 
 
 def serves_ingress(config: Config) -> bool:
-    """Return whether this proxy is a gateway; that of a joined machine may not read Secrets."""
+    """Return whether this proxy serves Ingresses; a joined machine's may not read Secrets."""
     return config.ingress != "off" and config.kubeconfig is None
 
 
@@ -153,23 +153,23 @@ def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
 
 
 def told(config: Config) -> Config:
-    """Return settings with what the kubeconfig says of the cluster. Raises ConfigError."""
+    """Overlay the cluster settings from the kubeconfig. Raises ConfigError."""
     if config.kubeconfig is None:
         return config
-    from pybernetes.client import kubeconfig as kubeconfigs  # most proxies have none
+    from pybernetes.client import kubeconfig as kubeconfigs  # lazy: most proxies have no kubeconfig
 
     try:
         settings = dict(kubeconfigs.node_settings(config.kubeconfig))
     except kubeconfigs.KubeconfigError as error:
         raise ConfigError(f"--kubeconfig: {error}") from error
-    settings.pop("listen", None)  # that is the node agent's
+    settings.pop("listen", None)  # the node agent's address
     return overlaid(config, "pybernetes-proxy", settings)
 
 
 def joined(config: Config, held: ExitStack) -> Config:
-    """Return settings with where the API server is, and who we are there. Raises ConfigError.
+    """Overlay the kubeconfig's API server, credentials and settings. Raises ConfigError.
 
-    Certificates that stand in the kubeconfig are in files as long as `held` is.
+    Embedded certificates are written to temporary files that exist until `resources` is closed.
     """
     if config.kubeconfig is None:
         return config

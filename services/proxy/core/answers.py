@@ -7,7 +7,7 @@ from .wire import Query
 from .zone import Missing, Zone
 
 ALIASES_MAX = 8
-"""ExternalName Services that point to one another; more is a loop."""
+"""Maximum length of a chain of ExternalName Services; a longer one is treated as a loop."""
 
 RESPONSES_MAX = 20_000
 """Cached responses, about 5 MiB. CoreDNS keeps as many."""
@@ -15,14 +15,14 @@ RESPONSES_MAX = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """The name is not ours: pass the message on as it is."""
+    """The name is outside the cluster zone: forward the query unchanged."""
 
     query: Query
 
 
 @dataclass(frozen=True, slots=True)
 class Chase:
-    """The name is an alias for one that is not ours; its records follow ours."""
+    """The name is a CNAME for an external name, whose records must be resolved upstream."""
 
     query: Query
     records: tuple[bytes, ...]
@@ -33,9 +33,9 @@ Verdict = bytes | Forward | Chase | None
 
 
 def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
-    """Return the response, or what to forward; None: do not respond.
+    """Return the response, or the query to forward, or None to drop the message.
 
-    `turn` rotates addresses. A small UDP response that does not depend on it is added to
+    `rotation` rotates the addresses. A small UDP response that does not depend on it is cached in
     `zone.responses`.
     """
     try:
@@ -55,9 +55,10 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
 
 
 def chased(chase: Chase, response: bytes) -> bytes:
-    """Return the alias and what a resolver said about its target. Raises wire.Malformed.
+    """Combine the CNAME records with the upstream response for their target.
 
-    The code is that of the last name (RFC 6604). If the resolver truncated its response, so do we.
+    The response code is that of the last name (RFC 6604), and the truncation flag is passed on.
+    Raises wire.Malformed.
     """
     header = wire.parse_header(response)
     wanted = (chase.query.qtype, wire.CNAME)
@@ -81,7 +82,7 @@ def _refusal(zone: Zone, query: Query) -> int:
 
 
 def _resolve(zone: Zone, query: Query, turn: int) -> tuple[Verdict, bool]:
-    """Follow aliases through the zone; also return whether the result depends on `turn`."""
+    """Follow CNAMEs through the zone; also return whether the result depends on `rotation`."""
     aliases: list[bytes] = []
     name, owner = query.name, wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):

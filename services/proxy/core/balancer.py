@@ -1,8 +1,8 @@
 """Load balancing: picks the backend for the next connection.
 
-Power of two choices: of two backends drawn at random, the one with fewer connections. It is nearly
-as good as asking all, needs no coordination, and never herds.
-Source: M. Mitzenmacher, The Power of Two Choices in Randomized Load Balancing, 2001.
+Power of two choices: of two backends drawn at random, pick the one with fewer connections. This is
+nearly as good as least-connections, needs no coordination, and avoids herding. Source: M.
+Mitzenmacher, The Power of Two Choices in Randomized Load Balancing, 2001.
 """
 
 import random
@@ -12,21 +12,21 @@ from .outliers import Outliers
 from .table import Backend, Route
 
 CLIENTS_MAX = 65_536
-"""Clients remembered for affinity; beyond it, who was away longest is forgotten."""
+"""Maximum session affinity entries; the least recently used one is evicted."""
 
 
 class Load:
-    """Connections each backend has through us, over all services."""
+    """Active connections per backend through this proxy, across all Services."""
 
     def __init__(self) -> None:
         self._active: dict[Backend, int] = {}
 
     def opened(self, backend: Backend) -> None:
-        """Count a connection."""
+        """Record a new connection."""
         self._active[backend] = self._active.get(backend, 0) + 1
 
     def closed(self, backend: Backend) -> None:
-        """Count it out."""
+        """Record a closed connection."""
         left = self._active[backend] - 1
         if left:
             self._active[backend] = left
@@ -34,12 +34,12 @@ class Load:
             del self._active[backend]
 
     def of(self, backend: Backend) -> int:
-        """Return how many there are now."""
+        """Return a backend's number of active connections."""
         return self._active.get(backend, 0)
 
 
 class Balancer:
-    """The policy of one front. Affinity survives `swap`."""
+    """The load balancer of one frontend. Session affinity survives `swap`."""
 
     def __init__(self, route: Route, load: Load, outliers: Outliers, rng: random.Random) -> None:
         self._load = load
@@ -49,7 +49,7 @@ class Balancer:
         self.swap(route)
 
     def swap(self, route: Route) -> None:
-        """Choose by this route from now on."""
+        """Replace the route."""
         self._backends = route.backends
         self._by_client, self._front = route.clients, route.front
         self._affinity_s = route.affinity_s
@@ -57,13 +57,13 @@ class Balancer:
             self._clients.clear()
 
     def has(self, backend: Backend) -> bool:
-        """Say whether a backend is still one of this front's."""
+        """Return whether a backend is still in the route."""
         return backend in self._backends
 
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return where to connect, never somebody in `tried`; None: refuse at once.
+        """Return a backend that is not in `tried`, or None to refuse the connection.
 
-        Resting backends are chosen only if nobody else is left.
+        Ejected outliers are chosen only if no other backend is left.
         """
         backends = self._backends
         if self._by_client is not None:

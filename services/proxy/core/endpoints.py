@@ -67,7 +67,7 @@ class Endpoints:
 
 
 def is_ready(conditions: EndpointConditions) -> bool:
-    """Tell whether an endpoint takes new connections; unknown means yes."""
+    """Return whether an endpoint is ready; an unset condition counts as ready."""
     return conditions.ready is not False
 
 
@@ -87,7 +87,7 @@ def _backends(
 
 
 def _target(part: EndpointSlice, port: ServicePort) -> int | None:
-    """Return the number under which a slice's endpoints offer a service's port."""
+    """Return the target port that an EndpointSlice lists for a Service port."""
     for candidate in part.ports:
         same = (candidate.protocol or TCP) == (port.protocol or TCP)
         if same and (candidate.name or "") == port.name:

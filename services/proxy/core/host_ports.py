@@ -17,15 +17,15 @@ class NodeClaims(msgspec.Struct, frozen=True):
     """The host ports of one node."""
 
     address: str
-    """Of the node."""
+    """The node's IP address."""
     claims: tuple[Claim, ...]
 
 
 def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Route | Refusal]:
-    """Yield the route of each port, or why there is none.
+    """Yield a route, or a refusal, for each host port.
 
-    A port at any address of the node answers at those of its machine, too, unless that is another
-    pod's: nodes on one machine share them.
+    A port on 0.0.0.0 is also served on the machine's addresses, unless another pod has it there:
+    nodes on one machine share those addresses.
     """
     held: set[Front] = set()
     everywhere = []

@@ -14,18 +14,20 @@ from pybernetes.machinery import node_agents
 
 
 class Site(NamedTuple):
-    """What routing reads of a Node. Sites sort by age."""
+    """The routing-related fields of a Node. Sites sort by age."""
 
     created: str
     name: str
     pod_cidr: str
     machine: str
     neighbors: str | None
-    """The network that it reaches without VXLAN; None: it is from before VXLAN."""
+    """The network that the node reaches without VXLAN; None for a node that predates VXLAN
+    support.
+    """
 
 
 class Path(NamedTuple):
-    """The way to another machine."""
+    """The next hop to another machine."""
 
     machine: IPv4Address
     is_tunneled: bool
@@ -36,11 +38,11 @@ class TunnelEnd(NamedTuple):
 
     outer: IPv4Address
     inner: IPv4Address
-    """The gateway of its pods. As the source, it brings replies back through the tunnel."""
+    """The local pods' gateway. Using it as the source routes replies back through the tunnel."""
 
 
 class Plan(NamedTuple):
-    """How this machine reaches the others."""
+    """The routes from this machine to all others."""
 
     paths: Mapping[IPv4Network, Path]
     """By pod CIDR, the oldest node's first."""
@@ -51,7 +53,7 @@ class Plan(NamedTuple):
 
 
 def site_of(node: Node) -> Site:
-    """Return what routing reads of a Node."""
+    """Extract the routing-related fields of a Node."""
     meta = node.metadata
     created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
     neighbors = meta.annotations.get(node_agents.NEIGHBORS)
@@ -59,7 +61,7 @@ def site_of(node: Node) -> Site:
 
 
 def external_ip(node: Node) -> str:
-    """Return the address of a node's machine; empty: there is but one machine."""
+    """Return the address of a node's machine; empty in a single-machine cluster."""
     return _address(node, node_agents.MACHINE_IP, "ExternalIP")
 
 
@@ -81,12 +83,12 @@ def _address(node: Node, annotation: str, kind: str) -> str:
 def pod_networks(
     sites: Iterable[Site], pods: IPv4Network
 ) -> tuple[dict[Site, IPv4Network], dict[str, str]]:
-    """Return the valid pod CIDRs, and why the others are not. Of overlapping ones the oldest is."""
+    """Return the valid pod CIDRs, and an error for each other one. On overlap the oldest wins."""
     valid: dict[Site, IPv4Network] = {}
     problems: dict[str, str] = {}
     owners: dict[IPv4Network, str] = {}
     containing: dict[IPv4Network, str] = {}
-    """Every network around a valid one, so that no two nodes have to be compared."""
+    """Every supernet of a valid CIDR, which avoids comparing nodes pairwise."""
     for site in sorted(each for each in sites if each.pod_cidr):
         network = _network(site.pod_cidr)
         if network is None or network == pods or not network.subnet_of(pods):
@@ -112,9 +114,9 @@ def owning_their_address(nodes: Collection[Node], pods: IPv4Network) -> list[Nod
 
 
 def plan(sites: Iterable[Site], pods: IPv4Network, here: Collection[IPv4Address]) -> Plan:
-    """Return the paths to all nodes elsewhere; `here` are the addresses of this machine.
+    """Return the routes to all remote nodes, given this machine's `local_ips`.
 
-    A node is on this machine if its pod CIDR has one of them: no other node can claim that.
+    A node is local if its pod CIDR contains one of them, which no other node can claim.
     """
     networks, problems = pod_networks(sites, pods)
     gateways = [each for each in here if each in pods]
@@ -141,9 +143,10 @@ def relays(
     paths: Iterable[Path],
     here: Collection[IPv4Address],
 ) -> Iterator[tuple[IPv4Network, Path]]:
-    """Yield routes that lead the `addresses` of gateways to one of the control-plane `servers`.
+    """Yield routes for the gateway `addresses` via one of the control-plane `servers`.
 
-    Machines spread over the servers, and each keeps its own while others come and go.
+    Machines are spread over the servers by rendezvous hashing, so that each keeps its server when
+    others are added or removed.
     """
     oldest = {each.machine: each for each in reversed([*paths]) if each.machine in servers}
     if oldest and not any(each in here for each in servers):

@@ -1,4 +1,4 @@
-"""Who may come and go: every refusal, and etcd's rules of who must have started."""
+"""Validation of membership changes, including etcd's quorum rules for started members."""
 
 import pytest
 
@@ -24,12 +24,12 @@ def member(id: int, *, is_started: bool = True, is_learner: bool = False) -> Mem
 
 
 def started(count: int, *, unstarted: int = 0) -> Members:
-    """Voters: the first have started, the rest never have."""
+    """Return `count` started voters followed by `unstarted` ones."""
     return Members(member(id, is_started=id <= count) for id in range(1, count + unstarted + 1))
 
 
 def refuses(members: Members, error: type[StoreError], change: str, *args: object) -> bool:
-    """Say whether a change is refused so, and nothing has changed."""
+    """Assert that a change raises `error`; return whether the members are unchanged."""
     before = members.all(), members.removed()
     options = {"is_learner": False} if change == "add" else {}
     with pytest.raises(error):
@@ -103,9 +103,9 @@ def test_no_two_members_share_a_peer_url() -> None:
     members = started(3)
     assert refuses(members, PeerUrlExists, "add", 4, (*url(4), *url(2)))
     assert refuses(members, PeerUrlExists, "update", 3, url(2))
-    members.update(3, (*url(3), "http://10.0.0.33:2380"))  # its own it may keep
+    members.update(3, (*url(3), "http://10.0.0.33:2380"))  # a member may keep its own URL
     members.remove(2)
-    members.update(3, url(2))  # nobody has it now
+    members.update(3, url(2))  # the URL is free now
     assert address(members.all()[-1]) == "10.0.0.2:2380"
 
 
@@ -154,7 +154,7 @@ def test_a_learner_may_be_added_whoever_has_started() -> None:
     [
         (3, 0, 1, True),
         (2, 0, 1, True),
-        (1, 0, 1, False),  # nobody would be left
+        (1, 0, 1, False),  # no member would be left
         (2, 1, 1, False),  # one of two would have started
         (2, 1, 3, True),  # the one that never started
         (3, 1, 1, True),

@@ -1,4 +1,4 @@
-"""Which members are in effect: by the log, whatever is stored, cut, applied or replaced."""
+"""The effective membership as entries are stored, truncated, applied or replaced by a snapshot."""
 
 from collections.abc import Iterable
 
@@ -16,7 +16,7 @@ def members(*ids: int, learner: int = 0) -> tuple[Member, ...]:
 
 
 class FakeEngine:
-    """What the membership asks of an engine."""
+    """The part of an engine that `Membership` uses."""
 
     def __init__(self) -> None:
         self.has_applied_own = True
@@ -29,7 +29,7 @@ class FakeEngine:
 
 
 class FakeJournal:
-    """A log that is there already."""
+    """A journal with preloaded entries."""
 
     def __init__(self, entries: list[Entry]) -> None:
         self._entries = entries
@@ -40,7 +40,7 @@ class FakeJournal:
 
 
 class World:
-    """A membership, and the applied members it asks for."""
+    """A `Membership` with a fake engine and applied state."""
 
     def __init__(self, *ids: int) -> None:
         self.engine = FakeEngine()
@@ -53,7 +53,7 @@ class World:
         self.membership.begin(FakeJournal(list(entries)))  # type: ignore[arg-type]
 
     def apply(self, index: int, *ids: int) -> None:
-        """An entry is applied, and these are the members then."""
+        """Simulate applying an entry that results in the given members."""
         self.engine.applied_index = index
         self.state = members(*ids)
         self.membership.applied(index)
@@ -64,7 +64,7 @@ class World:
 
 
 def change(index: int, *base: int, term: int = 1) -> Entry:
-    """An entry with a change that was appended while these were in effect."""
+    """Return a change entry that was appended while `base` was in effect."""
     world = World(*base)
     world.begin()
     return world.membership.encode(NOTHING), index, term
@@ -102,7 +102,7 @@ def test_a_change_takes_effect_when_it_is_applied_and_not_when_it_is_stored(worl
 
 
 def test_who_stores_a_later_change_follows_what_it_began_with(world: World) -> None:
-    """However far behind applying is: so nobody is two changes behind whoever has applied it."""
+    """However far applying lags, no member is two changes behind one that has applied it."""
     world.membership.stored([change(2, 1, 2, 3), other(3), change(4, 1, 2, 3, 4)])
     assert world.ids == [1, 2, 3, 4]
     world.apply(2, 1, 2, 3, 4)
@@ -127,7 +127,7 @@ def test_the_next_change_waits_until_the_last_one_is_applied(world: World) -> No
 
 def test_a_change_that_was_refused_holds_up_nothing(world: World) -> None:
     world.membership.stored([change(2, 1, 2, 3)])
-    world.membership.applied(2)  # the members are as they were
+    world.membership.applied(2)  # the members are unchanged
     assert world.membership.may_change()
     assert world.ids == [1, 2, 3]
 
@@ -162,7 +162,7 @@ def test_a_change_that_was_cut_away_is_forgotten(world: World) -> None:
 
 
 def test_a_cut_leaves_the_changes_before_it(world: World) -> None:
-    """Else applying what came even earlier would go two changes back."""
+    """Otherwise applying an even earlier entry would revert two changes."""
     earlier = [change(2, 1, 2, 3), change(3, 1, 2, 3, 4)]
     world.membership.stored([*earlier, change(4, 1, 2, 3, 4, 5)])
     world.membership.stored([other(4, term=2)])

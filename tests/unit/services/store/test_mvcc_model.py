@@ -1,4 +1,4 @@
-"""The key space against a list of dictionaries: one whole copy of everything for each revision."""
+"""Model-based test of the key space against a full dictionary copy for each revision."""
 
 from typing import Any
 

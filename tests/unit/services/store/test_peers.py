@@ -1,4 +1,4 @@
-"""Who talks to whom, when members do not know the same of each other."""
+"""Peer connections and discovery when members have different views of the membership."""
 
 import asyncio
 import socket
@@ -17,7 +17,7 @@ SOON_S = 5.0
 
 
 class Listener:
-    """What one member was told of its peers."""
+    """Records one member's peer events."""
 
     def __init__(self) -> None:
         self.connected: set[str] = set()
@@ -57,7 +57,7 @@ async def talking(
     removed: tuple[int, ...] = (),
     met: tuple[Member, ...] = (),
 ) -> AsyncIterator[Listener]:
-    """Let a member that knows these others talk as long as a block."""
+    """Run the peer connections of a member that knows `others`."""
     listener, started = Listener(), asyncio.Event()
     peers = Peers(f"{us.id:x}", us.name, cluster, None)
     peers.add_discovered(met)
@@ -97,7 +97,7 @@ async def test_a_member_is_reached_although_our_state_has_its_old_address() -> N
 
 
 async def test_a_member_asks_a_caller_that_came_later_who_belongs_to_them() -> None:
-    """Those that it knows are gone, and never told it."""
+    """The peers that it knows are down and never replicated the change."""
     one, gone, three = member(1), member(2), member(3)
     async with talking(one, gone) as late, talking(three, one) as caller:
         await late.until(lambda: late.connected == {"3"})

@@ -1,4 +1,4 @@
-"""When a linearizable read may be answered: confirmed, and applied as far as it must be."""
+"""ReadIndex: a linearizable read completes once it is confirmed and its index is applied."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from pybernetes.services.store.raft.reads import READ_S, ROUND_RETRY_S, Reads
 
 
 class FakeEngine:
-    """What reads ask of an engine."""
+    """The part of an engine that `Reads` uses."""
 
     def __init__(self) -> None:
         self.is_alone = False
@@ -27,7 +27,7 @@ class FakeEngine:
 
 
 class World:
-    """The reads of one member."""
+    """One member's `Reads` with a fake engine and clock."""
 
     def __init__(self) -> None:
         self.engine, self.clock = FakeEngine(), FakeClock()
@@ -50,7 +50,7 @@ class World:
         self.engine.leader, self.engine.is_leader, self.engine.may_read = leader, False, False
 
     async def read(self) -> "asyncio.Task[None]":
-        """Begin a read, and let it come as far as it can."""
+        """Start a read and run it until it blocks."""
         task = asyncio.ensure_future(self.reads.barrier())
         await asyncio.sleep(0)
         self.reads.begin()
@@ -83,7 +83,7 @@ async def test_what_is_committed_when_the_read_came_must_be_applied() -> None:
     world = World()
     world.engine.commit_index = 7
     read = await world.read()
-    world.engine.commit_index = 9  # later than the read: it need not wait for that
+    world.engine.commit_index = 9  # committed after the read began, so not awaited
     world.reads.on_round(1)
     assert not await is_done(read)
     world.engine.applied_index = 7
@@ -132,7 +132,7 @@ async def test_a_follower_waits_for_what_its_leader_says() -> None:
     world = World()
     world.follow("b")
     read = await world.read()
-    world.reads.on_index(ReadIndexResponse(99, 0))  # the answer to an earlier question
+    world.reads.on_index(ReadIndexResponse(99, 0))  # a response to an earlier request
     assert not await is_done(read)
     world.reads.on_index(ReadIndexResponse(100, 8))
     assert not await is_done(read)
@@ -160,7 +160,7 @@ async def test_a_question_whose_answer_is_lost_is_asked_again() -> None:
     assert world.sent[1:] == [("b", ReadIndexRequest(101))]
     world.reads.on_index(
         ReadIndexResponse(100, 5)
-    )  # too late: it may not cover the reads of the new one
+    )  # too late: it may not cover the new round's reads
     assert not await is_done(read)
     world.reads.on_index(ReadIndexResponse(101, 5))
     await read

@@ -227,7 +227,7 @@ def test_revoking_a_lease_deletes_its_keys_at_one_revision() -> None:
     do(state, LeaseGrant(7, 10))
     do(state, Put(b"a", b"v", lease=7))
     do(state, Put(b"b", b"v", lease=7))
-    do(state, Put(b"b", b"v"))  # taken off the lease
+    do(state, Put(b"b", b"v"))  # detaches the key from the lease
     do(state, LeaseRevoke(7))
     assert keys(state.range(EVERYTHING)) == [b"b", b"free"]
     assert state.mvcc.revision == 6
@@ -242,7 +242,7 @@ def test_a_lease_ends_when_its_time_is_over_and_not_before() -> None:
     assert keys(state.range(EVERYTHING)) == [b"a"]
     do(state, LeaseExpire((7,)), 11_000)
     assert keys(state.range(EVERYTHING)) == []
-    do(state, LeaseExpire((7,)), 12_000)  # proposed twice: nothing
+    do(state, LeaseExpire((7,)), 12_000)  # a duplicate proposal has no effect
 
 
 def test_a_lease_renewed_meanwhile_does_not_expire() -> None:

@@ -1,4 +1,4 @@
-"""When a snapshot is taken, and how often a member that needs one is offered it."""
+"""When snapshots are taken, and how often a transfer to a lagging member is restarted."""
 
 import asyncio
 import random
@@ -24,7 +24,7 @@ LIMITS = LogLimits(snapshot_entries=50, snapshot_bytes=1_000, snapshot_share=2.0
 
 
 class FakeEngine:
-    """What snapshots ask of an engine that leads."""
+    """The part of a leader's engine that `Transfers` uses."""
 
     term = 3
     is_leader = True
@@ -36,7 +36,7 @@ class FakeEngine:
 
 
 class FakeJournal:
-    """What snapshots ask of a log."""
+    """The part of a journal that `Transfers` uses."""
 
     last_index = 0
 
@@ -51,7 +51,7 @@ class FakeJournal:
 
 
 class World:
-    """The snapshots of one member that leads."""
+    """A leader's `Transfers` with a fake engine and journal."""
 
     def __init__(self, rng: random.Random) -> None:
         self.engine, self.journal = FakeEngine(), FakeJournal()
@@ -139,7 +139,7 @@ def test_after_a_large_snapshot_the_log_may_grow_longer() -> None:
 
 
 def test_a_member_that_is_being_helped_is_not_offered_the_beginning_again() -> None:
-    """Every append finds that it needs a snapshot: offering it each time would drown it."""
+    """Every append reports that the peer needs a snapshot; resending each time would flood it."""
 
     async def body(world: World) -> None:
         snapshot = await world.transfers.take()
@@ -154,7 +154,7 @@ def test_a_member_that_is_being_helped_is_not_offered_the_beginning_again() -> N
         world.transfers.needed("b")
         assert len(world.sent) == 3
         await asyncio.sleep(RESEND_S)
-        world.transfers.needed("b")  # it has been silent: perhaps that was lost
+        world.transfers.needed("b")  # no request for a while: a chunk may be lost
         chunk = world.sent[-1][1]
         assert isinstance(chunk, SnapshotChunk)
         assert (len(world.sent), chunk.offset) == (4, 0)
