@@ -8,7 +8,7 @@ from pybernetes.component.run import run
 
 from . import anyip, machines, policies, routing_rules, snapshot
 from .app import start
-from .config import Config, cluster_networks, has_host_bridge, told
+from .config import Config, cluster_networks, has_host_bridge, with_node_settings
 from .firewall import Firewall
 from .port_rules import PortRules
 from .service_networks import ServiceNetworks
@@ -24,7 +24,7 @@ def main() -> int:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return 2
     if config.cleanup:
-        config = told(config)
+        config = with_node_settings(config)
         if config.data_dir is not None:
             snapshot.remove(config.data_dir)
         if config.handover_socket is not None:

@@ -24,7 +24,7 @@ from pybernetes.component.tls import tls_files
 from . import anyip, routing_rules
 from .bound import Bound
 from .client_addresses import ClientAddresses
-from .config import Config, cluster_networks, has_host_bridge, joined, reserved_fronts
+from .config import Config, cluster_networks, has_host_bridge, reserved_fronts, with_kubeconfig
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
@@ -56,7 +56,7 @@ log = get_logger("app")
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the proxy: the Services of its last table first, then its own listener."""
-    config = joined(config, resources.enter_context(ExitStack()))
+    config = with_kubeconfig(config, resources.enter_context(ExitStack()))
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
     progress, clock, writers = Progress(), SystemClock(), Writers(tasks)

@@ -152,7 +152,7 @@ def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
     return [each for each in networks if config.local_bridge and not each.is_loopback]
 
 
-def told(config: Config) -> Config:
+def with_node_settings(config: Config) -> Config:
     """Overlay the cluster settings from the kubeconfig. Raises ConfigError."""
     if config.kubeconfig is None:
         return config
@@ -166,7 +166,7 @@ def told(config: Config) -> Config:
     return overlaid(config, "pybernetes-proxy", settings)
 
 
-def joined(config: Config, held: ExitStack) -> Config:
+def with_kubeconfig(config: Config, resources: ExitStack) -> Config:
     """Overlay the kubeconfig's API server, credentials and settings. Raises ConfigError.
 
     Embedded certificates are written to temporary files that exist until `resources` is closed.
@@ -177,17 +177,17 @@ def joined(config: Config, held: ExitStack) -> Config:
 
     from pybernetes.client import kubeconfig as kubeconfigs
 
-    scratch = Path(held.enter_context(TemporaryDirectory(prefix="pybernetes-proxy-")))
+    scratch = Path(resources.enter_context(TemporaryDirectory(prefix="pybernetes-proxy-")))
     try:
         access = kubeconfigs.load(scratch, config.kubeconfig, kubeconfigs.PROXY)
     except kubeconfigs.KubeconfigError as error:
         raise ConfigError(f"--kubeconfig: {error}") from error
     files = access.tls
     if files is None or isinstance(files, Path):
-        needed = "https" if files is None else "a client certificate"
-        raise ConfigError(f"--kubeconfig: {config.kubeconfig}: the proxy needs {needed}")
+        requirement = "https" if files is None else "a client certificate"
+        raise ConfigError(f"--kubeconfig: {config.kubeconfig}: the proxy needs {requirement}")
     return replace(
-        told(config),
+        with_node_settings(config),
         apiserver=access.target,
         tls_ca=files.ca,
         tls_cert=files.cert,

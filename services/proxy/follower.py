@@ -21,7 +21,7 @@ from pybernetes.machinery.node_labels import SIMULATED, ZONE
 from . import snapshot
 from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
-from .core.machines import external_ip, node_ip, owning_their_address
+from .core.machines import external_ip, node_ip, nodes_with_valid_ip
 from .core.nodes import NodeInfo
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone
@@ -221,7 +221,7 @@ def _service_of(part: EndpointSlice | None) -> list[Key]:
 def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
     return Observed(
         nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
-        host_ports=tuple(claims_here(owning_their_address(nodes, pods))),
+        host_ports=tuple(claims_here(nodes_with_valid_ip(nodes, pods))),
         machine=machine(nodes),
     )
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from pybernetes.component.logs import get_logger
 
 from .core import resolvers, wire
-from .core.answers import Chase, Forward, chased
+from .core.answers import Chase, Forward, chase_response
 from .core.resolvers import DNS_PORT, Forwarding, Server
 from .sockets import HOST, Network
 
@@ -135,7 +135,7 @@ def _response(verdict: Forward | Chase, heard: bytes | None) -> bytes:
         if isinstance(verdict, Forward):
             return verdict.query.ident + heard[2:]
         try:
-            return chased(verdict, heard)
+            return chase_response(verdict, heard)
         except wire.Malformed as error:
             log.debug("malformed response of a resolver", error=str(error))
     return wire.build_answer(verdict.query, wire.SERVER_FAILURE)

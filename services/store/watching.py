@@ -129,7 +129,7 @@ class Stream:
 
     # Calls from the hub.
 
-    def push(self, watcher: Watcher, records: list[KeyValue], shared: "Shared") -> None:
+    def push(self, watcher: Watcher, records: list[KeyValue], shared: "SharedEvents") -> None:
         """Send or queue new writes for a watcher."""
         can_share = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:

@@ -42,7 +42,7 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
         query = wire.parse_query(message, by_tcp=by_tcp)
     except wire.Malformed:
         return wire.build_error(message, wire.FORMAT_ERROR)
-    if code := _refusal(zone, query):
+    if code := _error_code(zone, query):
         return wire.build_answer(query, code)
     verdict, rotates = _resolve(zone, query, turn)
     if by_tcp or rotates or not isinstance(verdict, bytes):
@@ -54,24 +54,24 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
     return verdict
 
 
-def chased(chase: Chase, response: bytes) -> bytes:
+def chase_response(chase: Chase, response: bytes) -> bytes:
     """Combine the CNAME records with the upstream response for their target.
 
     The response code is that of the last name (RFC 6604), and the truncation flag is passed on.
     Raises wire.Malformed.
     """
     header = wire.parse_header(response)
-    wanted = (chase.query.qtype, wire.CNAME)
-    more = [
+    record_types = (chase.query.qtype, wire.CNAME)
+    upstream_records = [
         each.name + wire.record(each.rtype, each.ttl_s, each.data)
         for each in wire.parse_answers(response)
-        if each.rtype in wanted
+        if each.rtype in record_types
     ]
     flags = wire.AUTHORITATIVE | wire.TRUNCATED * header.is_truncated
-    return wire.build_answer(chase.query, header.code, flags, [*chase.records, *more])
+    return wire.build_answer(chase.query, header.code, flags, [*chase.records, *upstream_records])
 
 
-def _refusal(zone: Zone, query: Query) -> int:
+def _error_code(zone: Zone, query: Query) -> int:
     if query.edns_version:
         return wire.BAD_VERSION
     if query.flags & wire.OPCODE:
@@ -81,7 +81,7 @@ def _refusal(zone: Zone, query: Query) -> int:
     return wire.NO_ERROR if zone.serial else wire.SERVER_FAILURE
 
 
-def _resolve(zone: Zone, query: Query, turn: int) -> tuple[Verdict, bool]:
+def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     """Follow CNAMEs through the zone; also return whether the result depends on `rotation`."""
     aliases: list[bytes] = []
     name, owner = query.name, wire.OWNER_IS_QUESTION
@@ -93,10 +93,12 @@ def _resolve(zone: Zone, query: Query, turn: int) -> tuple[Verdict, bool]:
             return _negative(zone, query, wire.NAME_ERROR, aliases), False
         if answer := found.get(query.qtype):
             rotates = len(answer.records) > 1 and query.qtype in (wire.A, wire.AAAA)
-            first = turn % len(answer.records) if rotates else 0  # clients take the first address
-            own = [owner + each for each in answer.records[first:] + answer.records[:first]]
+            first = (
+                rotation % len(answer.records) if rotates else 0
+            )  # clients take the first address
+            records = [owner + each for each in answer.records[first:] + answer.records[:first]]
             return wire.build_answer(
-                query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + own, (), answer.additional
+                query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + records, (), answer.additional
             ), rotates
         if wire.CNAME not in found:
             return _negative(zone, query, wire.NO_ERROR, aliases), False

@@ -27,9 +27,9 @@ class Load:
 
     def closed(self, backend: Backend) -> None:
         """Record a closed connection."""
-        left = self._active[backend] - 1
-        if left:
-            self._active[backend] = left
+        remaining = self._active[backend] - 1
+        if remaining:
+            self._active[backend] = remaining
         else:
             del self._active[backend]
 
@@ -73,9 +73,9 @@ class Balancer:
             return None
         if not self._affinity_s:
             return self._less_loaded(candidates)
-        kept = self._clients.pop(client_ip, None)
-        if kept is not None and now_s < kept[1] and kept[0] in candidates:
-            chosen = kept[0]
+        affinity = self._clients.pop(client_ip, None)
+        if affinity is not None and now_s < affinity[1] and affinity[0] in candidates:
+            chosen = affinity[0]
         else:
             chosen = self._less_loaded(candidates)
         self._clients[client_ip] = (chosen, now_s + self._affinity_s)
@@ -89,8 +89,8 @@ class Balancer:
         if not tried and not self._outliers:
             return backends
         untried = [backend for backend in backends if backend not in tried]
-        awake = [backend for backend in untried if not self._outliers.rests(backend, now_s)]
-        return awake or untried
+        healthy = [backend for backend in untried if not self._outliers.rests(backend, now_s)]
+        return healthy or untried
 
     def _less_loaded(self, candidates: Sequence[Backend]) -> Backend:
         count = len(candidates)

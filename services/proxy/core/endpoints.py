@@ -25,22 +25,22 @@ class Endpoints:
         self._terminating: _Index = {}
         self._for_node: _Index = {}
         self._for_zone: _Index = {}
-        all_name_nodes = all_name_zones = True
+        all_have_node_hints = all_have_zone_hints = True
         for backend, endpoint in _backends(port, slices):
             conditions, hints, node = endpoint.conditions, endpoint.hints, endpoint.node_name or ""
             if is_ready(conditions):
                 self._ready.setdefault(node, []).append(backend)
-                all_name_nodes &= bool(hints and hints.for_nodes)
-                all_name_zones &= bool(hints and hints.for_zones)
+                all_have_node_hints &= bool(hints and hints.for_nodes)
+                all_have_zone_hints &= bool(hints and hints.for_zones)
                 for for_node in hints.for_nodes if hints else ():
                     self._for_node.setdefault(for_node.name, []).append(backend)
                 for for_zone in hints.for_zones if hints else ():
                     self._for_zone.setdefault(for_zone.name, []).append(backend)
             elif conditions.terminating and conditions.serving is not False:
                 self._terminating.setdefault(node, []).append(backend)
-        if not all_name_nodes:
+        if not all_have_node_hints:
             self._for_node = {}
-        if not all_name_zones:
+        if not all_have_zone_hints:
             self._for_zone = {}
         usable = self._ready or self._terminating
         self._all = _select(usable, usable)
@@ -78,18 +78,21 @@ def _select(index: _Index, keys: Iterable[str]) -> Backends:
 def _backends(
     port: ServicePort, slices: Iterable[EndpointSlice]
 ) -> Iterator[tuple[Backend, Endpoint]]:
-    for part in slices:
-        is_proxied = part.address_type == "IPv4" and HEADLESS_LABEL not in part.metadata.labels
-        if is_proxied and (number := _target(part, port)) is not None:
-            for endpoint in part.endpoints:
+    for endpoint_slice in slices:
+        is_proxied = (
+            endpoint_slice.address_type == "IPv4"
+            and HEADLESS_LABEL not in endpoint_slice.metadata.labels
+        )
+        if is_proxied and (number := _target(endpoint_slice, port)) is not None:
+            for endpoint in endpoint_slice.endpoints:
                 if endpoint.addresses:
                     yield Backend(endpoint.addresses[0], number), endpoint
 
 
-def _target(part: EndpointSlice, port: ServicePort) -> int | None:
+def _target(endpoint_slice: EndpointSlice, port: ServicePort) -> int | None:
     """Return the target port that an EndpointSlice lists for a Service port."""
-    for candidate in part.ports:
-        same = (candidate.protocol or TCP) == (port.protocol or TCP)
-        if same and (candidate.name or "") == port.name:
+    for candidate in endpoint_slice.ports:
+        is_same_protocol = (candidate.protocol or TCP) == (port.protocol or TCP)
+        if is_same_protocol and (candidate.name or "") == port.name:
             return candidate.port
     return None

@@ -27,25 +27,25 @@ def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Rout
     A port on 0.0.0.0 is also served on the machine's addresses, unless another pod has it there:
     nodes on one machine share those addresses.
     """
-    held: set[Front] = set()
-    everywhere = []
+    used: set[Front] = set()
+    wildcard_claims = []
     for node in nodes:
         for claim in node.claims:
-            is_anywhere = claim.address == ANY_IP
-            address = node.address if is_anywhere else claim.address
-            made = _route(claim, address)
-            if isinstance(made, Route) and made.front in held:
-                made = Refusal(claim.pod, f"{made.front} is already in use", claim.uid)
-            if isinstance(made, Route):
-                held.add(made.front)
-            if is_anywhere:
-                everywhere.append(claim)
-            yield made
-    for claim, address in product(everywhere, machine):
-        made = _route(claim, address)
-        if isinstance(made, Route) and made.front not in held:
-            held.add(made.front)
-            yield made
+            is_wildcard = claim.address == ANY_IP
+            address = node.address if is_wildcard else claim.address
+            result = _route(claim, address)
+            if isinstance(result, Route) and result.front in used:
+                result = Refusal(claim.pod, f"{result.front} is already in use", claim.uid)
+            if isinstance(result, Route):
+                used.add(result.front)
+            if is_wildcard:
+                wildcard_claims.append(claim)
+            yield result
+    for claim, address in product(wildcard_claims, machine):
+        result = _route(claim, address)
+        if isinstance(result, Route) and result.front not in used:
+            used.add(result.front)
+            yield result
 
 
 def _route(claim: Claim, address: str) -> Route | Refusal:

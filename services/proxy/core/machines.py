@@ -94,17 +94,17 @@ def pod_networks(
         if network is None or network == pods or not network.subnet_of(pods):
             problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {pods}"
             continue
-        around = [network.supernet(n) for n in range(network.prefixlen - pods.prefixlen)]
-        older = containing.get(network) or next(filter(None, map(owners.get, around)), None)
+        supernets = [network.supernet(n) for n in range(network.prefixlen - pods.prefixlen)]
+        older = containing.get(network) or next(filter(None, map(owners.get, supernets)), None)
         if older:
             problems[site.name] = f"its pod CIDR {network} overlaps that of the older node {older}"
         else:
             valid[site], owners[network] = network, site.name
-            containing |= dict.fromkeys(around, site.name)
+            containing |= dict.fromkeys(supernets, site.name)
     return valid, problems
 
 
-def owning_their_address(nodes: Collection[Node], pods: IPv4Network) -> list[Node]:
+def nodes_with_valid_ip(nodes: Collection[Node], pods: IPv4Network) -> list[Node]:
     """Leave out the nodes of a multi-machine cluster whose IP is not in a pod CIDR of their own."""
     if not any(map(external_ip, nodes)):
         return [*nodes]
@@ -113,24 +113,24 @@ def owning_their_address(nodes: Collection[Node], pods: IPv4Network) -> list[Nod
     return [x for x, address in addressed if IPv4Address(address) in networks.get(site_of(x), ())]
 
 
-def plan(sites: Iterable[Site], pods: IPv4Network, here: Collection[IPv4Address]) -> Plan:
+def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Address]) -> Plan:
     """Return the routes to all remote nodes, given this machine's `local_ips`.
 
     A node is local if its pod CIDR contains one of them, which no other node can claim.
     """
     networks, problems = pod_networks(sites, pods)
-    gateways = [each for each in here if each in pods]
+    gateways = [each for each in local_ips if each in pods]
     local = {x: each for x, network in networks.items() for each in gateways if each in network}
-    own = next((x for x in local if x.machine and IPv4Address(x.machine) in here), None)
+    own = next((x for x in local if x.machine and IPv4Address(x.machine) in local_ips), None)
     paths = {}
     for site, network in networks.items():
-        if site in local or not site.machine or (machine := IPv4Address(site.machine)) in here:
+        if site in local or not site.machine or (machine := IPv4Address(site.machine)) in local_ips:
             continue
         if machine in pods or _is_special(machine):
             problems[site.name] = f"{machine} cannot be the address of another machine"
         elif own is not None:
             paths[network] = Path(machine, not _are_neighbors(own, site))
-        elif any(_is_neighbor(site, str(each)) for each in here):
+        elif any(_is_neighbor(site, str(each)) for each in local_ips):
             paths[network] = Path(machine, is_tunneled=False)
     is_tunneled = any(each.is_tunneled for each in paths.values())
     tunnel = TunnelEnd(IPv4Address(own.machine), local[own]) if own and is_tunneled else None
@@ -141,7 +141,7 @@ def relays(
     addresses: Iterable[IPv4Address],
     servers: Collection[IPv4Address],
     paths: Iterable[Path],
-    here: Collection[IPv4Address],
+    local_ips: Collection[IPv4Address],
 ) -> Iterator[tuple[IPv4Network, Path]]:
     """Yield routes for the gateway `addresses` via one of the control-plane `servers`.
 
@@ -149,8 +149,8 @@ def relays(
     others are added or removed.
     """
     oldest = {each.machine: each for each in reversed([*paths]) if each.machine in servers}
-    if oldest and not any(each in here for each in servers):
-        salt = int(max(here))
+    if oldest and not any(each in local_ips for each in servers):
+        salt = int(max(local_ips))
         server = max(oldest, key=lambda each: hash((int(each), salt)))
         yield from ((IPv4Network(each), oldest[server]) for each in addresses)
 

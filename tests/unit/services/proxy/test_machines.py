@@ -85,7 +85,7 @@ def node(name: str, pod_cidr: object, internal: object, external: object, **more
 def test_host_ports_count_only_for_the_node_whose_pod_cidr_has_the_address() -> None:
     own = node("a", ONE, ONE[1], HERE)
     others = [node("b", cidr, ONE[1], NEAR) for cidr in (ONE, TWO, "")]
-    assert machines.owning_their_address([own, *others], PODS) == [own]
+    assert machines.nodes_with_valid_ip([own, *others], PODS) == [own]
 
 
 def test_annotations_replace_the_addresses_that_a_cloud_controller_manager_owns() -> None:

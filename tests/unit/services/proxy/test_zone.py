@@ -13,7 +13,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.services.proxy.core import answers as deciding
 from pybernetes.services.proxy.core import resolvers, wire
-from pybernetes.services.proxy.core.answers import Chase, Forward, chased, decide
+from pybernetes.services.proxy.core.answers import Chase, Forward, chase_response, decide
 from pybernetes.services.proxy.core.zone import Zone
 
 PORTS = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
@@ -233,7 +233,7 @@ def test_an_external_name_is_followed_outside() -> None:
     reply = asked.reply()
     reply.add_answer(*dnslib.RR.fromZone("shop.example.com 60 CNAME cdn.example.com"))
     reply.add_answer(*dnslib.RR.fromZone("cdn.example.com 60 A 192.0.2.7"))
-    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
+    final = dnslib.DNSRecord.parse(chase_response(verdict, bytes(reply.pack())))
     assert [str(record.rdata) for record in final.rr] == [
         "shop.example.com.",
         "cdn.example.com.",
@@ -260,7 +260,7 @@ def test_an_external_name_that_ends_badly_says_so(
     reply = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A)).reply()
     for name, value in heard.items():
         setattr(reply.header, name, value)
-    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
+    final = dnslib.DNSRecord.parse(chase_response(verdict, bytes(reply.pack())))
     assert (dnslib.RCODE[final.header.rcode], final.header.tc, len(final.rr)) == (
         code,
         is_cut,
@@ -416,7 +416,7 @@ def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() 
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.question("example.com", "MX").reply()
     reply.add_answer(*dnslib.RR.fromZone("example.com 60 MX 10 mx.example.com"))
-    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
+    final = dnslib.DNSRecord.parse(chase_response(verdict, bytes(reply.pack())))
     assert str(final.rr[1].rdata) == "10 mx.example.com."
 
 

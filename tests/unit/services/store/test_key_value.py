@@ -12,7 +12,7 @@ VALUE = st.binary(max_size=300) | st.integers(16_000, 17_000).map(bytes)
 
 
 @given(st.binary(min_size=1, max_size=200), VALUE, INT64, INT64, INT64, LEASE)
-def test_the_wire_is_what_protobuf_would_write(
+def test_key_value_encoding_matches_protobuf(
     key: bytes, value: bytes, create: int, mod: int, version: int, lease: int
 ) -> None:
     record = key_value(key, value, create, mod, version, lease)
@@ -31,7 +31,7 @@ def test_the_wire_is_what_protobuf_would_write(
 
 
 @given(LEASE)
-def test_a_number_is_written_as_protobuf_does(number: int) -> None:
+def test_varint_encoding_matches_protobuf(number: int) -> None:
     assert kv_pb2.KeyValue(lease=number).SerializeToString() == (
         b"\x30" + varint(number) if number else b""
     )

@@ -4,16 +4,16 @@ from pybernetes.services.store.core.errors import LeaseNotFound, LeaseTtlTooLarg
 from pybernetes.services.store.core.lease import SLACK, TTL_MAX_S, TTL_MIN_S, Leases
 
 
-def test_a_lease_outlives_an_election() -> None:
+def test_short_ttl_is_raised_to_the_minimum() -> None:
     assert Leases().grant(1, 0, now_ms=0).ttl_s == TTL_MIN_S
 
 
-def test_nobody_waits_longer_than_the_limit() -> None:
+def test_ttl_above_the_maximum_is_rejected() -> None:
     with pytest.raises(LeaseTtlTooLarge):
         Leases().grant(1, TTL_MAX_S + 1, now_ms=0)
 
 
-def test_those_that_ended_first_are_due_first_up_to_the_limit() -> None:
+def test_expired_leases_are_returned_oldest_first_up_to_the_limit() -> None:
     leases = Leases()
     for id, ttl_s in ((1, 30), (2, 10), (3, 20), (4, 99)):
         leases.grant(id, ttl_s, now_ms=0)
@@ -22,7 +22,7 @@ def test_those_that_ended_first_are_due_first_up_to_the_limit() -> None:
     assert leases.due(9_999, limit=10) == ()
 
 
-def test_a_key_hangs_on_one_lease_at_most() -> None:
+def test_key_is_attached_to_at_most_one_lease() -> None:
     leases = Leases()
     leases.grant(1, 10, now_ms=0)
     leases.grant(2, 10, now_ms=0)
@@ -34,7 +34,7 @@ def test_a_key_hangs_on_one_lease_at_most() -> None:
         leases.get(2)
 
 
-def test_a_renewed_lease_is_due_when_its_new_time_is_over() -> None:
+def test_renewed_lease_expires_at_its_new_deadline() -> None:
     leases = Leases()
     leases.grant(1, 10, now_ms=0)
     leases.grant(2, 10, now_ms=0)
@@ -46,7 +46,7 @@ def test_a_renewed_lease_is_due_when_its_new_time_is_over() -> None:
     assert leases.due(18_000, limit=10) == (1,)
 
 
-def test_a_new_leader_s_clock_may_be_behind_the_old_one_s() -> None:
+def test_restart_resets_deadlines_to_the_new_leaders_clock() -> None:
     leases = Leases()
     leases.grant(1, 10, now_ms=1_000_000)
     leases.restart(now_ms=5_000)
@@ -54,7 +54,7 @@ def test_a_new_leader_s_clock_may_be_behind_the_old_one_s() -> None:
     assert leases.due(15_000, limit=10) == (1,)
 
 
-def test_leases_that_come_and_go_leave_nothing_behind() -> None:
+def test_removed_leases_do_not_leak_heap_entries() -> None:
     leases = Leases()
     for _ in range(5 * SLACK):
         leases.grant(1, 3_600, now_ms=0)

@@ -8,7 +8,7 @@ from pybernetes.services.store.core.members import Member
 from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.membership import CHANGE, Batch, Membership, decode, member_name
 
-NOTHING = Batch(0, [])
+EMPTY_BATCH = Batch(0, [])
 
 
 def members(*ids: int, learner: int = 0) -> tuple[Member, ...]:
@@ -39,15 +39,15 @@ class FakeJournal:
         return [entry for entry in self._entries if start <= entry[1] < start + count]
 
 
-class World:
+class Harness:
     """A `Membership` with a fake engine and applied state."""
 
     def __init__(self, *ids: int) -> None:
         self.engine = FakeEngine()
         self.state = members(*ids)
-        self.told: list[tuple[Member, ...]] = []
+        self.notifications: list[tuple[Member, ...]] = []
         self.membership = Membership(self.engine, lambda: self.state)  # type: ignore[arg-type]
-        self.membership.on_members = self.told.append
+        self.membership.on_members = self.notifications.append
 
     def begin(self, *entries: Entry) -> None:
         self.membership.begin(FakeJournal(list(entries)))  # type: ignore[arg-type]
@@ -65,45 +65,45 @@ class World:
 
 def change(index: int, *base: int, term: int = 1) -> Entry:
     """Return a change entry that was appended while `base` was in effect."""
-    world = World(*base)
+    world = Harness(*base)
     world.begin()
-    return world.membership.encode(NOTHING), index, term
+    return world.membership.encode(EMPTY_BATCH), index, term
 
 
-def other(index: int, term: int = 1) -> Entry:
+def regular_entry(index: int, term: int = 1) -> Entry:
     return b"\0x", index, term
 
 
 @pytest.fixture
-def world() -> World:
-    world = World(1, 2, 3)
+def world() -> Harness:
+    world = Harness(1, 2, 3)
     world.begin()
     return world
 
 
-def test_learners_do_not_count(world: World) -> None:
+def test_learners_are_not_configured_as_voters(world: Harness) -> None:
     world.state = members(1, 2, 3, 10, learner=10)
     world.membership.applied(2)
     assert world.engine.voters == ("1", "2", "3")
     assert world.engine.learners == ("a",) == (member_name(10),)
 
 
-def test_an_entry_with_a_change_says_who_was_in_effect_before_it() -> None:
+def test_change_entry_records_the_previous_members() -> None:
     command, _, _ = change(2, 1, 2)
     assert command[:1] == CHANGE
     assert decode(command).members == members(1, 2)
 
 
-def test_a_change_takes_effect_when_it_is_applied_and_not_when_it_is_stored(world: World) -> None:
+def test_change_takes_effect_when_applied_not_when_stored(world: Harness) -> None:
     world.membership.stored([change(2, 1, 2, 3)])
     assert world.ids == [1, 2, 3]
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4]
 
 
-def test_who_stores_a_later_change_follows_what_it_began_with(world: World) -> None:
+def test_storing_a_later_change_adopts_its_recorded_members(world: Harness) -> None:
     """However far applying lags, no member is two changes behind one that has applied it."""
-    world.membership.stored([change(2, 1, 2, 3), other(3), change(4, 1, 2, 3, 4)])
+    world.membership.stored([change(2, 1, 2, 3), regular_entry(3), change(4, 1, 2, 3, 4)])
     assert world.ids == [1, 2, 3, 4]
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4]
@@ -111,13 +111,13 @@ def test_who_stores_a_later_change_follows_what_it_began_with(world: World) -> N
     assert world.ids == [1, 2, 3, 4, 5]
 
 
-def test_applying_earlier_changes_does_not_go_back_behind_a_later_one(world: World) -> None:
+def test_applying_an_earlier_change_does_not_revert_a_later_one(world: Harness) -> None:
     world.membership.stored([change(2, 1, 2, 3), change(3, 1, 2, 3, 4), change(4, 1, 2, 3, 4, 5)])
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4, 5]
 
 
-def test_the_next_change_waits_until_the_last_one_is_applied(world: World) -> None:
+def test_the_next_change_waits_until_the_last_one_is_applied(world: Harness) -> None:
     assert world.membership.may_change()
     world.membership.stored([change(2, 1, 2, 3)])
     assert not world.membership.may_change()
@@ -125,47 +125,47 @@ def test_the_next_change_waits_until_the_last_one_is_applied(world: World) -> No
     assert world.membership.may_change()
 
 
-def test_a_change_that_was_refused_holds_up_nothing(world: World) -> None:
+def test_rejected_change_does_not_block_the_next(world: Harness) -> None:
     world.membership.stored([change(2, 1, 2, 3)])
     world.membership.applied(2)  # the members are unchanged
     assert world.membership.may_change()
     assert world.ids == [1, 2, 3]
 
 
-def test_no_change_is_taken_before_an_entry_of_the_own_term_is_applied(world: World) -> None:
+def test_leader_must_apply_an_entry_of_its_term_before_a_change(world: Harness) -> None:
     world.engine.has_applied_own = False
     assert not world.membership.may_change()
 
 
 def test_a_restart_finds_the_newest_change_in_the_log() -> None:
-    world = World(1, 2, 3)
-    world.begin(other(2), change(3, 1, 2, 3), change(4, 1, 2, 3, 4), other(5))
+    world = Harness(1, 2, 3)
+    world.begin(regular_entry(2), change(3, 1, 2, 3), change(4, 1, 2, 3, 4), regular_entry(5))
     assert world.ids == [1, 2, 3, 4]
     assert not world.membership.may_change()
     world.apply(4, 1, 2, 3, 4, 5)
     assert world.membership.may_change()
 
 
-def test_a_restart_looks_only_at_what_is_not_applied() -> None:
-    world = World(1, 2, 3, 4)
+def test_restart_ignores_applied_changes() -> None:
+    world = Harness(1, 2, 3, 4)
     world.engine.applied_index = 3
-    world.begin(change(3, 1, 2, 3), other(4))
+    world.begin(change(3, 1, 2, 3), regular_entry(4))
     assert world.ids == [1, 2, 3, 4]
     assert world.membership.may_change()
 
 
-def test_a_change_that_was_cut_away_is_forgotten(world: World) -> None:
-    world.membership.stored([other(2), change(3, 1, 2, 3)])
-    world.membership.stored([other(3, term=2)])
+def test_truncated_change_is_discarded(world: Harness) -> None:
+    world.membership.stored([regular_entry(2), change(3, 1, 2, 3)])
+    world.membership.stored([regular_entry(3, term=2)])
     assert world.membership.may_change()
     assert world.ids == [1, 2, 3]
 
 
-def test_a_cut_leaves_the_changes_before_it(world: World) -> None:
+def test_truncation_keeps_earlier_changes(world: Harness) -> None:
     """Otherwise applying an even earlier entry would revert two changes."""
     earlier = [change(2, 1, 2, 3), change(3, 1, 2, 3, 4)]
     world.membership.stored([*earlier, change(4, 1, 2, 3, 4, 5)])
-    world.membership.stored([other(4, term=2)])
+    world.membership.stored([regular_entry(4, term=2)])
     assert not world.membership.may_change()
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4, 5]
@@ -173,7 +173,7 @@ def test_a_cut_leaves_the_changes_before_it(world: World) -> None:
     assert world.membership.may_change()
 
 
-def test_another_change_may_take_the_place_of_one_that_was_cut_away(world: World) -> None:
+def test_new_change_can_replace_a_truncated_one(world: Harness) -> None:
     world.membership.stored([change(2, 1, 2, 3)])
     world.membership.stored([change(2, 1, 2, 3, term=2)])
     assert not world.membership.may_change()
@@ -182,7 +182,7 @@ def test_another_change_may_take_the_place_of_one_that_was_cut_away(world: World
     assert world.ids == [1, 2]
 
 
-def test_a_snapshot_is_right_though_a_later_change_fell_with_the_log(world: World) -> None:
+def test_snapshot_overrides_a_later_change_in_the_discarded_log(world: Harness) -> None:
     world.membership.stored([change(100, 1, 2, 3)])
     world.engine.applied_index = 90
     world.state = members(3, 4, 5)
@@ -192,18 +192,18 @@ def test_a_snapshot_is_right_though_a_later_change_fell_with_the_log(world: Worl
     assert world.membership.may_change()
 
 
-def test_who_joins_has_nobody_in_effect_until_it_has_learned_who() -> None:
-    world = World()
+def test_joining_member_starts_with_no_effective_members() -> None:
+    world = Harness()
     world.begin()
-    assert world.ids == [] == world.told
+    assert world.ids == [] == world.notifications
     assert world.engine.voters == ()
 
 
-def test_what_a_member_says_of_itself_is_told_but_not_while_a_change_is_open(world: World) -> None:
-    world.told.clear()
+def test_published_attributes_take_effect_after_a_pending_change(world: Harness) -> None:
+    world.notifications.clear()
     world.membership.stored([change(2, 1, 2, 3)])
     world.state = (Member(1, "renamed", ("http://10.0.0.1:1",)), *members(2, 3))
     world.membership.applied(1)
-    assert world.told == []
+    assert world.notifications == []
     world.membership.applied(2)
-    assert world.told == [world.state]
+    assert world.notifications == [world.state]

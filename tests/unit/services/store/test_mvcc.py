@@ -21,7 +21,7 @@ def names(mvcc: Mvcc, key: bytes, end: bytes, revision: int = 0) -> list[bytes]:
     return [record.key for record in mvcc.live_records(key, end, revision)]
 
 
-def swept(mvcc: Mvcc, revision: int) -> None:
+def compact_and_sweep(mvcc: Mvcc, revision: int) -> None:
     mvcc.compact(revision)
     while mvcc.sweep(3):
         pass
@@ -33,7 +33,7 @@ def test_an_empty_store_is_at_revision_one_and_its_first_write_at_two() -> None:
     assert put(mvcc, b"a") == key_value(b"a", b"v", 2, 2, 1)
 
 
-def test_versions_count_from_the_creation_and_begin_anew_after_a_deletion() -> None:
+def test_version_counts_from_creation_and_restarts_after_deletion() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a")
     assert put(mvcc, b"a", b"w") == key_value(b"a", b"w", 2, 3, 2)
@@ -42,7 +42,7 @@ def test_versions_count_from_the_creation_and_begin_anew_after_a_deletion() -> N
     assert put(mvcc, b"a", b"x") == key_value(b"a", b"x", 5, 5, 1)
 
 
-def test_the_past_stays_as_it_was() -> None:
+def test_past_revisions_are_unaffected_by_later_writes() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a", b"1")
     put(mvcc, b"b", b"1")
@@ -78,18 +78,20 @@ def test_ranges_are_half_open_and_a_zero_byte_means_to_the_end() -> None:
         (b"b", ALL_FROM, b"a", False),
     ],
 )
-def test_a_range_covers(start: bytes, end: bytes, key: bytes, is_in: bool) -> None:
+def test_covers_follows_etcd_range_semantics(
+    start: bytes, end: bytes, key: bytes, is_in: bool
+) -> None:
     assert covers(start, end, key) is is_in
 
 
-def test_compaction_keeps_what_was_alive_at_its_revision() -> None:
+def test_compaction_keeps_keys_that_are_live_at_its_revision() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a", b"1")  # 2
     put(mvcc, b"b", b"1")  # 3
     put(mvcc, b"a", b"2")  # 4
     delete(mvcc, b"b")  # 5
     put(mvcc, b"c", b"1")  # 6
-    swept(mvcc, 6)
+    compact_and_sweep(mvcc, 6)
     assert names(mvcc, b"\0", ALL_FROM, 6) == [b"a", b"c"]
     assert mvcc.at(b"a", 6) == key_value(b"a", b"2", 2, 4, 2)
     assert mvcc.keys == 2
@@ -101,7 +103,7 @@ def test_compaction_keeps_what_was_alive_at_its_revision() -> None:
         mvcc.events(5)
 
 
-def test_compaction_refuses_the_past_and_the_future() -> None:
+def test_compaction_rejects_compacted_and_future_revisions() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a")
     put(mvcc, b"a")
@@ -114,23 +116,23 @@ def test_compaction_refuses_the_past_and_the_future() -> None:
         mvcc.check(4)
 
 
-def test_a_deleted_and_swept_key_can_be_born_again() -> None:
+def test_deleted_and_compacted_key_can_be_recreated() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a")
     delete(mvcc, b"a")
     put(mvcc, b"b")
-    swept(mvcc, 4)
+    compact_and_sweep(mvcc, 4)
     assert mvcc.keys == 1
     assert put(mvcc, b"a") == key_value(b"a", b"v", 5, 5, 1)
     assert names(mvcc, b"\0", ALL_FROM) == [b"a", b"b"]
 
 
-def test_what_a_write_replaced_is_known_even_across_a_compaction() -> None:
+def test_previous_version_is_available_after_compaction() -> None:
     mvcc = Mvcc()
     put(mvcc, b"a", b"1")
     put(mvcc, b"b", b"1")
     second = put(mvcc, b"a", b"2")
-    swept(mvcc, 4)
+    compact_and_sweep(mvcc, 4)
     assert mvcc.before(second) == key_value(b"a", b"1", 2, 2, 1)
 
 
@@ -149,11 +151,11 @@ def test_sweeping_waits_while_a_snapshot_reads() -> None:
     assert [record.mod_revision for record in mvcc.events(11)] == [11, 12]
 
 
-def test_the_swept_front_of_the_history_is_given_back() -> None:
+def test_swept_history_prefix_is_freed() -> None:
     mvcc = Mvcc()
     for _ in range(10_000):
         put(mvcc, b"a")
-    swept(mvcc, 10_000)
+    compact_and_sweep(mvcc, 10_000)
     assert len(mvcc._history) < 2 * _HISTORY_SLACK
     assert mvcc.at(b"a", 10_000) == key_value(b"a", b"v", 2, 10_000, 9_999)
 

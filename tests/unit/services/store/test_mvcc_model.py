@@ -22,16 +22,16 @@ class MvccAgainstModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.state = State()
-        self.worlds: dict[int, dict[bytes, KeyValue]] = {1: {}}
+        self.keyspaces: dict[int, dict[bytes, KeyValue]] = {1: {}}
         self.writes: list[tuple[int, bytes, bool]] = []
         self.compacted = 0
 
     @property
     def revision(self) -> int:
-        return max(self.worlds)
+        return max(self.keyspaces)
 
     def model(self, puts: list[tuple[bytes, bytes]], deletes: list[bytes]) -> None:
-        now = dict(self.worlds[self.revision])
+        now = dict(self.keyspaces[self.revision])
         revision = self.revision + 1
         for key, value in puts:
             old = now.get(key)
@@ -47,11 +47,11 @@ class MvccAgainstModel(RuleBasedStateMachine):
             del now[key]
             self.writes.append((revision, key, False))
         if puts or deletes:
-            self.worlds[revision] = now
+            self.keyspaces[revision] = now
 
     def found(self, key: bytes, end: bytes, revision: int) -> list[KeyValue]:
-        world = self.worlds[revision]
-        return [world[name] for name in sorted(world) if covers(key, end, name)]
+        keyspace = self.keyspaces[revision]
+        return [keyspace[name] for name in sorted(keyspace) if covers(key, end, name)]
 
     def apply(self, command: Any) -> Any:
         applied = self.state.apply(command, 0)
@@ -60,16 +60,16 @@ class MvccAgainstModel(RuleBasedStateMachine):
 
     @rule(key=KEYS, value=VALUES)
     def put(self, key: bytes, value: bytes) -> None:
-        previous = self.worlds[self.revision].get(key)
+        previous = self.keyspaces[self.revision].get(key)
         assert self.apply(Put(key, value, prev_kv=True)).previous == previous
         self.model([(key, value)], [])
 
     @rule(key=KEYS, end=ENDS)
     def delete(self, key: bytes, end: bytes) -> None:
-        gone = self.found(key, end, self.revision)
+        deleted = self.found(key, end, self.revision)
         result = self.apply(DeleteRange(key, end, prev_kv=True))
-        assert (result.deleted, result.previous) == (len(gone), gone)
-        self.model([], [record.key for record in gone])
+        assert (result.deleted, result.previous) == (len(deleted), deleted)
+        self.model([], [record.key for record in deleted])
 
     @rule(puts=st.dictionaries(KEYS, VALUES, min_size=1, max_size=3))
     def put_together(self, puts: dict[bytes, bytes]) -> None:
@@ -79,11 +79,11 @@ class MvccAgainstModel(RuleBasedStateMachine):
     @rule(data=st.data())
     def compact(self, data: st.DataObject) -> None:
         revision = data.draw(st.integers(0, self.revision + 1))
-        refusal = self.apply(Compact(revision))
+        error = self.apply(Compact(revision))
         if revision <= self.compacted:
-            assert isinstance(refusal, Compacted)
+            assert isinstance(error, Compacted)
         elif revision > self.revision:
-            assert isinstance(refusal, FutureRevision)
+            assert isinstance(error, FutureRevision)
         else:
             self.compacted = revision
 
@@ -111,8 +111,8 @@ class MvccAgainstModel(RuleBasedStateMachine):
         assert events == [write for write in self.writes if write[0] >= start]
         for record in self.state.mvcc.events(start):
             if record.mod_revision > max(2, self.compacted):
-                world = self.worlds[record.mod_revision - 1]
-                assert self.state.mvcc.before(record) == world.get(record.key)
+                keyspace = self.keyspaces[record.mod_revision - 1]
+                assert self.state.mvcc.before(record) == keyspace.get(record.key)
 
     @precondition(lambda self: self.revision > 1)
     @rule()
@@ -121,17 +121,17 @@ class MvccAgainstModel(RuleBasedStateMachine):
         assert (head.index, head.term) == (7, 3)
 
     @invariant()
-    def the_present_is_right(self) -> None:
+    def current_keys_match_the_model(self) -> None:
         mvcc = self.state.mvcc
         assert mvcc.revision == self.revision
         everything = list(mvcc.live_records(b"\0", ALL_FROM))
         assert everything == self.found(b"\0", ALL_FROM, self.revision)
 
     @invariant()
-    def nothing_is_counted_twice(self) -> None:
+    def size_matches_the_records(self) -> None:
         mvcc = self.state.mvcc
-        kept = [record for versions in mvcc._versions.values() for record in versions]
-        assert mvcc.size_bytes == sum(len(record.wire) for record in kept)
+        records = [record for versions in mvcc._versions.values() for record in versions]
+        assert mvcc.size_bytes == sum(len(record.wire) for record in records)
         assert all(mvcc._versions.values())
 
 

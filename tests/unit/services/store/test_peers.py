@@ -13,7 +13,7 @@ from pybernetes.services.store.raft.peers import Peers, _write
 from pybernetes.testing.ports import free_port
 
 CLUSTER = 7
-SOON_S = 5.0
+TIMEOUT_S = 5.0
 
 
 class Listener:
@@ -39,7 +39,7 @@ class Listener:
         raise AssertionError(f"{peer} says {message}")
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(SOON_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not condition():
                 self.changed.clear()
                 await self.changed.wait()
@@ -50,22 +50,22 @@ def member(id: int) -> Member:
 
 
 @asynccontextmanager
-async def talking(
-    us: Member,
+async def running_peers(
+    local: Member,
     *others: Member,
     cluster: int = CLUSTER,
     removed: tuple[int, ...] = (),
-    met: tuple[Member, ...] = (),
+    discovered: tuple[Member, ...] = (),
 ) -> AsyncIterator[Listener]:
     """Run the peer connections of a member that knows `others`."""
     listener, started = Listener(), asyncio.Event()
-    peers = Peers(f"{us.id:x}", us.name, cluster, None)
-    peers.add_discovered(met)
-    peers.set_members((us, *others))
+    peers = Peers(f"{local.id:x}", local.name, cluster, None)
+    peers.add_discovered(discovered)
+    peers.set_members((local, *others))
 
     async def talk() -> None:
         async with asyncio.TaskGroup() as tasks:
-            at = us.peer_urls[0].removeprefix("http://")
+            at = local.peer_urls[0].removeprefix("http://")
             close = await peers.start(at, listener, tasks, lambda: removed)
             started.set()
             try:
@@ -83,54 +83,57 @@ async def talking(
             await task
 
 
-async def test_members_that_know_each_other_connect() -> None:
+async def test_members_with_the_same_membership_connect() -> None:
     one, two = member(1), member(2)
-    async with talking(one, two) as first, talking(two, one) as second:
+    async with running_peers(one, two) as first, running_peers(two, one) as second:
         await first.until(lambda: first.connected == {"2"})
         await second.until(lambda: second.connected == {"1"})
 
 
-async def test_a_member_is_reached_although_our_state_has_its_old_address() -> None:
+async def test_member_is_reached_at_its_discovered_address() -> None:
     before, after, two = member(1), member(1), member(2)
-    async with talking(after, two), talking(two, before, met=(after,)) as learner:
+    async with (
+        running_peers(after, two),
+        running_peers(two, before, discovered=(after,)) as learner,
+    ):
         await learner.until(lambda: learner.connected == {"1"})
 
 
-async def test_a_member_asks_a_caller_that_came_later_who_belongs_to_them() -> None:
+async def test_member_discovers_peers_from_an_unknown_inbound_peer() -> None:
     """The peers that it knows are down and never replicated the change."""
-    one, gone, three = member(1), member(2), member(3)
-    async with talking(one, gone) as late, talking(three, one) as caller:
-        await late.until(lambda: late.connected == {"3"})
+    one, down, three = member(1), member(2), member(3)
+    async with running_peers(one, down) as stale, running_peers(three, one) as caller:
+        await stale.until(lambda: stale.connected == {"3"})
         await caller.until(lambda: caller.connected == {"1"})
 
 
-async def test_a_member_learns_from_a_caller_that_it_was_removed() -> None:
-    one, gone, three, four = member(1), member(2), member(3), member(4)
-    async with talking(one, gone) as late, talking(three, one, four, removed=(1,)):
-        await late.until(lambda: late.is_removed)
+async def test_member_learns_of_its_removal_from_an_inbound_peer() -> None:
+    one, down, three, four = member(1), member(2), member(3), member(4)
+    async with running_peers(one, down) as stale, running_peers(three, one, four, removed=(1,)):
+        await stale.until(lambda: stale.is_removed)
 
 
-async def test_a_caller_of_another_cluster_teaches_nothing() -> None:
-    one, gone, three, four = member(1), member(2), member(3), member(4)
+async def test_peer_of_another_cluster_is_ignored() -> None:
+    one, down, three, four = member(1), member(2), member(3), member(4)
     async with (
-        talking(one, gone, four) as late,
-        talking(three, one, cluster=CLUSTER + 1, removed=(1,)) as caller,
-        talking(four, one),
+        running_peers(one, down, four) as stale,
+        running_peers(three, one, cluster=CLUSTER + 1, removed=(1,)) as caller,
+        running_peers(four, one),
     ):
-        await late.until(lambda: late.connected == {"4"})
-        assert not late.is_removed
+        await stale.until(lambda: stale.connected == {"4"})
+        assert not stale.is_removed
         assert not caller.connected
 
 
-def test_a_message_for_a_connection_that_has_just_closed_is_dropped() -> None:
+def test_write_to_a_closed_connection_is_dropped() -> None:
     async def main() -> bytes:
-        ours, theirs = socket.socketpair()
-        with theirs:
-            _, writer = await asyncio.open_connection(sock=ours)
+        near, far = socket.socketpair()
+        with far:
+            _, writer = await asyncio.open_connection(sock=near)
             _write(writer, Removed())
             writer.close()
             await writer.wait_closed()
             _write(writer, Removed())
-            return theirs.recv(1_024)
+            return far.recv(1_024)
 
     assert uvloop.run(main()) == encode(Removed())

@@ -26,7 +26,7 @@ class FakeEngine:
         return self.rounds
 
 
-class World:
+class Harness:
     """One member's `Reads` with a fake engine and clock."""
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class World:
         self.reads.begin()
         return task
 
-    async def pass_s(self, seconds: float) -> None:
+    async def advance(self, seconds: float) -> None:
         self.clock.advance(seconds)
         self.reads.tick(self.clock.monotonic_s())
         self.reads.begin()
@@ -69,8 +69,8 @@ async def is_done(read: "asyncio.Task[None]") -> bool:
     return read.done()
 
 
-async def test_a_leader_answers_when_a_majority_has_confirmed_it() -> None:
-    world = World()
+async def test_leader_read_completes_when_a_quorum_confirms() -> None:
+    world = Harness()
     read = await world.read()
     assert not await is_done(read)
     world.reads.on_round(0)
@@ -79,8 +79,8 @@ async def test_a_leader_answers_when_a_majority_has_confirmed_it() -> None:
     await read
 
 
-async def test_what_is_committed_when_the_read_came_must_be_applied() -> None:
-    world = World()
+async def test_read_waits_until_its_commit_index_is_applied() -> None:
+    world = Harness()
     world.engine.commit_index = 7
     read = await world.read()
     world.engine.commit_index = 9  # committed after the read began, so not awaited
@@ -91,8 +91,8 @@ async def test_what_is_committed_when_the_read_came_must_be_applied() -> None:
     await read
 
 
-async def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
-    world = World()
+async def test_read_during_a_round_waits_for_the_next_round() -> None:
+    world = Harness()
     first = await world.read()
     second = await world.read()
     assert world.engine.rounds == 1
@@ -104,8 +104,8 @@ async def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
     await second
 
 
-async def test_a_new_leader_waits_until_it_knows_what_was_committed() -> None:
-    world = World()
+async def test_new_leader_delays_reads_until_it_commits_in_its_term() -> None:
+    world = Harness()
     world.engine.may_read = False
     read = await world.read()
     assert world.engine.rounds == 0
@@ -115,8 +115,8 @@ async def test_a_new_leader_waits_until_it_knows_what_was_committed() -> None:
     await read
 
 
-async def test_a_round_of_a_leader_that_was_deposed_answers_nothing() -> None:
-    world = World()
+async def test_round_of_a_deposed_leader_completes_no_reads() -> None:
+    world = Harness()
     read = await world.read()
     world.follow("b")
     world.reads.on_round(1)
@@ -128,8 +128,8 @@ async def test_a_round_of_a_leader_that_was_deposed_answers_nothing() -> None:
     await read
 
 
-async def test_a_follower_waits_for_what_its_leader_says() -> None:
-    world = World()
+async def test_follower_read_waits_for_the_leaders_read_index() -> None:
+    world = Harness()
     world.follow("b")
     read = await world.read()
     world.reads.on_index(ReadIndexResponse(99, 0))  # a response to an earlier request
@@ -141,8 +141,8 @@ async def test_a_follower_waits_for_what_its_leader_says() -> None:
     await read
 
 
-async def test_a_leader_answers_followers_only_when_it_is_confirmed() -> None:
-    world = World()
+async def test_leader_sends_the_read_index_only_after_confirmation() -> None:
+    world = Harness()
     world.reads.on_index_request("b", ReadIndexRequest(7))
     world.reads.begin()
     assert world.sent == []
@@ -150,13 +150,13 @@ async def test_a_leader_answers_followers_only_when_it_is_confirmed() -> None:
     assert world.sent == [("b", ReadIndexResponse(7, 5))]
 
 
-async def test_a_question_whose_answer_is_lost_is_asked_again() -> None:
-    world = World()
+async def test_read_index_request_is_retried_when_the_response_is_lost() -> None:
+    world = Harness()
     world.follow("b")
     read = await world.read()
-    await world.pass_s(ROUND_RETRY_S * 0.9)
+    await world.advance(ROUND_RETRY_S * 0.9)
     assert world.sent == [("b", ReadIndexRequest(100))]
-    await world.pass_s(ROUND_RETRY_S * 0.9)
+    await world.advance(ROUND_RETRY_S * 0.9)
     assert world.sent[1:] == [("b", ReadIndexRequest(101))]
     world.reads.on_index(
         ReadIndexResponse(100, 5)
@@ -166,8 +166,8 @@ async def test_a_question_whose_answer_is_lost_is_asked_again() -> None:
     await read
 
 
-async def test_who_asked_a_leader_that_leads_no_more_asks_another() -> None:
-    world = World()
+async def test_deposed_leader_drops_read_index_requests() -> None:
+    world = Harness()
     world.reads.on_index_request("b", ReadIndexRequest(7))
     world.follow("c")
     world.reads.drop_remote()
@@ -175,8 +175,8 @@ async def test_who_asked_a_leader_that_leads_no_more_asks_another() -> None:
     assert world.sent == []
 
 
-async def test_who_is_alone_needs_nobody() -> None:
-    world = World()
+async def test_single_member_reads_without_a_round() -> None:
+    world = Harness()
     world.engine.is_alone = True
     await world.reads.barrier()
     world.engine.commit_index = 6
@@ -189,12 +189,12 @@ async def test_who_is_alone_needs_nobody() -> None:
 
 
 @pytest.mark.parametrize(("leader", "error"), [("b", TimedOut), (None, NoLeader)])
-async def test_a_read_ends_at_its_deadline(leader: str | None, error: type[Exception]) -> None:
-    world = World()
+async def test_read_fails_at_its_deadline(leader: str | None, error: type[Exception]) -> None:
+    world = Harness()
     world.follow(leader)
     read = await world.read()
-    await world.pass_s(READ_S - 0.1)
+    await world.advance(READ_S - 0.1)
     assert not await is_done(read)
-    await world.pass_s(0.2)
+    await world.advance(0.2)
     with pytest.raises(error):
         await read

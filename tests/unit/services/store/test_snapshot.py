@@ -9,7 +9,7 @@ from pybernetes.services.store.core.state import State
 EVERYTHING = Range(b"\0", ALL_FROM)
 
 
-def full() -> State:
+def populated_state() -> State:
     state = State()
     state.apply(LeaseGrant(7, 60), 1_000)
     for number in range(500):
@@ -22,7 +22,7 @@ def full() -> State:
 
 
 def test_a_snapshot_restores_keys_history_and_leases() -> None:
-    state = full()
+    state = populated_state()
     head, restored = snapshot.decode(b"".join(snapshot.encode(state, 9, 4)))
     assert (head.index, head.term) == (9, 4)
     assert (restored.mvcc.revision, restored.mvcc.compact_revision) == (502, 300)
@@ -35,12 +35,12 @@ def test_a_snapshot_restores_keys_history_and_leases() -> None:
 
 
 def test_writes_during_a_snapshot_are_not_in_it() -> None:
-    state = full()
+    state = populated_state()
     expected = state.range(EVERYTHING)
-    pieces = snapshot.encode(state, 9, 4)
-    data = next(pieces) + next(pieces)
-    for piece in pieces:
-        data += piece
+    chunks = snapshot.encode(state, 9, 4)
+    data = next(chunks) + next(chunks)
+    for chunk in chunks:
+        data += chunk
         state.apply(Put(b"later", b"v"), 2_000)
         state.apply(DeleteRange(b"key-200"), 2_000)
         state.apply(Compact(state.mvcc.revision), 2_000)
@@ -49,16 +49,16 @@ def test_writes_during_a_snapshot_are_not_in_it() -> None:
     assert restored.range(EVERYTHING) == expected
 
 
-def test_an_abandoned_snapshot_lets_the_store_forget_again() -> None:
-    state = full()
-    pieces = snapshot.encode(state, 9, 4)
-    next(pieces)
-    pieces.close()  # type: ignore[attr-defined]
+def test_abandoned_snapshot_lets_compaction_resume() -> None:
+    state = populated_state()
+    chunks = snapshot.encode(state, 9, 4)
+    next(chunks)
+    chunks.close()  # type: ignore[attr-defined]
     state.apply(Compact(502), 0)
     assert state.mvcc.sweep(10) is True
 
 
-def test_every_changed_byte_and_every_cut_is_noticed() -> None:
+def test_corruption_and_truncation_at_any_byte_are_detected() -> None:
     state = State()
     state.apply(Put(b"key", b"value"), 0)
     data = b"".join(snapshot.encode(state, 9, 4))
@@ -71,19 +71,19 @@ def test_every_changed_byte_and_every_cut_is_noticed() -> None:
             snapshot.decode(bytes(changed))
 
 
-def test_the_head_can_be_read_alone() -> None:
-    pieces = snapshot.encode(full(), 9, 4)
-    assert snapshot.read_head(next(pieces) + next(pieces)).revision == 502
-    pieces.close()  # type: ignore[attr-defined]
+def test_header_can_be_decoded_alone() -> None:
+    chunks = snapshot.encode(populated_state(), 9, 4)
+    assert snapshot.read_head(next(chunks) + next(chunks)).revision == 502
+    chunks.close()  # type: ignore[attr-defined]
 
 
-def test_many_leases_and_large_records_are_read_again() -> None:
+def test_many_leases_and_large_records_round_trip() -> None:
     state = State()
     for number in range(30):
         state.apply(Put(b"%d" % number, b"x" * 300_000), 0)
     for number in range(300_000):
         state.leases.grant(number + (1 << 40), 60, 1 << 40)
-    pieces = list(snapshot.encode(state, 9, 4))
-    assert max(map(len, pieces[2:])) < snapshot.SLICE_BYTES + 400_000
-    _, restored = snapshot.decode(b"".join(pieces))
+    chunks = list(snapshot.encode(state, 9, 4))
+    assert max(map(len, chunks[2:])) < snapshot.SLICE_BYTES + 400_000
+    _, restored = snapshot.decode(b"".join(chunks))
     assert restored.range(EVERYTHING) == state.range(EVERYTHING)

@@ -38,11 +38,11 @@ EVERYTHING = Range(b"\0", ALL_FROM)
 def state_with(*keys: bytes) -> State:
     state = State()
     for key in keys:
-        do(state, Put(key, b"v-" + key))
+        apply(state, Put(key, b"v-" + key))
     return state
 
 
-def do(state: State, command: Command, now_ms: int = 0) -> Any:
+def apply(state: State, command: Command, now_ms: int = 0) -> Any:
     return state.apply(command, now_ms).result
 
 
@@ -57,12 +57,12 @@ def equal(key: bytes, target: CompareTarget, operand: int | bytes, end: bytes = 
 # Range
 
 
-def test_a_page_says_how_many_there_are_and_that_more_follow() -> None:
+def test_limited_range_reports_count_and_more() -> None:
     result = state_with(b"a", b"b", b"c").range(Range(b"\0", ALL_FROM, limit=2))
     assert (keys(result), result.count, result.more) == ([b"a", b"b"], 3, True)
 
 
-def test_counting_returns_no_keys() -> None:
+def test_count_only_returns_no_keys() -> None:
     result = state_with(b"a", b"b").range(Range(b"\0", ALL_FROM, count_only=True))
     assert (result.kvs, result.count, result.more) == ([], 2, False)
 
@@ -72,9 +72,9 @@ def test_keys_only_leaves_the_values_out_but_not_the_revisions() -> None:
     assert (record.value, record.mod_revision, record.version) == (b"", 2, 1)
 
 
-def test_the_highest_revision_sorts_first_and_the_limit_comes_after() -> None:
+def test_descending_sort_is_applied_before_the_limit() -> None:
     state = state_with(b"a", b"b", b"c")
-    do(state, Put(b"a", b"again"))
+    apply(state, Put(b"a", b"again"))
     newest = Range(
         b"\0",
         ALL_FROM,
@@ -85,9 +85,9 @@ def test_the_highest_revision_sorts_first_and_the_limit_comes_after() -> None:
     assert keys(state.range(newest)) == [b"a", b"c"]
 
 
-def test_sorting_by_anything_but_the_key_ascends_by_itself() -> None:
+def test_non_key_sort_target_defaults_to_ascending() -> None:
     state = state_with(b"a", b"b")
-    do(state, Put(b"a", b"again"))
+    apply(state, Put(b"a", b"again"))
     assert keys(state.range(Range(b"\0", ALL_FROM, sort_target=SortTarget.MOD))) == [b"b", b"a"]
 
 
@@ -97,49 +97,49 @@ def test_filters_by_revision_do_not_change_the_count() -> None:
     assert (keys(result), result.count) == ([b"b"], 3)
 
 
-def test_a_future_or_forgotten_revision_is_refused() -> None:
+def test_future_or_compacted_revision_is_rejected() -> None:
     state = state_with(b"a", b"b")
-    assert isinstance(do(state, Range(b"a", revision=9)), FutureRevision)
-    do(state, Compact(3))
-    assert isinstance(do(state, Range(b"a", revision=2)), Compacted)
+    assert isinstance(apply(state, Range(b"a", revision=9)), FutureRevision)
+    apply(state, Compact(3))
+    assert isinstance(apply(state, Range(b"a", revision=2)), Compacted)
 
 
 # Put and delete
 
 
-def test_a_put_can_keep_the_value_or_the_lease() -> None:
+def test_put_supports_ignore_value_and_ignore_lease() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10))
-    do(state, Put(b"a", b"v", lease=7))
-    do(state, Put(b"a", b"w", ignore_lease=True))
+    apply(state, LeaseGrant(7, 10))
+    apply(state, Put(b"a", b"v", lease=7))
+    apply(state, Put(b"a", b"w", ignore_lease=True))
     (record,) = state.range(Range(b"a")).kvs
     assert (record.value, record.lease) == (b"w", 7)
-    do(state, Put(b"a", b"", ignore_value=True))
+    apply(state, Put(b"a", b"", ignore_value=True))
     (record,) = state.range(Range(b"a")).kvs
     assert (record.value, record.lease) == (b"w", 0)
 
 
-def test_nothing_can_be_kept_of_a_key_that_is_not_there() -> None:
+def test_ignore_value_on_a_missing_key_fails() -> None:
     state = State()
-    assert isinstance(do(state, Put(b"a", b"", ignore_value=True)), KeyNotFound)
+    assert isinstance(apply(state, Put(b"a", b"", ignore_value=True)), KeyNotFound)
     assert state.mvcc.revision == 1
 
 
 def test_a_put_on_an_unknown_lease_changes_nothing() -> None:
     state = State()
-    assert isinstance(do(state, Put(b"a", b"v", lease=7)), LeaseNotFound)
+    assert isinstance(apply(state, Put(b"a", b"v", lease=7)), LeaseNotFound)
     assert state.mvcc.revision == 1
 
 
-def test_deleting_nothing_takes_no_revision() -> None:
+def test_empty_delete_does_not_increment_the_revision() -> None:
     state = state_with(b"a")
-    assert do(state, DeleteRange(b"b", b"z")) == DeleteResult(0, [])
+    assert apply(state, DeleteRange(b"b", b"z")) == DeleteResult(0, [])
     assert state.mvcc.revision == 2
 
 
 def test_a_range_is_deleted_at_one_revision() -> None:
     state = state_with(b"a", b"b", b"c")
-    assert do(state, DeleteRange(b"a", b"c")) == DeleteResult(2, [])
+    assert apply(state, DeleteRange(b"a", b"c")) == DeleteResult(2, [])
     assert state.mvcc.revision == 5
     assert [record.mod_revision for record in state.mvcc.events(5)] == [5, 5]
 
@@ -167,16 +167,16 @@ def test_a_range_is_deleted_at_one_revision() -> None:
         (equal(b"x", CompareTarget.VERSION, 0, b"z"), True),
     ],
 )
-def test_a_comparison_holds(comparison: Compare, holds: bool) -> None:
+def test_txn_comparisons_are_evaluated(comparison: Compare, holds: bool) -> None:
     state = state_with(b"a", b"b")
-    result = do(state, Txn((comparison,), (), ()))
+    result = apply(state, Txn((comparison,), (), ()))
     assert result.succeeded is holds
 
 
 def test_create_if_absent_happens_once() -> None:
     state = State()
     create = Txn((equal(b"a", CompareTarget.MOD, 0),), (Put(b"a", b"v"),), (Range(b"a"),))
-    first, second = do(state, create), do(state, create)
+    first, second = apply(state, create), apply(state, create)
     assert (first.succeeded, first.responses) == (True, [PutResult(None)])
     assert second.succeeded is False
     assert keys(second.responses[0]) == [b"a"]
@@ -185,7 +185,7 @@ def test_create_if_absent_happens_once() -> None:
 
 def test_all_writes_of_a_transaction_share_a_revision_and_its_reads_see_them() -> None:
     state = state_with(b"old")
-    result = do(
+    result = apply(
         state,
         Txn((), (EVERYTHING, Put(b"a", b"1"), DeleteRange(b"old"), EVERYTHING), ()),
     )
@@ -194,28 +194,28 @@ def test_all_writes_of_a_transaction_share_a_revision_and_its_reads_see_them() -
     assert state.mvcc.revision == 3
 
 
-def test_one_refused_operation_undoes_the_whole() -> None:
+def test_one_failed_operation_aborts_the_whole_txn() -> None:
     state = state_with(b"a")
-    refusal = do(state, Txn((), (Put(b"a", b"new"), Put(b"b", b"v", lease=9)), ()))
-    assert isinstance(refusal, LeaseNotFound)
+    error = apply(state, Txn((), (Put(b"a", b"new"), Put(b"b", b"v", lease=9)), ()))
+    assert isinstance(error, LeaseNotFound)
     assert state.mvcc.revision == 2
     assert state.range(Range(b"a")).kvs[0].value == b"v-a"
 
 
-def test_nested_transactions_decide_before_anything_is_written() -> None:
+def test_nested_txn_comparisons_are_evaluated_before_writes() -> None:
     state = state_with(b"a")
     inner = Txn(
         (equal(b"a", CompareTarget.VALUE, b"v-a"),), (Put(b"c", b"yes"),), (Put(b"c", b"no"),)
     )
-    result = do(state, Txn((), (Put(b"a", b"new"), inner), ()))
+    result = apply(state, Txn((), (Put(b"a", b"new"), inner), ()))
     assert result.responses[1].succeeded is True
     assert state.range(Range(b"c")).kvs[0].value == b"yes"
     assert state.mvcc.revision == 3
 
 
-def test_a_transaction_that_only_reads_takes_no_revision() -> None:
+def test_txn_without_writes_does_not_increment_the_revision() -> None:
     state = state_with(b"a")
-    do(state, Txn((), (EVERYTHING, DeleteRange(b"absent")), ()))
+    apply(state, Txn((), (EVERYTHING, DeleteRange(b"absent")), ()))
     assert state.mvcc.revision == 2
 
 
@@ -224,57 +224,57 @@ def test_a_transaction_that_only_reads_takes_no_revision() -> None:
 
 def test_revoking_a_lease_deletes_its_keys_at_one_revision() -> None:
     state = state_with(b"free")
-    do(state, LeaseGrant(7, 10))
-    do(state, Put(b"a", b"v", lease=7))
-    do(state, Put(b"b", b"v", lease=7))
-    do(state, Put(b"b", b"v"))  # detaches the key from the lease
-    do(state, LeaseRevoke(7))
+    apply(state, LeaseGrant(7, 10))
+    apply(state, Put(b"a", b"v", lease=7))
+    apply(state, Put(b"b", b"v", lease=7))
+    apply(state, Put(b"b", b"v"))  # detaches the key from the lease
+    apply(state, LeaseRevoke(7))
     assert keys(state.range(EVERYTHING)) == [b"b", b"free"]
     assert state.mvcc.revision == 6
-    assert isinstance(do(state, LeaseRevoke(7)), LeaseNotFound)
+    assert isinstance(apply(state, LeaseRevoke(7)), LeaseNotFound)
 
 
-def test_a_lease_ends_when_its_time_is_over_and_not_before() -> None:
+def test_lease_expires_exactly_at_its_deadline() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10), 1_000)
-    do(state, Put(b"a", b"v", lease=7), 1_000)
-    do(state, LeaseExpire((7,)), 10_999)
+    apply(state, LeaseGrant(7, 10), 1_000)
+    apply(state, Put(b"a", b"v", lease=7), 1_000)
+    apply(state, LeaseExpire((7,)), 10_999)
     assert keys(state.range(EVERYTHING)) == [b"a"]
-    do(state, LeaseExpire((7,)), 11_000)
+    apply(state, LeaseExpire((7,)), 11_000)
     assert keys(state.range(EVERYTHING)) == []
-    do(state, LeaseExpire((7,)), 12_000)  # a duplicate proposal has no effect
+    apply(state, LeaseExpire((7,)), 12_000)  # a duplicate proposal has no effect
 
 
 def test_a_lease_renewed_meanwhile_does_not_expire() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10), 0)
-    assert do(state, LeaseRenew(7), 9_000) == LeaseResult(7, 10, 10)
-    do(state, LeaseExpire((7,)), 10_500)
+    apply(state, LeaseGrant(7, 10), 0)
+    assert apply(state, LeaseRenew(7), 9_000) == LeaseResult(7, 10, 10)
+    apply(state, LeaseExpire((7,)), 10_500)
     assert 7 in state.leases
 
 
-def test_a_new_leaders_clock_ends_no_lease_early() -> None:
+def test_leader_change_does_not_expire_leases_early() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10), 1_000_000)
-    do(state, LeaseRestart(), 5)  # the new leader's machine started just now
-    do(state, LeaseExpire((7,)), 10_004)
+    apply(state, LeaseGrant(7, 10), 1_000_000)
+    apply(state, LeaseRestart(), 5)  # the new leader's machine started just now
+    apply(state, LeaseExpire((7,)), 10_004)
     assert 7 in state.leases
-    do(state, LeaseExpire((7,)), 10_005)
+    apply(state, LeaseExpire((7,)), 10_005)
     assert 7 not in state.leases
 
 
-def test_what_is_left_of_a_lease_and_its_keys_can_be_asked() -> None:
+def test_time_to_live_returns_the_remaining_ttl_and_keys() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10), 0)
-    do(state, Put(b"b", b"v", lease=7))
-    do(state, Put(b"a", b"v", lease=7))
-    asked = LeaseTimeToLive(7, keys=True)
+    apply(state, LeaseGrant(7, 10), 0)
+    apply(state, Put(b"b", b"v", lease=7))
+    apply(state, Put(b"a", b"v", lease=7))
+    request = LeaseTimeToLive(7, keys=True)
     expected = LeaseResult(7, 10, 6, (b"a", b"b"))
-    assert do(state, asked, 3_500) == expected
-    assert do(state, LeaseTimeToLive(7), 3_500) == replace(expected, keys=())
+    assert apply(state, request, 3_500) == expected
+    assert apply(state, LeaseTimeToLive(7), 3_500) == replace(expected, keys=())
 
 
-def test_a_lease_is_granted_once() -> None:
+def test_duplicate_lease_id_is_rejected() -> None:
     state = State()
-    do(state, LeaseGrant(7, 10))
-    assert isinstance(do(state, LeaseGrant(7, 10)), LeaseExists)
+    apply(state, LeaseGrant(7, 10))
+    assert isinstance(apply(state, LeaseGrant(7, 10)), LeaseExists)

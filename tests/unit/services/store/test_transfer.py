@@ -41,16 +41,16 @@ class FakeJournal:
     last_index = 0
 
     def __init__(self) -> None:
-        self.forgotten: list[int] = []
+        self.compacted: list[int] = []
 
     def term_at(self, index: int) -> int:
         return 3
 
     async def forget(self, index: int, keep_entries: int, keep_bytes: int) -> None:
-        self.forgotten.append(index)
+        self.compacted.append(index)
 
 
-class World:
+class Harness:
     """A leader's `Transfers` with a fake engine and journal."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -74,17 +74,17 @@ class World:
 
     async def apply(self, entries: int, each_bytes: int) -> int:
         """Apply entries; return how many snapshots were taken meanwhile."""
-        before = len(self.journal.forgotten)
+        before = len(self.journal.compacted)
         for _ in range(entries):
             self.engine.applied_index += 1
             self.transfers.applied(each_bytes)
             await asyncio.sleep(1)
-        return len(self.journal.forgotten) - before
+        return len(self.journal.compacted) - before
 
 
-def run(body: Callable[[World], Coroutine[Any, Any, None]]) -> None:
+def run(body: Callable[[Harness], Coroutine[Any, Any, None]]) -> None:
     async def main(rng: random.Random) -> None:
-        world = World(rng)
+        world = Harness(rng)
         running = asyncio.ensure_future(world.transfers.run())
         await body(world)
         running.cancel()
@@ -94,8 +94,8 @@ def run(body: Callable[[World], Coroutine[Any, Any, None]]) -> None:
     simulate(main, seed=1)
 
 
-def test_a_snapshot_that_the_disk_has_no_room_for_is_no_broken_connection() -> None:
-    async def body(world: World) -> None:
+def test_full_disk_during_a_snapshot_raises_disk_failed() -> None:
+    async def body(world: Harness) -> None:
         world.files.disk.medium.capacity_bytes = 10  # type: ignore[attr-defined]
         with pytest.raises(DiskFailed, match=r"/data/2\.new: No space left on device"):
             await world.files.write(State(), 2, 1)
@@ -107,16 +107,16 @@ def test_a_snapshot_that_the_disk_has_no_room_for_is_no_broken_connection() -> N
     run(body)
 
 
-def test_a_snapshot_is_taken_after_so_many_entries_however_short() -> None:
-    async def body(world: World) -> None:
+def test_snapshot_is_taken_at_the_entry_threshold() -> None:
+    async def body(world: Harness) -> None:
         assert await world.apply(48, 1) == 0
         assert await world.apply(100, 1) == 2
 
     run(body)
 
 
-def test_a_snapshot_is_taken_after_so_many_bytes_in_however_few_entries() -> None:
-    async def body(world: World) -> None:
+def test_snapshot_is_taken_at_the_byte_threshold() -> None:
+    async def body(world: Harness) -> None:
         assert await world.apply(9, 100) == 0
         assert await world.apply(1, 100) == 1
         assert await world.apply(9, 100) == 0
@@ -125,23 +125,23 @@ def test_a_snapshot_is_taken_after_so_many_bytes_in_however_few_entries() -> Non
     run(body)
 
 
-def test_after_a_large_snapshot_the_log_may_grow_longer() -> None:
-    async def body(world: World) -> None:
+def test_byte_threshold_grows_with_the_last_snapshot() -> None:
+    async def body(world: Harness) -> None:
         world.machine.state.apply(Put(b"key", b"v" * 1_000), 0)
         assert await world.apply(10, 100) == 1
         large = world.files.disk.size((await world.transfers.take()).path)
-        enough = -int(-large * LIMITS.snapshot_share // 100)
-        assert enough > 20
-        assert await world.apply(enough - 1, 100) == 0
+        threshold = -int(-large * LIMITS.snapshot_share // 100)
+        assert threshold > 20
+        assert await world.apply(threshold - 1, 100) == 0
         assert await world.apply(1, 100) == 1
 
     run(body)
 
 
-def test_a_member_that_is_being_helped_is_not_offered_the_beginning_again() -> None:
+def test_transfer_in_progress_is_not_restarted() -> None:
     """Every append reports that the peer needs a snapshot; resending each time would flood it."""
 
-    async def body(world: World) -> None:
+    async def body(world: Harness) -> None:
         snapshot = await world.transfers.take()
         for _ in range(100):
             world.transfers.needed("b")
@@ -168,9 +168,9 @@ def test_a_stalled_disk_delays_a_snapshot_by_little_more_than_the_stall() -> Non
         machine.state.apply(Put(b"key", bytes(1_000)), 0)
         files = SnapshotFiles(medium.mount(), Path("/data"), LogLimits(write_bytes=1))
         loop = asyncio.get_running_loop()
-        began_s = loop.time()
+        started_s = loop.time()
         loop.call_later(DELAY_MAX_S / 2, setattr, medium, "slowness", 1.0)
         await files.write(machine.state, 2, 1)
-        return loop.time() - began_s
+        return loop.time() - started_s
 
     assert DELAY_MAX_S < simulate(main, seed=1) < DELAY_MAX_S + 1  # virtual time

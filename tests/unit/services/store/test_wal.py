@@ -15,7 +15,7 @@ VOTE = Record(Kind.VOTE, 0, 1, b"m1")
 RESERVES = pytest.mark.parametrize("reserve_bytes", [0, 3_000, 100_000])
 
 
-def written(directory: Path, reserve_bytes: int = 0) -> Path:
+def write_log(directory: Path, reserve_bytes: int = 0) -> Path:
     wal = Wal(SystemDisk(), directory, reserve_bytes)
     assert not wal.replay(lambda record: None)
     wal.begin(1, 0, VOTE)
@@ -25,7 +25,7 @@ def written(directory: Path, reserve_bytes: int = 0) -> Path:
     return next(directory.glob("*.wal"))
 
 
-def replayed(directory: Path) -> list[Record]:
+def replay_entries(directory: Path) -> list[Record]:
     found: list[Record] = []
     wal = Wal(SystemDisk(), directory)
     assert wal.replay(found.append)
@@ -34,13 +34,13 @@ def replayed(directory: Path) -> list[Record]:
 
 
 @RESERVES
-def test_what_was_written_is_read_back(tmp_path: Path, reserve_bytes: int) -> None:
-    written(tmp_path, reserve_bytes)
-    assert replayed(tmp_path) == ENTRIES
+def test_appended_records_are_replayed(tmp_path: Path, reserve_bytes: int) -> None:
+    write_log(tmp_path, reserve_bytes)
+    assert replay_entries(tmp_path) == ENTRIES
 
 
-def test_only_the_newest_segment_has_more_than_what_was_written(tmp_path: Path) -> None:
-    bare = written(tmp_path).stat().st_size
+def test_only_the_newest_segment_is_preallocated(tmp_path: Path) -> None:
+    bare = write_log(tmp_path).stat().st_size
     wal = Wal(SystemDisk(), tmp_path, reserve_bytes=100_000)
     wal.replay(lambda record: None)
     wal.append(ENTRIES[0].encode())
@@ -55,56 +55,54 @@ def test_only_the_newest_segment_has_more_than_what_was_written(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("lost", [1, 20, 699, 703, 728])
-def test_a_record_cut_off_at_the_end_is_dropped_and_the_log_goes_on(
-    tmp_path: Path, lost: int
-) -> None:
-    path = written(tmp_path)
+def test_truncated_last_record_is_dropped_and_appends_continue(tmp_path: Path, lost: int) -> None:
+    path = write_log(tmp_path)
     path.write_bytes(path.read_bytes()[:-lost])
-    assert replayed(tmp_path) == ENTRIES[:-1]
+    assert replay_entries(tmp_path) == ENTRIES[:-1]
     wal = Wal(SystemDisk(), tmp_path)
     wal.replay(lambda record: None)
     wal.append(ENTRIES[-1].encode())
     wal.close()
-    assert replayed(tmp_path) == ENTRIES
+    assert replay_entries(tmp_path) == ENTRIES
 
 
 @RESERVES
-def test_sectors_that_were_never_written_are_a_torn_end(tmp_path: Path, reserve_bytes: int) -> None:
-    path = written(tmp_path, reserve_bytes)
+def test_unwritten_sectors_are_treated_as_a_torn_tail(tmp_path: Path, reserve_bytes: int) -> None:
+    path = write_log(tmp_path, reserve_bytes)
     data = path.read_bytes().rstrip(b"\0")
     for tail in (0, 1, 28, 29, 600, 4_096):
         path.write_bytes(data[:-600] + bytes(600 + tail))
-        assert replayed(tmp_path) == ENTRIES[:-1]
+        assert replay_entries(tmp_path) == ENTRIES[:-1]
         path.write_bytes(data + bytes(tail))
-        assert replayed(tmp_path) == ENTRIES
+        assert replay_entries(tmp_path) == ENTRIES
 
 
 @RESERVES
 @pytest.mark.parametrize("at", [3, 40, 1_000, -1, -705, -720, -1_400])
-def test_a_changed_byte_is_refused_with_an_explanation(
+def test_corrupt_byte_is_rejected_with_its_offset(
     tmp_path: Path, at: int, reserve_bytes: int
 ) -> None:
-    path = written(tmp_path, reserve_bytes)
+    path = write_log(tmp_path, reserve_bytes)
     data = bytearray(path.read_bytes())
     data[at if at >= 0 else len(data.rstrip(b"\0")) + at] ^= 0x10
     path.write_bytes(data)
     with pytest.raises(CorruptLog, match=r"byte \d+: .*checksum"):
-        replayed(tmp_path)
+        replay_entries(tmp_path)
 
 
-def test_a_torn_record_before_another_segment_is_refused(tmp_path: Path) -> None:
-    path = written(tmp_path)
+def test_torn_record_before_another_segment_is_rejected(tmp_path: Path) -> None:
+    path = write_log(tmp_path)
     wal = Wal(SystemDisk(), tmp_path)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.close()
     path.write_bytes(path.read_bytes()[:-5])
     with pytest.raises(CorruptLog, match="later segments exist"):
-        replayed(tmp_path)
+        replay_entries(tmp_path)
 
 
-def test_a_missing_segment_is_refused(tmp_path: Path) -> None:
-    path = written(tmp_path)
+def test_missing_segment_is_rejected(tmp_path: Path) -> None:
+    path = write_log(tmp_path)
     wal = Wal(SystemDisk(), tmp_path)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
@@ -112,11 +110,11 @@ def test_a_missing_segment_is_refused(tmp_path: Path) -> None:
     wal.close()
     (tmp_path / f"{int(path.stem) + 1:016d}.wal").unlink()
     with pytest.raises(CorruptLog, match="segments are missing"):
-        replayed(tmp_path)
+        replay_entries(tmp_path)
 
 
-def test_only_whole_segments_below_the_border_are_deleted(tmp_path: Path) -> None:
-    written(tmp_path)
+def test_only_whole_segments_before_the_index_are_deleted(tmp_path: Path) -> None:
+    write_log(tmp_path)
     wal = Wal(SystemDisk(), tmp_path)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
@@ -125,10 +123,10 @@ def test_only_whole_segments_below_the_border_are_deleted(tmp_path: Path) -> Non
     wal.delete_before(11)
     wal.close()
     assert len(list(tmp_path.glob("*.wal"))) == 2
-    assert [record.index for record in replayed(tmp_path)] == [12]
+    assert [record.index for record in replay_entries(tmp_path)] == [12]
 
 
-def test_what_a_killed_process_left_is_made_durable_before_it_is_relied_upon() -> None:
+def test_replay_syncs_records_left_by_a_killed_process() -> None:
     for seed in range(50):
         medium = Medium(random.Random(seed))
         disk, directory = medium.mount(), Path("/wal")
@@ -141,15 +139,15 @@ def test_what_a_killed_process_left_is_made_durable_before_it_is_relied_upon() -
                 wal.append(entry.encode())
                 wal.begin(entry.index, 1, VOTE)
         medium.kill()
-        relied_upon: list[Record] = []
-        assert Wal(medium.mount(), directory).replay(relied_upon.append)
+        before_crash: list[Record] = []
+        assert Wal(medium.mount(), directory).replay(before_crash.append)
         medium.crash()
-        left: list[Record] = []
-        assert Wal(medium.mount(), directory).replay(left.append)
-        assert left == relied_upon
+        after_crash: list[Record] = []
+        assert Wal(medium.mount(), directory).replay(after_crash.append)
+        assert after_crash == before_crash
 
 
-def test_after_a_failed_write_nothing_more_is_written() -> None:
+def test_failed_write_closes_the_wal() -> None:
     medium = Medium(random.Random(1))
     directory = Path("/wal")
     wal = Wal(medium.mount(), directory, reserve_bytes=0)
@@ -169,13 +167,13 @@ def test_after_a_failed_write_nothing_more_is_written() -> None:
 
 
 @pytest.mark.parametrize("kept", [0, 2, 35, 60])
-def test_a_segment_without_all_that_it_begins_with_never_was(tmp_path: Path, kept: int) -> None:
-    written(tmp_path)
+def test_segment_with_incomplete_initial_records_is_deleted(tmp_path: Path, kept: int) -> None:
+    write_log(tmp_path)
     wal = Wal(SystemDisk(), tmp_path)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.close()
     path = tmp_path / f"{2:016d}.wal"
     path.write_bytes(path.read_bytes()[:kept])
-    assert replayed(tmp_path) == ENTRIES
+    assert replay_entries(tmp_path) == ENTRIES
     assert not path.exists()

@@ -21,7 +21,7 @@ def revisions(records: list[KeyValue]) -> list[int]:
     return [record.mod_revision for record in records]
 
 
-def test_new_writes_reach_the_watchers_of_their_key_and_of_ranges_around_it() -> None:
+def test_writes_match_key_and_range_watchers() -> None:
     one, range, other = (
         Watcher(1, b"a", b"", 2),
         Watcher(2, b"a", b"b", 2),
@@ -30,9 +30,9 @@ def test_new_writes_reach_the_watchers_of_their_key_and_of_ranges_around_it() ->
     watchers = Watchers()
     for watcher in (one, range, other):
         watchers.join(watcher)
-    told = watchers.match(mvcc_with(b"a", b"a/1", b"b").events(2))
+    matches = watchers.match(mvcc_with(b"a", b"a/1", b"b").events(2))
     assert {
-        watcher.id: revisions(found) for group, found in told for watcher in group.watchers
+        watcher.id: revisions(found) for group, found in matches for watcher in group.watchers
     } == {1: [2], 2: [2, 3]}
 
 
@@ -44,7 +44,7 @@ def test_watchers_of_one_range_are_matched_once() -> None:
     assert (len(group.watchers), revisions(found)) == (3, [2, 3])
 
 
-def test_who_has_left_is_told_nothing() -> None:
+def test_removed_watcher_matches_nothing() -> None:
     watchers = Watchers()
     watcher = Watcher(1, b"a", b"", 2)
     watchers.join(watcher)
@@ -53,7 +53,7 @@ def test_who_has_left_is_told_nothing() -> None:
     assert watchers.match(mvcc_with(b"a").events(2)) == []
 
 
-def test_all_watchers_can_be_sent_back_to_the_history() -> None:
+def test_drain_removes_and_returns_all_watchers() -> None:
     watchers = Watchers()
     first, second = Watcher(1, b"a", b"", 2), Watcher(2, b"a", b"z", 2)
     watchers.join(first)
@@ -73,7 +73,7 @@ def test_filters_leave_puts_or_deletions_out() -> None:
     assert [no_deletes.wants(record) for record in records] == [True, False]
 
 
-def test_a_late_watcher_reads_everything_from_its_revision_on() -> None:
+def test_unsynced_watcher_reads_history_from_its_revision() -> None:
     mvcc = mvcc_with(b"a", b"b", b"a", b"a")
     watcher = Watcher(1, b"a", b"", 3)
     assert revisions(catch_up(mvcc, watcher)) == [4, 5]
@@ -81,7 +81,7 @@ def test_a_late_watcher_reads_everything_from_its_revision_on() -> None:
     assert catch_up(mvcc, watcher) == []
 
 
-def test_a_watcher_of_the_future_waits_for_it() -> None:
+def test_watcher_at_a_future_revision_gets_no_earlier_events() -> None:
     watcher = Watcher(1, b"a", b"", 9)
     assert catch_up(mvcc_with(b"a"), watcher) == []
     assert watcher.next_revision == 9
@@ -89,7 +89,7 @@ def test_a_watcher_of_the_future_waits_for_it() -> None:
     assert watcher.wants(key_value(b"a", b"v", 2, 9, 4))
 
 
-def test_catching_up_goes_in_slices_that_never_split_a_revision(
+def test_catch_up_slices_never_split_a_revision(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watch, "SCAN_RECORDS", 2)
@@ -106,7 +106,7 @@ def test_catching_up_goes_in_slices_that_never_split_a_revision(
     assert slices == [[2, 3, 3, 3, 3], [4]]
 
 
-def test_who_wants_a_forgotten_revision_is_told_so() -> None:
+def test_catch_up_from_a_compacted_revision_raises_compacted() -> None:
     mvcc = mvcc_with(b"a", b"a", b"a")
     mvcc.compact(4)
     with pytest.raises(Compacted):
@@ -122,23 +122,23 @@ RANGE = st.tuples(KEY, st.sampled_from([b"", b"a0", b"b", b"c", b"d", ALL_FROM])
 def test_a_write_is_matched_with_every_range_that_covers_it(
     ranges: list[tuple[bytes, bytes]], data: st.DataObject
 ) -> None:
-    watchers, there = Watchers(), set()
+    watchers, active = Watchers(), set()
     for id, (key, end) in enumerate(ranges):
         watcher = Watcher(id, key, end, 1)
         watchers.join(watcher)
-        there.add(watcher)
+        active.add(watcher)
     while True:
         key = data.draw(KEY)
-        told = [
+        matches = [
             watcher.id
             for group, _ in watchers.match([key_value(key, b"", 2, 2, 1)])
             for watcher in group.watchers
         ]
-        assert sorted(told) == sorted(
-            watcher.id for watcher in there if covers(watcher.key, watcher.end, key)
+        assert sorted(matches) == sorted(
+            watcher.id for watcher in active if covers(watcher.key, watcher.end, key)
         )
-        if not there:
+        if not active:
             return
-        gone = data.draw(st.sampled_from(sorted(there, key=lambda watcher: watcher.id)))
-        watchers.leave(gone)
-        there.remove(gone)
+        removed = data.draw(st.sampled_from(sorted(active, key=lambda watcher: watcher.id)))
+        watchers.leave(removed)
+        active.remove(removed)

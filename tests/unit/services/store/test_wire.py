@@ -6,7 +6,7 @@ from pybernetes.services.store.servicers import wire
 
 A = key_value(b"a", b"1", 3, 5, 2, 77)
 B = key_value(b"b", b"", 4, 4, 1)
-GONE = key_value(b"c", b"", 0, 6, 0)
+TOMBSTONE = key_value(b"c", b"", 0, 6, 0)
 
 
 def message(record: KeyValue) -> kv_pb2.KeyValue:
@@ -24,18 +24,18 @@ def inner(revision: int) -> pb.ResponseHeader:
     return pb.ResponseHeader(revision=revision)
 
 
-def test_a_header_is_field_1_of_every_answer() -> None:
+def test_header_is_encoded_as_field_1() -> None:
     headers = wire.Headers(2**63 - 5, 300)
     for revision, term in ((1, 1), (70_000, 3), (70_000, 4)):
-        answer = pb.PutResponse.FromString(headers.field(revision, term))
-        assert answer == pb.PutResponse(
+        response = pb.PutResponse.FromString(headers.field(revision, term))
+        assert response == pb.PutResponse(
             header=pb.ResponseHeader(
                 cluster_id=2**63 - 5, member_id=300, revision=revision, raft_term=term
             )
         )
 
 
-def test_ranges_puts_and_deletes_read_as_their_messages() -> None:
+def test_range_put_and_delete_responses_match_protobuf() -> None:
     assert pb.RangeResponse.FromString(
         wire.range_response(b"", RangeResult([A, B], 300, more=True))
     ) == pb.RangeResponse(kvs=[message(A), message(B)], more=True, count=300)
@@ -49,7 +49,7 @@ def test_ranges_puts_and_deletes_read_as_their_messages() -> None:
     ) == pb.DeleteRangeResponse(deleted=2, prev_kvs=[message(A), message(B)])
 
 
-def test_a_transaction_reads_as_its_message_to_any_depth() -> None:
+def test_nested_txn_response_matches_protobuf() -> None:
     result = TxnResult(
         True,
         [
@@ -77,10 +77,10 @@ def test_a_transaction_reads_as_its_message_to_any_depth() -> None:
     )
 
 
-def test_events_read_as_those_of_a_watch_response() -> None:
-    assert pb.WatchResponse.FromString(wire.events([A, GONE], [None, B])) == pb.WatchResponse(
+def test_watch_events_match_protobuf() -> None:
+    assert pb.WatchResponse.FromString(wire.events([A, TOMBSTONE], [None, B])) == pb.WatchResponse(
         events=[
             kv_pb2.Event(kv=message(A)),
-            kv_pb2.Event(type=kv_pb2.Event.DELETE, kv=message(GONE), prev_kv=message(B)),
+            kv_pb2.Event(type=kv_pb2.Event.DELETE, kv=message(TOMBSTONE), prev_kv=message(B)),
         ]
     )

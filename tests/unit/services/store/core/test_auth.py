@@ -113,11 +113,11 @@ def test_enabling_auth_requires_a_root_user_with_the_root_role() -> None:
     ],
 )
 def test_invalid_user_and_role_changes_are_rejected(
-    command: AuthCommand, refusal: type[errors.StoreError]
+    command: AuthCommand, error: type[errors.StoreError]
 ) -> None:
     state = auth_enabled_state()
     before = state.auth.data()
-    assert apply_as(state, command, "root") is refusal
+    assert apply_as(state, command, "root") is error
     assert state.auth.data() == before
 
 
