@@ -14,7 +14,7 @@ from .storage.cache import Caches
 
 
 class SystemObjects:
-    """The system's namespaces, and the Service by which pods find this server."""
+    """Maintains the system namespaces and the `kubernetes` Service."""
 
     def __init__(self, resources: ServedResources, caches: Caches, bootstrap: Bootstrap) -> None:
         self._bootstrap = bootstrap
@@ -30,7 +30,7 @@ class SystemObjects:
             self._keys += [(cache, paths.key(resource, namespace, name)) for name in names]
 
     async def run(self) -> None:
-        """Look whenever a namespace or a Service has changed, until cancelled."""
+        """Reconcile whenever a namespace or a Service changes, until cancelled."""
         await reconcile_on_wake("essentials", self._woken, self._settle)
 
     async def _settle(self) -> None:

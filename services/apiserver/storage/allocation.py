@@ -1,11 +1,10 @@
 """Allocates and releases ClusterIPs and NodePorts in the same transaction as their Service.
 
-An address is claimed by its IPAddress object, a port by a record of our own in the store. The
-transaction that writes the service also makes its new claims, guarded by their absence, and takes
-away those it gives up. So nothing is ever held twice, whoever else writes at the same moment, and
-nothing leaks.
+An address is claimed by its IPAddress object, a port by an allocation record in the store. The
+transaction that writes the Service also creates its new claims, guarded by their absence, and
+deletes the released ones. So nothing is allocated twice under concurrent writes, and nothing leaks.
 
-Addresses come from the ServiceCIDR objects there are. Source: KEP-1880.
+Addresses come from the existing ServiceCIDR objects. Source: KEP-1880.
 """
 
 import random
@@ -33,12 +32,12 @@ _PORTS = paths.CLAIMS + "nodeports/"
 
 
 def address_key(address: str) -> str:
-    """Return where the IPAddress object of an address is in the store."""
+    """Return the store key of an address's IPAddress object."""
     return paths.key(IP_ADDRESSES, "", _spelled(address))
 
 
 def _spelled(address: str) -> str:
-    """Return an address as its IPAddress object is named: in one way, though there are many."""
+    """Return the canonical form of an address, which is its IPAddress object's name."""
     return str(ips.parse(address) or address)
 
 
@@ -47,7 +46,7 @@ def _port_key(number: object) -> str:
 
 
 class _Claimed:
-    """The numbers of one range that are not free, as the allocators ask for them."""
+    """The allocated addresses or ports of one range, as a container for the allocators."""
 
     def __init__(self, key_of: Callable[[object], str], *claims: Container[str]) -> None:
         self._key_of = key_of
@@ -59,7 +58,7 @@ class _Claimed:
 
 
 class Allocation:
-    """The ranges from which services get addresses and node ports."""
+    """Allocates ClusterIPs and NodePorts for Services."""
 
     def __init__(
         self,
@@ -70,7 +69,7 @@ class Allocation:
         ids: Ids,
         rng: random.Random,
     ) -> None:
-        """`cidrs` returns the ranges of addresses in force."""
+        """`cidrs` returns the ready ServiceCIDR ranges."""
         self._cidrs = cidrs
         self._node_ports = node_ports
         self._clock = clock
@@ -85,10 +84,10 @@ class Allocation:
         resource: Resource,
         *claims: Container[str],
     ) -> None:
-        """Fill in what the new service still needs, and let the transaction claim and release it.
+        """Allocate what the new Service needs; add the claims and releases to the transaction.
 
-        `claims` say what is held now, as far as known. Raises Invalid if the service asks for
-        something that another one holds.
+        `claims` are the keys known to be allocated. Raises Invalid if the Service requests an
+        address or port that is allocated to another.
         """
         held = dict(self._claims_of(old)) if old is not None else {}
         if new is None:
@@ -187,7 +186,7 @@ class Allocation:
             raise errors.invalid(resource, trees.name_of(new), [cause])
 
     def _claims_of(self, service: Json) -> Iterator[tuple[str, Callable[[], bytes]]]:
-        """Yield the key of each claim, and what makes its value."""
+        """Yield the key of each claim, and a function that builds its value."""
         if services.needs_cluster_ip(service):
             for address in trees.items(service, "spec.clusterIPs"):
                 yield address_key(address), lambda address=address: self._record(address, service)  # type: ignore[misc]
@@ -214,7 +213,7 @@ class Allocation:
 
 
 def address_metadata(address: str) -> Json:
-    """Return name and labels of the IPAddress that a service's address gets."""
+    """Return the name and labels of the IPAddress for a ClusterIP."""
     return {
         "name": _spelled(address),
         "labels": {
@@ -225,7 +224,7 @@ def address_metadata(address: str) -> Json:
 
 
 def parent_of(service: Json) -> Json:
-    """Return the reference by which an IPAddress names its service."""
+    """Return an IPAddress's parentRef to its Service."""
     return {
         "resource": "services",
         "namespace": trees.namespace_of(service),
@@ -239,7 +238,7 @@ def _ranges(cidrs: tuple[str, ...]) -> tuple[ClusterIps, ...]:
 
 
 def _problem(address: str, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
-    """Return why a service cannot have an address; "" if it can."""
+    """Return why an address cannot be allocated; "" if it can."""
     why = f"failed to allocate IP {address}: no ServiceCIDR is ready"
     for each in ranges:
         why = each.problem(address, used)

@@ -1,7 +1,7 @@
 """The caches of all resources, fed by one watch of the whole registry.
 
-One stream carries every resource, so one revision says how far all caches are, and a list is as
-fresh as the store as soon as that revision is reached.
+One stream carries every resource, so all caches share one revision, and a list is consistent with
+the store as soon as that revision is reached.
 """
 
 import asyncio
@@ -26,28 +26,28 @@ from .etcd_watch import MARKER, Batch, Change, EtcdWatch
 from .unreadable import UnreadableObjects
 
 RESUMED = 1_000
-"""Changes from before its start that a new server learns, too: watches that ended with the last one
-go on, and nobody has to list anew.
+"""Revisions of history replayed at startup, so that watches from the previous process can resume
+without a relist.
 """
 
 FRESH_S = 5.0
 """How long a consistent read waits for the caches to catch up with the store."""
 
 NAMED_S = 3.0
-"""How long a read waits for a revision that its client names. As Kubernetes."""
+"""How long a read waits for a client-specified resourceVersion, as in Kubernetes."""
 
 PROGRESS_AFTER_S = 0.02
-"""A revision not reached by then may hold no change of ours: ask the store for progress."""
+"""Delay before a progress request: the awaited revision may have no event under our prefix."""
 
 SILENT_S = 2.0
-"""A watch that answers no question for so long is abandoned for another one."""
+"""A watch that ignores progress requests for this long is abandoned and reopened."""
 
 LEFT_SILENT_S = 0.2
 """The same, if its member has already failed other calls."""
 
 DECRYPT_AGAIN_S = 2.0
 DECRYPT_AGAIN_MAX = 200
-"""This often, so many of the objects that could not be decrypted are tried again."""
+"""Maximum number of undecryptable objects retried per interval."""
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
@@ -60,14 +60,14 @@ Owner = tuple[str, str]
 
 
 class Listener(Protocol):
-    """One who is told of every change of a resource before anybody who watches."""
+    """Is notified of every change to a resource, before any watcher."""
 
     def refilled(self, entries: Iterable[Entry]) -> None:
-        """Learn which objects there are."""
+        """Handle a refill of the cache with these objects."""
         ...
 
     def changed(self, key: str, entry: Entry | None) -> None:
-        """Learn of an object, None if it is gone."""
+        """Handle a changed object; `entry` is None if it was deleted."""
         ...
 
 
@@ -78,7 +78,7 @@ class _Waiter:
 
 
 class Caches:
-    """Every stored resource in memory, following the store."""
+    """The watch caches of all stored resources, kept in sync with the store."""
 
     def __init__(
         self,
@@ -89,15 +89,15 @@ class Caches:
         rng: random.Random | None = None,
     ) -> None:
         self.revision = 0
-        """Every change of the store up to here has been applied."""
+        """All store changes up to this revision have been applied."""
         self.newest = 0
         """The store's revision when the caches were filled."""
         self.claims: set[str] = set()
-        """Keys of the allocation records that stand in the store."""
+        """Keys of the allocation records in the store."""
         self.loaded = dict.fromkeys(layout.resources(), 0)
         """How many objects of each resource were read when the caches were filled."""
         self.unreadable = UnreadableObjects()
-        """A cache keeps the last readable state of these, if it had one."""
+        """Objects that cannot be read; a cache keeps their last readable state, if any."""
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
@@ -117,30 +117,30 @@ class Caches:
         self._askers: list[asyncio.Future[int]] = []
 
     def of(self, resource: Resource) -> WatchCache:
-        """Return the cache of a resource, whichever of its versions."""
+        """Return the cache of a resource, shared by all its versions."""
         owner = (resource.group, resource.plural)
         found = self._caches.get(owner)
         return self._added(owner) if found is None else found
 
     def _added(self, owner: Owner) -> WatchCache:
-        """Return a new cache: custom resources get theirs when somebody needs it."""
+        """Create a cache; those of custom resources are created on first use."""
         made = self._caches[owner] = WatchCache(self._clock, self._loaded_at)
         self._fields[owner] = self._fields_of(*owner)
         return made
 
     def fields_of(self, resource: Resource) -> FieldsOf:
-        """Return what reads the fields that selectors of a resource may name."""
+        """Return the function that extracts a resource's selectable fields."""
         self.of(resource)
         return self._fields[resource.group, resource.plural]
 
     def listen(self, resource: Resource, listener: Listener) -> None:
-        """Tell somebody what there is of a resource now, and of every change."""
+        """Register a resource's listener, and pass it the current objects."""
         owner = (resource.group, resource.plural)
         self._listeners[owner] = listener
         listener.refilled(self.of(resource).select(paths.prefix(resource), Selection()))
 
     def leave(self, resource: Resource) -> None:
-        """Tell nobody any more."""
+        """Remove a resource's listener."""
         self._listeners.pop((resource.group, resource.plural), None)
 
     def entry_of(self, item: KeyValue, resource: Resource) -> Entry:
@@ -154,7 +154,7 @@ class Caches:
         return entry
 
     def use_versions(self, resource: Resource, versions: StoredVersions, revision: int) -> None:
-        """Learn the versions that a CRD has since a revision; objects in others are unreadable."""
+        """Record a CRD's versions as of a revision; objects in other versions are unreadable."""
         owner, cache = (resource.group, resource.plural), self.of(resource)
         before, self._versions[owner] = self._versions.get(owner), versions
         if before is not None and before.api_versions == versions.api_versions:
@@ -174,25 +174,25 @@ class Caches:
         self.unreadable.report()
 
     def forget_versions(self, resource: Resource) -> None:
-        """Learn that a CRD is deleted."""
+        """Drop the versions of a deleted CRD."""
         self._versions.pop((resource.group, resource.plural), None)
 
     def counts(self) -> Mapping[tuple[str, str], int]:
-        """Return how many objects of each resource there are."""
+        """Return the number of objects by resource."""
         return {owner: len(cache) for owner, cache in self._caches.items()}
 
     def count(self, group: str, plural: str) -> int:
-        """Return how many objects of a resource there are; 0 if it is not stored."""
+        """Return the number of objects of a resource; 0 if it is not stored."""
         cache = self._caches.get((group, plural))
         return len(cache) if cache is not None else 0
 
     def cut_all(self) -> None:
-        """End every watch."""
+        """Terminate all watches."""
         for cache in self._caches.values():
             cache.cut_all()
 
     def stop(self) -> None:
-        """End every watch, and take no new ones: the server is about to stop."""
+        """Terminate all watches and reject new ones, for shutdown."""
         self._is_stopping = True
         self.cut_all()
 
@@ -202,9 +202,9 @@ class Caches:
             raise turned_away(STOPPING if self._is_stopping else NO_QUORUM)
 
     async def load(self) -> None:
-        """Read the whole registry, at first as it was a little while ago; `follow` brings the rest.
+        """Load the whole registry. The first load uses an older revision; `follow` catches up.
 
-        Raises Unavailable if there is no store.
+        Raises Unavailable if the store is unreachable.
         """
         self.newest = newest = await self._etcd.current_revision()
         try:
@@ -243,7 +243,7 @@ class Caches:
         log.info("registry loaded", revision=revision, objects=sum(map(len, loaded.values())))
 
     async def follow(self) -> None:
-        """Apply the store's changes as they happen; endless. `load` comes first."""
+        """Apply the store's changes until cancelled. Call `load` first."""
         attempt = 0
         while True:
             before = self.revision
@@ -263,7 +263,10 @@ class Caches:
             await asyncio.sleep(wait_s)
 
     async def decrypt_again(self) -> None:
-        """Reload the caches when a missing key or KMS plugin is back; endless with encryption."""
+        """Reload the caches when a missing key or KMS plugin is back.
+
+        Returns without encryption.
+        """
         while (vault := self._etcd.vault) is not None:
             await asyncio.sleep(DECRYPT_AGAIN_S)
             failed = [found for found in self.unreadable if found.ciphertext]
@@ -282,7 +285,7 @@ class Caches:
         self._is_outdated = False
 
     async def press(self) -> None:
-        """Ask for progress while anybody waits for a revision; endless."""
+        """Request watch progress while a read is waiting for a revision, until cancelled."""
         while True:
             await self._wanted.wait()
             silent_s = 0.0
@@ -291,7 +294,7 @@ class Caches:
                 try:
                     async with asyncio.timeout(wait_s):
                         await self._moved.wait()
-                    self._moved.clear()  # not before: it may have moved while we asked
+                    self._moved.clear()  # not earlier: it may advance during the request
                     silent_s, wait_s = 0.0, PROGRESS_AFTER_S
                     continue
                 except TimeoutError:
@@ -307,23 +310,23 @@ class Caches:
             self._wanted.clear()
 
     async def fresh(self) -> int:
-        """Wait until every write acknowledged before the call is here; return our revision.
+        """Wait until the caches contain all acknowledged writes; return their revision.
 
-        Raises Unavailable or Timeout if the store cannot say.
+        Raises Unavailable or Timeout if the store does not respond.
         """
         self._etcd.check_quorum()
         await self.reached(await self._store_revision(), FRESH_S)
         return self.revision
 
     async def request_progress(self) -> int:
-        """Have every watch say how far it is; return a revision as new as `fresh` does."""
+        """Request a bookmark on every watch; return a revision as `fresh` does."""
         revision = await self.fresh()
         for cache in self._caches.values():
             cache.ask_progress()
         return revision
 
     async def reached(self, revision: int, timeout_s: float | None = NAMED_S) -> None:
-        """Wait until the caches are as new as a revision. Raises Timeout."""
+        """Wait until the caches have reached a revision. Raises Timeout."""
         if self.revision >= revision:
             return
         waiter = _Waiter(revision, asyncio.get_running_loop().create_future())
@@ -339,9 +342,9 @@ class Caches:
                 self._waiters.remove(waiter)
 
     async def answer(self) -> None:
-        """Ask the store for its revision whenever somebody wants to know; endless.
+        """Fetch the store's current revision for waiting reads, until cancelled.
 
-        All who came while the last answer was under way share the next one.
+        All reads that arrive during one request share the next one.
         """
         while True:
             await self._asked.wait()
@@ -374,7 +377,7 @@ class Caches:
             self._watch = None
 
     async def reload(self) -> None:
-        """Load, however long it takes until there is a store."""
+        """Load the registry, retrying until the store is available."""
         attempt = 0
         while True:
             try:
@@ -406,7 +409,7 @@ class Caches:
         was_unreadable = self.unreadable.discard(owner, change.key)
         if owner in self._listeners:
             self._listeners[owner].changed(change.key, entry)
-        if was_unreadable:  # which state watchers have is unknown, so no event fits
+        if was_unreadable:  # watchers' state is unknown: expire them
             cache.replace(change.key, entry)
             cache.expire(change.revision)
         else:
@@ -424,7 +427,7 @@ class Caches:
                 waiter.reached.set_result(None)
 
     def _read(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
-        """Return the entry, if the value can be decoded, and why it cannot be served, if so."""
+        """Return the entry (None if undecodable) and the reason it is unreadable, if any."""
         if item.fault:
             return None, Unreadable(item.key, item.fault, item.value)
         stored = self._layout.stored.get(owner)

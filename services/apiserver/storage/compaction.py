@@ -35,10 +35,10 @@ async def compacting_if_full(
 
 
 async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int], None]) -> None:
-    """Drop, at every interval, what was history already at the one before; endless.
+    """At each interval, compact to the revision of the previous interval, until cancelled.
 
-    So every revision can be listed and watched for one interval at least. `forget` is told, too,
-    before which revision nothing is left.
+    So every revision can be listed and watched for at least one interval. `forget` is called with
+    the compacted revision.
     """
     revision = 0
     while True:

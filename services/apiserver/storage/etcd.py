@@ -1,9 +1,9 @@
 """The etcd client of the registry: ranges, guarded transactions and compaction.
 
-Speaks etcd v3 and nothing else, so that etcd itself can stand below. Reads are retried until
-their deadline, at another member when one fails. So are guarded transactions: if a first attempt
-was carried out although its answer was lost, the repeated one is refused by its own guard, and
-what then stands in the store says whose write it was.
+Uses only the etcd v3 API, so that real etcd can be the backend. Reads are retried until their
+deadline, on another member when one fails. So are guarded transactions: if an attempt committed but
+its response was lost, the retry fails on its own guard, and the stored values show whether the
+write was ours.
 """
 
 import asyncio
@@ -37,17 +37,17 @@ if TYPE_CHECKING:
     from .encryption.transformer import Transformer
 
 CALL_S = 10.0
-"""A call's deadline over all its attempts: longer than an election of the store."""
+"""A call's deadline over all its attempts; longer than a leader election."""
 
 ATTEMPT_S = 1.5
-"""One attempt's deadline: a member that is frozen is left for another after this long."""
+"""One attempt's deadline, after which a hung member is left for another."""
 
 RANGE_ATTEMPT_S = 5.0
-"""That of a read of many keys, which may take its time."""
+"""One attempt's deadline for a range read, which may be slow."""
 
 PAGE_KEYS_MAX = 500
 PAGE_BYTES = 4 << 20
-"""A scan asks for as many keys as make this size, judging by the previous page."""
+"""Target page size of a scan; the key limit is estimated from the previous page."""
 
 PAGE_KEYS_SAFE = 32
 """This many values of 1.5 MiB, the store's default limit, fit into one message."""
@@ -71,7 +71,7 @@ _TRANSIENT = frozenset(
 
 
 class CompactedError(Exception):
-    """The revision asked for has been compacted away."""
+    """The requested revision has been compacted."""
 
     def __init__(self, revision: int) -> None:
         super().__init__(f"compacted up to revision {revision}")
@@ -83,19 +83,19 @@ class ResponseTooLarge(Unavailable):
 
 
 class LeaseLostError(Exception):
-    """The store knows no such lease."""
+    """The lease does not exist in the store."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeyValue:
-    """One key as it stands in the store."""
+    """A key and its stored value."""
 
     key: str
     value: bytes
     revision: int
-    """Of its last change."""
+    """The mod revision."""
     created: int = 0
-    """The revision at which it began to exist."""
+    """The create revision."""
     fault: str = ""
     """Why it could not be decrypted; `value` is the ciphertext then."""
 
@@ -108,35 +108,35 @@ class Page:
     revision: int
     has_more: bool
     count: int
-    """Keys in the whole range, beyond the page's limit too."""
+    """The number of keys in the whole range, regardless of the limit."""
 
 
 @dataclass(slots=True)
 class Transaction:
-    """Writes that happen together, and only if every guard holds."""
+    """Writes that are applied atomically, and only if every guard holds."""
 
     guards: dict[str, int] = field(default_factory=dict)
-    """Key → the revision of its last change; 0: it must not exist."""
+    """The expected mod revision by key; 0 means that the key must not exist."""
     puts: dict[str, bytes] = field(default_factory=dict)
     deletes: list[str] = field(default_factory=list)
     lease: int = 0
-    """What is put goes when this lease ends; 0: it stays."""
+    """The lease attached to the puts; 0 for none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """Done, at this revision."""
+    """The transaction was committed at this revision."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A guard did not hold. What stands at each guarded key now."""
+    """A guard failed. Holds the current value of each guarded key."""
 
     current: Mapping[str, KeyValue | None]
     is_doubtful: bool = False
-    """The answer to an earlier attempt was lost: others may have written over what it did."""
+    """An earlier attempt's response was lost: it may have committed and been overwritten."""
 
 
 class Member:
@@ -149,7 +149,7 @@ class Member:
         self.txn: Any = self.channel.unary_unary(
             "/etcdserverpb.KV/Txn", response_deserializer=pb.TxnResponse.FromString
         )
-        """KV's Txn, whose request is bytes already."""
+        """KV.Txn, taking an already encoded request."""
         self.lease = pb_grpc.LeaseStub(self.channel)
         self.watch = pb_grpc.WatchStub(self.channel)
         self.maintenance = pb_grpc.MaintenanceStub(self.channel)
@@ -163,13 +163,13 @@ class Member:
             call.cancel()
 
     async def version(self) -> tuple[int, ...]:
-        """Return which etcd this is, or says it is like. Raises AioRpcError."""
+        """Return the etcd version that the member reports. Raises AioRpcError."""
         status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_S)
         return tuple(int(part) for part in re.findall(r"[0-9]+", status.version)[:3])
 
 
 class Etcd:
-    """The store's members behind one face."""
+    """The etcd client, with failover between members."""
 
     def __init__(
         self,
@@ -180,7 +180,7 @@ class Etcd:
         timings: Timings | None = None,
         vault: "Transformer | None" = None,
     ) -> None:
-        """With a vault, the store sees what that makes of values."""
+        """`vault` encrypts and decrypts the stored values."""
         self.timings = timings or Timings()
         self.vault = vault
         self._members = [Member(address, tls) for address in servers]
@@ -199,11 +199,11 @@ class Etcd:
 
     @property
     def member(self) -> Member:
-        """The member that is asked now."""
+        """The member that currently receives requests."""
         return self._members[self._at]
 
     def leave(self, member: Member) -> None:
-        """Ask another one from now on, if `member` is still the one being asked."""
+        """Fail over to the next member, if `member` is still the current one."""
         if member is self.member:
             self._at = (self._at + 1) % len(self._members)
 
@@ -213,13 +213,13 @@ class Etcd:
             raise turned_away(NO_QUORUM)
 
     async def problems(self) -> list[str]:
-        """Ask each member whether it is there; return what is wrong with it, "" for nothing."""
+        """Probe each member; return its error message, or "" if it is healthy."""
         async with asyncio.TaskGroup() as tasks:
             asked = [tasks.create_task(_problem_of(member)) for member in self._members]
         return [task.result() for task in asked]
 
     async def get(self, key: str) -> KeyValue | None:
-        """Return what stands at a key now, linearizably."""
+        """Return a key's current value, with a linearizable read."""
         request = pb.RangeRequest(key=key.encode())
         reply = await self._call(lambda member: member.kv.Range, request, ("get", key))
         found = await self._key_values(reply.kvs)
@@ -228,7 +228,7 @@ class Etcd:
     async def range(self, start: str, end: str, *, limit: int = 0, revision: int = 0) -> Page:
         """Return the keys with start <= key < end, as of a revision (0: the newest).
 
-        Raises CompactedError if the revision is gone.
+        Raises CompactedError if the revision is compacted.
         """
         first = start.encode(errors="surrogateescape")
         request = pb.RangeRequest(key=first, range_end=end.encode(), limit=limit, revision=revision)
@@ -239,9 +239,9 @@ class Etcd:
         return Page(items, revision or reply.header.revision, reply.more, reply.count)
 
     async def scan(self, start: str, end: str, revision: int) -> AsyncGenerator[Page, None]:
-        """Yield a range as of a revision, in pages that fit into a message whatever is stored.
+        """Yield a range as of a revision, in pages that always fit into a gRPC message.
 
-        Raises CompactedError if the revision is gone.
+        Raises CompactedError if the revision is compacted.
         """
         limit = PAGE_KEYS_SAFE
         while True:
@@ -268,15 +268,15 @@ class Etcd:
         return int(reply.header.revision)
 
     async def touch(self, key: str, value: bytes = b"", lease: int = 0) -> None:
-        """Write a key that is no object, whatever stands there. Raises LeaseLostError."""
+        """Write a non-object key unconditionally. Raises LeaseLostError."""
         request = pb.PutRequest(key=key.encode(), value=value, lease=lease)
         await self._call(lambda member: member.kv.Put, request, ("update", key))
 
     async def commit(self, transaction: Transaction) -> Committed | Refused:
-        """Write all of a transaction if its guards hold, else say what stands there.
+        """Commit a transaction if its guards hold; otherwise return the current values.
 
-        Every transaction needs a guard: it is what makes repeating it safe. Raises LeaseLostError
-        if it names a lease that has ended.
+        Every transaction needs a guard, which makes retries safe. Raises LeaseLostError if its
+        lease has expired.
         """
         assert transaction.guards
         puts = transaction.puts
@@ -302,7 +302,7 @@ class Etcd:
         return Refused(current, is_doubtful=tried_before)
 
     async def is_stale(self, key: str) -> bool:
-        """Return whether an object should be written again, though nothing of it changes."""
+        """Return whether an unchanged object must be rewritten with the current encryption key."""
         return self.vault is not None and await self.vault.is_stale(key)
 
     async def _key_values(self, found: Sequence[Any]) -> list[KeyValue]:
@@ -311,7 +311,7 @@ class Etcd:
         return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in found]
 
     async def grant(self, ttl_s: int) -> int:
-        """Return a new lease, which ends after `ttl_s`. One more, if an answer was lost."""
+        """Grant a lease with a TTL. A retry after a lost response grants a second one."""
         request = pb.LeaseGrantRequest(TTL=ttl_s)
         reply = await self._call(
             lambda member: member.lease.LeaseGrant, request, ("leaseGrant", "")
@@ -324,12 +324,12 @@ class Etcd:
         return await self._call(lambda member: member.keep_alive, request, ("leaseRenew", ""))
 
     async def revoke(self, lease: int) -> None:
-        """End a lease, and delete its keys. Raises LeaseLostError."""
+        """Revoke a lease, which deletes its keys. Raises LeaseLostError."""
         request = pb.LeaseRevokeRequest(ID=lease)
         await self._call(lambda member: member.lease.LeaseRevoke, request, ("leaseRevoke", ""))
 
     async def compact(self, revision: int) -> None:
-        """Drop the history before a revision; nothing if it is gone already."""
+        """Compact the history before a revision; a no-op if it is already compacted."""
         request = pb.CompactionRequest(revision=revision)
         try:
             await self._call(lambda member: member.kv.Compact, request, ("compact", ""))
@@ -363,7 +363,7 @@ class Etcd:
         on_retry: Callable[[], None] | None = None,
         is_probe: bool = False,
     ) -> R:
-        """Ask until there is an answer. `what` is the operation and a key, for the figures."""
+        """Call the store with retries. `labels` is the operation and a key, for metrics."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         deadline = began + CALL_S
@@ -405,7 +405,7 @@ async def _problem_of(member: Member) -> str:
 def translated(
     error: grpc.aio.AioRpcError,
 ) -> ApiError | CompactedError | LeaseLostError:
-    """Return what a failed call of the store means to our own callers."""
+    """Translate a gRPC error from the store into the exception for our callers."""
     text = error.details() or error.code().name
     if error.code() == grpc.StatusCode.OUT_OF_RANGE and "compacted" in text:
         return CompactedError(0)
@@ -428,7 +428,7 @@ def turned_away(message: str) -> Unavailable:
 
 @contextmanager
 def partly_done() -> Iterator[None]:
-    """Wrap the steps that follow a request's first commit: NO_QUORUM means that nothing is done."""
+    """Wrap the steps after a request's first commit, since NO_QUORUM implies no change."""
     try:
         yield
     except Unavailable as error:
@@ -443,7 +443,7 @@ def prefix_end(prefix: str) -> str:
 
 
 def key_text(key: bytes) -> str:
-    """Return a key as text; bytes that are not UTF-8 survive the way back."""
+    """Decode a key; bytes that are not UTF-8 round-trip through surrogate escapes."""
     return key.decode(errors="surrogateescape")
 
 
@@ -452,10 +452,10 @@ def _key_value(kv: Any, value: bytes, fault: str = "") -> KeyValue:
 
 
 def _done_by_us(transaction: Transaction, current: Mapping[str, KeyValue | None]) -> int:
-    """Return the revision at which an earlier attempt went through; 0 if none did.
+    """Return the revision at which an earlier attempt committed; 0 if none did.
 
-    What we put is unique to us: it holds a uid of our making, or follows from the very revision
-    that the guard names.
+    Our values are unique: each contains a UID that we generated, or derives from the exact revision
+    in the guard.
     """
     revision = 0
     for key, value in transaction.puts.items():

@@ -14,7 +14,7 @@ Owner = Callable[[str], tuple[str, str] | None]
 
 
 class Timings:
-    """The durations of calls."""
+    """Latency histograms of etcd requests."""
 
     def __init__(self, owner: Owner = lambda key: None) -> None:
         self.taken: dict[tuple[str, str, str], Histogram] = {}
@@ -22,7 +22,7 @@ class Timings:
         self._owner = owner
 
     def observe(self, operation: str, key: str, seconds: float) -> None:
-        """Count one call that concerned a key; "" for none."""
+        """Record one request; `key` is "" if it has none."""
         group, plural = (self._owner(key) if key else None) or ("", "")
         which = (operation, group, plural)
         found = self.taken.get(which)
@@ -32,9 +32,9 @@ class Timings:
 
 
 def operation_of(guards: Mapping[str, int], puts: Mapping[str, bytes]) -> tuple[str, str]:
-    """Return what a transaction does, and the key that it is about.
+    """Return a transaction's operation (create, update or delete) and its object's key.
 
-    Its first guard is on that key: revision 0 stands for an object that must not exist yet.
+    The first guard is on that key; revision 0 means that the object must not exist yet.
     """
     for key, revision in guards.items():
         if key in puts:

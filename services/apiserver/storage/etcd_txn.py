@@ -1,6 +1,6 @@
 """Encodes etcd transactions directly to protobuf bytes.
 
-Every write of an object is one; filling in a tree of messages for it costs three times as much.
+Every object write is a transaction, and building it from message objects costs three times as much.
 
 Source: etcd api/etcdserverpb/rpc.proto: TxnRequest, Compare, RequestOp.
 """

@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from .encryption.transformer import Transformer
 
 MARKER = "progress"
-"""The key below the prefix that is written where progress cannot be asked for."""
+"""The key under the prefix that is written to force an event if progress requests are unsafe."""
 
 ORDERLY_SINCE = ((3, 4, 31), (3, 5, 13), (3, 6, 0))
-"""Before, etcd told progress ahead of changes that were still on their way (its issue 15220)."""
+"""Older etcd versions sent progress notifications ahead of pending events (etcd issue 15220)."""
 
 _REQUIRE_LEADER = (("hasleader", "true"),)
-"""A member that is cut off from its peers ends the stream rather than keep us waiting."""
+"""Makes a partitioned member close the stream instead of leaving it silent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Changes in the order of their revisions; without any, mere progress."""
+    """Changes in revision order; a batch without changes is a progress notification."""
 
     changes: list[Change]
     revision: int
@@ -48,7 +48,7 @@ class Batch:
 
 
 class EtcdWatch:
-    """A stream of everything that changes below a prefix, from a revision on."""
+    """A stream of all changes under a prefix, from a start revision."""
 
     def __init__(self, etcd: Etcd, prefix: str, start_revision: int) -> None:
         self._etcd = etcd
@@ -61,7 +61,7 @@ class EtcdWatch:
         self._writing = asyncio.Lock()
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
-        """Yield what changes; endless. Raises CompactedError, or Unavailable: then watch anew."""
+        """Yield batches forever. Raises CompactedError, or Unavailable: then reopen the watch."""
         create = pb.WatchCreateRequest(
             key=self._prefix.encode(),
             range_end=prefix_end(self._prefix).encode(),
@@ -99,28 +99,28 @@ class EtcdWatch:
 
     @property
     def is_left_behind(self) -> bool:
-        """Whether other calls have left this watch's member, because it failed them."""
+        """Whether the client has failed over from this watch's member."""
         return self._member is not self._etcd.member
 
     async def ask_progress(self) -> None:
-        """Ask for a batch that says how far we are, though nothing changed."""
+        """Request a progress notification."""
         if self._call is None:
             return
         if not self._is_orderly:
-            with suppress(ApiError):  # the reader finds out by itself
+            with suppress(ApiError):  # the reader will notice the failure
                 await self._etcd.touch(self._prefix + MARKER)
             return
         async with self._writing:
             try:
                 await self._call.write(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))
             except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-                return  # the reader finds out by itself
+                return  # the reader will notice the failure
             except asyncio.CancelledError:
                 if _is_cancelled():
-                    raise  # else the reader has given up the call, not anybody us
+                    raise  # else the reader cancelled the call, not this task
 
     def abandon(self) -> None:
-        """End the stream, as if the member had: it is connected but says nothing."""
+        """Close the stream and fail over, for a member that is connected but silent."""
         self._is_abandoned = True
         self._etcd.leave(self._member)
         if self._call is not None:
@@ -128,7 +128,7 @@ class EtcdWatch:
 
 
 async def _opened(batch: Batch, vault: "Transformer") -> Batch:
-    """Return a batch with values as they were before they were encrypted."""
+    """Return a batch with its values decrypted."""
     changes = []
     for each in batch.changes:
         if each.value is None:
@@ -141,13 +141,13 @@ async def _opened(batch: Batch, vault: "Transformer") -> Batch:
 
 
 def _is_cancelled() -> bool:
-    """Return whether a CancelledError means us: that of a call that was cancelled looks alike."""
+    """Return whether this task was cancelled; a cancelled gRPC call raises the same error."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
 
 
 def tells_progress_in_order(version: tuple[int, ...]) -> bool:
-    """Return whether an etcd's word on progress means that all changes before have been told."""
+    """Return whether an etcd version sends progress only after all earlier events."""
     series = [first for first in ORDERLY_SINCE if first[:2] == version[:2]]
     return version >= (series[0] if series else ORDERLY_SINCE[-1])
 

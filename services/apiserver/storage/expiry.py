@@ -11,14 +11,14 @@ from pybernetes.machinery.resource import Resource
 from .etcd import Etcd
 
 EVENT_S = 3600
-"""How long an event stays after its last write. As Kubernetes."""
+"""An Event's TTL after its last write, as in Kubernetes."""
 
 SHARED_S = 300
-"""Events written within this long share a lease; so they stay up to this much longer."""
+"""Events written within this window share a lease, which extends their TTL by up to this."""
 
 
 class Leases:
-    """The lease under which an object is written, if it is one that expires."""
+    """Provides the etcd lease for objects with a TTL."""
 
     def __init__(self, etcd: Etcd, clock: Clock) -> None:
         self._etcd = etcd
@@ -27,7 +27,7 @@ class Leases:
         self._granted_s = 0.0
 
     async def of(self, resource: Resource) -> int:
-        """Return a lease's id; 0 for objects that stay."""
+        """Return the lease ID for a resource; 0 if its objects do not expire."""
         if resource.plural != "events":
             return 0
         now_s = self._clock.monotonic_s()
@@ -37,5 +37,5 @@ class Leases:
         return self._lease
 
     def forget(self) -> None:
-        """Take a new lease from now on: the store does not know the old one."""
+        """Drop the current lease, which the store no longer has."""
         self._lease = 0

@@ -1,7 +1,7 @@
 """The changes to one cache's objects since the consumer last read them.
 
-For those who keep something of their own of all objects, such as an index, and need it only now and
-then: a change costs them nothing until they ask.
+For consumers that maintain derived state, such as an index, and need it only occasionally: a change
+costs nothing until they read it.
 """
 
 from collections.abc import Callable, Iterator
@@ -25,10 +25,10 @@ class ObjectChange:
 
 
 class Feed:
-    """The news of one resource."""
+    """The pending changes of one resource."""
 
     def __init__(self, caches: Caches, resource: Resource, wake: Callable[[], None]) -> None:
-        """`wake` is called whenever there may be news."""
+        """`wake` is called whenever changes may be pending."""
         self._cache = caches.of(resource)
         self._prefix = paths.prefix(resource)
         self._wake = wake
@@ -36,17 +36,17 @@ class Feed:
 
     @property
     def begins_anew(self) -> bool:
-        """Whether what was heard so far is void, and every object comes next."""
+        """Whether the consumer's state is invalid and the next `take` yields all objects."""
         return self._watcher is None or self._watcher.is_cut
 
     def begin_anew(self) -> None:
-        """Let every object come next."""
+        """Make the next `take` yield all objects."""
         if self._watcher is not None:
             self._cache.unwatch(self._watcher)
             self._watcher = None
 
     def take(self) -> Iterator[ObjectChange]:
-        """Yield what is new."""
+        """Yield the pending changes."""
         if not self.begins_anew:
             assert self._watcher is not None
             for told in self._watcher.take():

@@ -10,17 +10,17 @@ from ..core.writing import convert
 
 ROOT = "/registry/"
 CLAIMS = ROOT + "ranges/"
-"""Records of what is allocated: `…/clusterips/10.96.0.7` and `…/nodeports/30123`."""
+"""Allocation records: `…/clusterips/10.96.0.7` and `…/nodeports/30123`."""
 
 
 def prefix(resource: Resource) -> str:
-    """Return the beginning of every key of a resource."""
+    """Return a resource's key prefix."""
     group = f"{resource.group}/" if resource.group else ""
     return f"{ROOT}{group}{resource.plural}/"
 
 
 def collection(resource: Resource, namespace: str) -> str:
-    """Return the beginning of every key of a resource in one namespace; "" for all of them."""
+    """Return a resource's key prefix in one namespace, or in all of them for ""."""
     return f"{prefix(resource)}{namespace}/" if namespace else prefix(resource)
 
 
@@ -30,12 +30,12 @@ def key(resource: Resource, namespace: str, name: str) -> str:
 
 
 def is_stored(served: ResourceType) -> bool:
-    """Return whether objects of a resource are kept, not only answered."""
+    """Return whether a resource is persisted in this version, rather than computed."""
     return "watch" in served.verbs and convert.storage_of(served.resource) == served.resource
 
 
 class Layout:
-    """Which stored resource a key belongs to."""
+    """Maps store keys to their resources."""
 
     def __init__(self, scheme: Scheme) -> None:
         stored = [served for served in scheme.resources() if is_stored(served)]
@@ -48,7 +48,7 @@ class Layout:
     def owner(self, key: str) -> tuple[str, str] | None:
         """Return (group, plural) of the resource that a key belongs to; None for other records.
 
-        Only groups have dots: what is not built in belongs to a custom resource.
+        Only group names contain dots, so an unknown prefix with a dot is a custom resource.
         """
         parts = key[len(ROOT) :].split("/", 2)
         if len(parts) < 2 or not (key.isascii() or _is_utf8(key)):
@@ -59,7 +59,7 @@ class Layout:
         return (parts[0], parts[1]) if "." in parts[0] and len(parts) > 2 else None
 
     def namespace_of(self, key: str, owner: tuple[str, str]) -> str:
-        """Return the namespace of a resource's object, "" if it lives in none."""
+        """Return the namespace in an object's key; "" if it is cluster-scoped."""
         stored = self.stored.get(owner)
         if stored is None:
             return key[len(ROOT) :].split("/", 2)[2].rpartition("/")[0]

@@ -41,7 +41,7 @@ AGENT = "kube-apiserver-admission"
 
 
 class Calls:
-    """Makes calls, and keeps connections open."""
+    """Calls webhooks over pooled connections."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class Calls:
         timeout_s: float,
         identity: Identity | None,
     ) -> Json:
-        """Post JSON to a webhook and return the JSON that it answers. Raises ApiError."""
+        """Post JSON to a webhook and return its JSON response. Raises ApiError."""
         place = _place(client_config)
         sent = body if isinstance(body, bytes) else orjson.dumps(body)
         fields = [
@@ -76,18 +76,17 @@ class Calls:
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: Identity
     ) -> WebhookResponse:
-        """Return what is at a path, whatever the status. Raises Unavailable."""
+        """GET a path and return the response, whatever its status. Raises Unavailable."""
         call = Call("GET", target, [("Accept", accept)])
         return await self._ask(_place(client_config), client_config, call, timeout_s, identity)
 
     async def close(self) -> None:
-        """Close the connections."""
         await self._connections.close()
 
     async def _ask(
         self, place: Place, client_config: Json, call: Call, timeout_s: float, identity: Identity
     ) -> WebhookResponse:
-        """Return the answer. Raises Unavailable, which says why there is none."""
+        """Send a request and return the response. Raises Unavailable with the reason."""
         fields = [("Host", place.authority), ("User-Agent", AGENT), *call.fields, *identity.headers]
         address = place.authority
         try:
@@ -101,7 +100,7 @@ class Calls:
             raise Unavailable(text) from None
 
     def _line(self, place: Place, bundle: str, identity: Identity) -> ConnectionKey:
-        """Return whom to ask. Raises ApiError, OSError."""
+        """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
         upstream, is_external = Upstream(place.scheme, place.host, place.port), True
         if place.service:
             service = self._service(place)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Webhooks:
-    """Calls them, and keeps connections open."""
+    """Calls webhooks over pooled connections."""
 
     def __init__(
         self,
@@ -39,22 +39,21 @@ class Webhooks:
         timeout_s: float,
         identity: "Identity | None" = None,
     ) -> Json:
-        """Post JSON to a webhook and return the JSON that it answers.
+        """Post JSON to a webhook and return its JSON response.
 
-        `client_config` is what a webhook's configuration has under this name: `url` or `service`,
-        and a `caBundle`. Raises the ApiError that the webhook answers with, or an Unavailable
-        that says why there is no answer: `Post "https://...": context deadline exceeded`.
+        `client_config` is the webhook's `clientConfig`: `url` or `service`, and a `caBundle`.
+        Raises the ApiError in the webhook's response, or Unavailable with the reason if there is no
+        response: `Post "https://...": context deadline exceeded`.
         """
         return await self._loaded().call(client_config, body, timeout_s, identity)
 
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: "Identity"
     ) -> "WebhookResponse":
-        """Return what is at a path of another server, whatever its status. Raises Unavailable."""
+        """GET a path and return the response, whatever its status. Raises Unavailable."""
         return await self._loaded().get(client_config, target, accept, timeout_s, identity)
 
     async def close(self) -> None:
-        """Close the connections."""
         if self._calls is not None:
             await self._calls.close()
 

@@ -18,28 +18,28 @@ from ..nodes.direct import Connection
 from .tunnels import external
 
 ANSWER_BYTES_MAX = 64 << 20
-"""What a webhook may say at once: a list of objects that it has converted."""
+"""Maximum response size, enough for a list of converted objects."""
 
 IDLE_MAX = 100
 IDLE_S = 90.0
-"""An unused connection is closed when others are opened after so long. As Go's client."""
+"""Idle timeout, as in Go's client; enforced when another connection is released."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionKey:
-    """Whom a connection leads to."""
+    """The destination of a connection, and its key in the pool."""
 
     upstream: Upstream
     is_external: bool
-    """Nothing of the cluster: it may have a name only."""
+    """The host is outside the cluster and may be a DNS name."""
     server_name: str
     context: ssl.SSLContext | None
-    """None: plain text."""
+    """None for plain HTTP."""
 
 
 @dataclass(frozen=True, slots=True)
 class WebhookResponse:
-    """What came back."""
+    """An HTTP response."""
 
     status: int
     content_type: str
@@ -48,7 +48,7 @@ class WebhookResponse:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request."""
+    """An HTTP request."""
 
     method: str
     target: str
@@ -57,20 +57,20 @@ class Call:
 
 
 class Open:
-    """One connection."""
+    """One pooled connection."""
 
     def __init__(self, line: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
         self.line = line
         self.is_used = False
         self.idle_since_s = 0.0
         self.is_sound = False
-        """Another request may follow."""
+        """The connection can be reused."""
         self.has_response = False
         self._pipe = pipe
         self._stack = stack
 
     async def ask(self, call: Call) -> WebhookResponse:
-        """Send a request and return the answer. Raises Unavailable, Disconnected."""
+        """Send a request and return the response. Raises Unavailable, Disconnected."""
         self.is_sound = self.has_response = False
         exchange = Exchange(self._pipe, call.method)
         try:
@@ -89,12 +89,11 @@ class Open:
         return WebhookResponse(head.status, "".join(kinds[:1]), b"".join(pieces))
 
     async def close(self) -> None:
-        """End it."""
         await self._stack.aclose()
 
 
 class Connections:
-    """Those that are idle, the one unused for longest first."""
+    """The pool of idle connections, least recently used first."""
 
     def __init__(self, nodes: Nodes, clock: Clock) -> None:
         self._nodes = nodes
@@ -102,24 +101,24 @@ class Connections:
         self._idle: OrderedDict[int, Open] = OrderedDict()
 
     async def ask(self, line: ConnectionKey, call: Call) -> WebhookResponse:
-        """Ask on any connection. Raises OSError, Disconnected, ApiError."""
+        """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
         while True:
             found = self._take(line) or await self._opened(line)
             try:
                 return await found.ask(call)
             except (Disconnected, Unavailable):
                 if found.has_response or not found.is_used:
-                    raise  # else it has ended while nobody used it
+                    raise  # else it was closed while idle: retry
             finally:
                 await self._give_back(found)
 
     async def close(self) -> None:
-        """Close what is kept open."""
+        """Close the idle connections."""
         while self._idle:
             await self._idle.popitem()[1].close()
 
     def _take(self, line: ConnectionKey) -> Open | None:
-        """Return the connection that was used last."""
+        """Return the most recently used idle connection to a destination."""
         for key in reversed(self._idle):
             if self._idle[key].line == line:
                 return self._idle.pop(key)

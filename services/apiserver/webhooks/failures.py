@@ -10,12 +10,12 @@ from pybernetes.transport.http.reply import Disconnected
 _PREFIX = "error trying to reach service: "
 _REFUSED = ("Connect call failed", "Connection refused", "has no address")
 _EXPIRED = (9, 10)
-"""Of OpenSSL: a certificate is not valid yet, or no more."""
+"""OpenSSL verify codes: the certificate is not yet valid, or has expired."""
 _MISNAMED = (62, 64)
 
 
 def reason(error: Exception, address: str) -> str:
-    """Return what kept us from asking who listens at `host:port`."""
+    """Return Go's message for a failed connection to `host:port`."""
     match error:
         case ssl.SSLCertVerificationError():
             return f"tls: failed to verify certificate: x509: {_mistrust(error)}"

@@ -15,7 +15,7 @@ from ..wire import json_bodies
 from ..wire.json_bodies import JsonError, go_type
 
 TEXT_BYTES_MAX: Final = 2_048
-"""Of an answer that is no Status, so much is quoted."""
+"""Maximum bytes quoted from an error response that is not a Status."""
 
 _UNREADABLE: Final = "couldn't get version/kind; json parse error"
 _TEXTS: Final = {
@@ -33,11 +33,11 @@ _TEXTS: Final = {
     ),
 }
 _QUOTED: Final = (403, 406, 415)
-"""Codes whose answers say themselves what is wrong."""
+"""Status codes whose response body is used as the message."""
 
 
 def read(status: int, content_type: str, body: bytes) -> Json:
-    """Return the JSON of an answer. Raises the ApiError that it is."""
+    """Return a response's JSON. Raises ApiError for an error response."""
     if not 200 <= status <= 206:
         raise errors.from_status(_refusal(status, content_type, body))
     if not body:
@@ -56,7 +56,7 @@ def read(status: int, content_type: str, body: bytes) -> Json:
 
 
 def _refusal(status: int, content_type: str, body: bytes) -> Json:
-    """Return the Status that an answer is, or one that says what came instead."""
+    """Return the Status in an error response, or build one from its body."""
     try:
         found = orjson.loads(body)
     except orjson.JSONDecodeError:

@@ -1,7 +1,7 @@
 """Encryption providers whose keys are in the configuration file.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt: what one writes the other
-reads.
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt; the stored formats are
+compatible.
 """
 
 import os
@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 from ...core.encryption_settings import Provider
 
 SEALED: Final = b"k8s:enc:"
-"""How all that is encrypted begins."""
+"""The prefix of every encrypted value."""
 
 _BLOCK_BYTES: Final = 16
 _GCM_NONCE_BYTES: Final = 12
@@ -19,33 +19,31 @@ _BOX_NONCE_BYTES: Final = 24
 
 
 class Cipher(Protocol):
-    """One way to encrypt, with one key."""
+    """One encryption algorithm with one key."""
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return what is stored of a value at a key of the store."""
+        """Encrypt a value for storage at the store key `path`."""
         ...
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value again. Raises ValueError if it is not ours, or not from there."""
+        """Decrypt a value. Raises ValueError for a wrong encryption key or a wrong path."""
         ...
 
 
 class Identity:
-    """Leaves everything as it is."""
+    """The identity provider: no encryption."""
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return the value."""
         return value
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value."""
         if data.startswith(SEALED):
             raise ValueError("identity transformer tried to read encrypted data")
         return data
 
 
 class AesGcm:
-    """Says where a value belongs, too: elsewhere it cannot be read."""
+    """AES-GCM. The store key is authenticated, so a value cannot be read at another key."""
 
     def __init__(self, key: bytes) -> None:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -53,12 +51,11 @@ class AesGcm:
         self._key = AESGCM(key)
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return a nonce and the cipher text."""
+        """Return a nonce followed by the ciphertext."""
         nonce = os.urandom(_GCM_NONCE_BYTES)
         return nonce + self._key.encrypt(nonce, value, path.encode())
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value again."""
         from cryptography.exceptions import InvalidTag
 
         try:
@@ -69,7 +66,7 @@ class AesGcm:
 
 
 class AesCbc:
-    """The oldest way: nobody notices if somebody has changed the cipher text."""
+    """AES-CBC, the oldest provider. It does not detect tampering with the ciphertext."""
 
     def __init__(self, key: bytes) -> None:
         from cryptography.hazmat.primitives.ciphers import algorithms
@@ -77,7 +74,7 @@ class AesCbc:
         self._algorithm = algorithms.AES(key)
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return a random block and the cipher text, padded as PKCS #7 has it."""
+        """Return a random IV followed by the ciphertext, with PKCS #7 padding."""
         start = os.urandom(_BLOCK_BYTES)
         padding = _BLOCK_BYTES - len(value) % _BLOCK_BYTES
         encryptor = self._started(start).encryptor()
@@ -85,7 +82,6 @@ class AesCbc:
         return start + text
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value again."""
         start, text = data[:_BLOCK_BYTES], data[_BLOCK_BYTES:]
         if not text or len(text) % _BLOCK_BYTES:
             raise ValueError("the stored data is not a multiple of the block size")
@@ -111,11 +107,10 @@ class Secretbox:
         self._box = SecretBox(key)
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return a nonce and the cipher text."""
+        """Return a nonce followed by the ciphertext."""
         return bytes(self._box.encrypt(value, os.urandom(_BOX_NONCE_BYTES)))
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value again."""
         from nacl.exceptions import CryptoError
 
         try:
@@ -132,5 +127,5 @@ _KINDS: Final[Mapping[str, Callable[[bytes], Cipher]]] = {
 
 
 def cipher_of(provider: Provider) -> Cipher:
-    """Return what encrypts as a provider says whose key stands in the file."""
+    """Return the cipher of a provider whose key is in the configuration file."""
     return Identity() if provider.kind == "identity" else _KINDS[provider.kind](provider.secret)

@@ -1,7 +1,7 @@
 """The KMS v2 provider: envelope encryption with keys that an external service protects.
 
-The service encrypts one random seed; from it comes a key for each object. So it is asked once for a
-seed, not for every object.
+The plugin encrypts one random seed, from which a key is derived for each object. So it is called
+once per seed, not once per object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
 encrypt/aes/aes_extended_nonce.go.
@@ -29,10 +29,10 @@ from .ciphers import AesGcm
 SEED_BYTES: Final = 32
 INFO_BYTES: Final = 32
 ASKED_AGAIN_S: Final = 60.0
-"""So often the service is asked whether it has another key."""
+"""Interval at which the plugin's status is polled for key rotation."""
 
 SEED_VALID_S: Final = 180.0
-"""Writes go on with the last seed this long after the plugin was last healthy. As Kubernetes."""
+"""Writes keep using the last seed this long after the plugin was last healthy, as in Kubernetes."""
 
 RETRY_S: Final = 2.0
 """After a failed call, others fail at once for this long instead of each waiting for a timeout."""
@@ -40,7 +40,7 @@ RETRY_S: Final = 2.0
 _UNREACHABLE: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 Source = tuple[int, bytes, str, tuple[tuple[str, bytes], ...]]
-"""What tells one encrypted seed from another."""
+"""The identity of an encrypted seed, used as a cache key."""
 
 log = get_logger("kms")
 
@@ -51,11 +51,11 @@ class _Current:
 
     seed: bytes
     head: pb.EncryptedObject
-    """Everything of an object but its data."""
+    """The EncryptedObject fields other than the data."""
 
 
 class Kms:
-    """A plugin for key management."""
+    """The client of one KMS v2 plugin."""
 
     def __init__(self, provider: Provider, clock: Clock, ids: Ids) -> None:
         self._name = provider.name
@@ -73,15 +73,14 @@ class Kms:
 
     @property
     def key_id(self) -> str:
-        """The name of the key that new objects are encrypted with."""
+        """The ID of the key that new objects are encrypted with."""
         return self._current.head.key_id if self._current else ""
 
     async def close(self) -> None:
-        """Close the connection."""
         await self._channel.close()
 
     async def prepare_writing(self) -> None:
-        """Make sure of a seed, encrypted with the plugin's current key. Raises Internal."""
+        """Ensure a seed that is encrypted with the plugin's current key. Raises Internal."""
         if self._age_s() < (SEED_VALID_S if self._lock.locked() else ASKED_AGAIN_S):
             return
         async with self._lock:
@@ -91,7 +90,7 @@ class Kms:
             raise self._failed(self._failures[None][1])
 
     async def prepare_reading(self, data: bytes) -> None:
-        """Have the seed of an object decrypted. Raises Internal, ValueError."""
+        """Ensure that an object's seed is decrypted. Raises Internal, ValueError."""
         found = _parsed(data)
         source = _source(found)
         if source in self._seeds:
@@ -113,7 +112,7 @@ class Kms:
         self._seeds[source] = reply.plaintext
 
     async def _refresh(self) -> None:
-        """Ask the plugin for its key, and make a new seed if the key has changed."""
+        """Fetch the plugin's status, and generate a new seed if its key ID changed."""
         try:
             status = await self._stub.Status(pb.StatusRequest(), timeout=self._timeout_s)
             if status.healthz != "ok":
@@ -138,7 +137,7 @@ class Kms:
         return why if self._clock.monotonic_s() - at_s < RETRY_S else ""
 
     def seal(self, value: bytes, path: str) -> bytes:
-        """Return what is stored of a value; `prepare_writing` comes first."""
+        """Encrypt a value. Call `prepare_writing` first."""
         assert self._current is not None
         info = os.urandom(INFO_BYTES)
         sealed = pb.EncryptedObject()
@@ -147,7 +146,7 @@ class Kms:
         return sealed.SerializeToString()
 
     def open(self, data: bytes, path: str) -> bytes:
-        """Return the value again; `prepare_reading` comes first. Raises ValueError."""
+        """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
         found = _parsed(data)
         seed, text = self._seeds[_source(found)], found.encrypted_data
         if found.encrypted_dek_source_type == pb.AES_GCM_KEY:
@@ -156,7 +155,7 @@ class Kms:
         return AesGcm(_key(seed, info)).open(text, path)
 
     def key_of(self, data: bytes) -> str:
-        """Return the name of the key with which an object is encrypted."""
+        """Return the ID of the key that an object is encrypted with."""
         return str(_parsed(data).key_id)
 
     async def _new_seed(self) -> _Current:

@@ -12,13 +12,13 @@ from ...settings_file import load, raise_if_invalid, state_of
 from .transformer import Transformer
 
 LOOKED_AT_S: Final = 1.0
-"""So often the file is looked at: a new key has to be known before it is used."""
+"""Polling interval of the file; a new key must be loaded before it is used."""
 
 log = get_logger("encryption")
 
 
 def read(file: Path) -> list[Encrypted]:
-    """Return what a file says. Raises ValueError, saying what is wrong."""
+    """Parse and validate the file. Raises ValueError."""
     tree = load(
         file,
         encryption_settings.GROUP,
@@ -31,7 +31,7 @@ def read(file: Path) -> list[Encrypted]:
 
 
 async def follow(file: Path, vault: Transformer) -> None:
-    """Have a vault do what the file says, until cancelled. A file that is wrong changes nothing."""
+    """Reload the file into the transformer until cancelled. An invalid file is ignored."""
     known = state_of(file)
     while True:
         await asyncio.sleep(LOOKED_AT_S)

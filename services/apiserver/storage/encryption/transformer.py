@@ -1,4 +1,4 @@
-"""Encrypts values on their way to the store, and decrypts them on the way back.
+"""Encrypts values written to the store, and decrypts values read from it.
 
 The encrypted resources and their providers may change while the server runs.
 """
@@ -21,7 +21,7 @@ Owner = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class _PrefixedCipher:
-    """One way to encrypt, and how what it has encrypted begins."""
+    """A cipher and the prefix of the values that it encrypts."""
 
     prefix: bytes
     cipher: Cipher
@@ -40,29 +40,29 @@ class Transformer:
         clock: Clock,
         ids: Ids,
     ) -> None:
-        """`owner_of` says which resource a key of the store belongs to."""
+        """`owner_of` maps a store key to its resource."""
         self._owner_of = owner_of
         self._clock = clock
         self._ids = ids
         self._services: dict[Provider, Kms] = {}
         self._written: dict[str, bytes] = {}
-        """How each encrypted object is, as far as it can be told without its content."""
+        """The provider prefix and KMS key ID of each encrypted object, to detect stale ones."""
         self.use(settings)
 
     def use(self, settings: Sequence[Encrypted]) -> None:
-        """Encrypt like this from now on."""
+        """Apply a new configuration."""
         self._settings = [
             (each, tuple(self._way(provider) for provider in each.providers)) for each in settings
         ]
         self._ways: dict[Owner, Sequence[_PrefixedCipher]] = {}
 
     async def close(self) -> None:
-        """Close the connections to services that guard keys."""
+        """Close the connections to KMS plugins."""
         for service in self._services.values():
             await service.close()
 
     async def sealed(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
-        """Return what is to be stored. Raises Internal."""
+        """Encrypt the values of a transaction. Raises Internal."""
         found = {}
         for path, value in puts.items():
             way = self._ways_of(path)[0]
@@ -72,7 +72,7 @@ class Transformer:
         return found
 
     async def is_stale(self, path: str) -> bool:
-        """Return whether an object would be stored in another way now. Raises Internal."""
+        """Return whether an object is stored with an outdated provider or key. Raises Internal."""
         way = self._ways_of(path)[0]
         wanted = way.prefix
         if isinstance(way.cipher, Kms):
@@ -81,7 +81,7 @@ class Transformer:
         return self._written.get(path, b"") != wanted
 
     def forget(self, path: str) -> None:
-        """Know that there is nothing at a key any more."""
+        """Drop the record of a deleted key."""
         self._written.pop(path, None)
 
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
@@ -108,7 +108,7 @@ class Transformer:
         return data, f"unable to decrypt: {why or _no_provider(data)}"
 
     def _ways_of(self, path: str) -> Sequence[_PrefixedCipher]:
-        """Return how the resource of a key is encrypted; the first way is for writing."""
+        """Return the ciphers for a key's resource; the first is used for writing."""
         owner = self._owner_of(path)
         if owner is None:
             return _PLAIN
