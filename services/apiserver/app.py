@@ -190,7 +190,12 @@ def _credentials(config: Config) -> tuple[TlsFiles | None, TlsFiles | None]:
 async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
     """Fill the watch caches and keep them current."""
     await caches.reload()
-    for run in (caches.follow, caches.answer, caches.press, caches.decrypt_again):
+    for run in (
+        caches.follow,
+        caches.fetch_revisions,
+        caches.poll_progress,
+        caches.retry_decryption,
+    ):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
     await caches.reached(caches.newest, timeout_s=None)
 

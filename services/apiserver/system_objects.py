@@ -18,7 +18,7 @@ class SystemObjects:
 
     def __init__(self, resources: ServedResources, caches: Caches, bootstrap: Bootstrap) -> None:
         self._bootstrap = bootstrap
-        self._woken = asyncio.Event()
+        self._wake = asyncio.Event()
         self._keys = []
         for plural, namespace, names in (
             ("namespaces", "", NAMESPACES),
@@ -26,13 +26,13 @@ class SystemObjects:
         ):
             resource = resources.find("", "v1", plural).resource
             cache = caches.of(resource)
-            cache.listen(self._woken.set)
+            cache.listen(self._wake.set)
             self._keys += [(cache, paths.key(resource, namespace, name)) for name in names]
 
     async def run(self) -> None:
         """Reconcile whenever a namespace or a Service changes, until cancelled."""
-        await reconcile_on_wake("essentials", self._woken, self._settle)
+        await reconcile_on_wake("essentials", self._wake, self._reconcile)
 
-    async def _settle(self) -> None:
+    async def _reconcile(self) -> None:
         if not all(key in cache for cache, key in self._keys):
             await self._bootstrap.run()

@@ -25,7 +25,7 @@ from ..core.aggregation.conditions import Condition
 from ..core.aggregation.descriptions import GroupVersionDiscovery
 from ..core.watching.selection import Selection
 from ..storage import paths
-from ..webhooks.calls import JSON_TYPE, OF_SERVICE, SERVICES, SLICES
+from ..webhooks.calls import JSON_TYPE, SERVICE_NAME_LABEL, SERVICES, SLICES
 from ..webhooks.identity import Identity
 from ..writing.registry import Options
 from .local_services import API_SERVICES
@@ -153,7 +153,7 @@ class ExtensionServers:
         reference = trees.members(apiservice, "spec.service")
         namespace, name = reference["namespace"], reference["name"]
         service = self._caches.of(SERVICES).get(paths.key(SERVICES, namespace, name))
-        selection = Selection(namespace, by_labels=labels.from_map({OF_SERVICE: name}))
+        selection = Selection(namespace, by_labels=labels.from_map({SERVICE_NAME_LABEL: name}))
         prefix = paths.collection(SLICES, namespace)
         slices = self._caches.of(SLICES).select(prefix, selection)
         return None if service is None else service.tree(), [each.tree() for each in slices]
@@ -212,7 +212,7 @@ class ExtensionServers:
         identity = Identity(
             cert=None if self._tls is None else self._tls.cert,
             key=None if self._tls is None else self._tls.key,
-            trusts_anybody=bool(spec.get("insecureSkipTLSVerify")),
+            skips_verification=bool(spec.get("insecureSkipTLSVerify")),
             headers=IDENTITY_HEADERS,
         )
         service = spec["service"]

@@ -78,10 +78,10 @@ class Nodes:
     def _current(self) -> NodeGraph:
         if self._has_changes:
             self._has_changes = False
-            if any(feed.begins_anew for feed, _ in self._feeds):
+            if any(feed.needs_resync for feed, _ in self._feeds):
                 self._graph = NodeGraph()
                 for feed, _ in self._feeds:
-                    feed.begin_anew()
+                    feed.resync()
             for feed, handle in self._feeds:
                 for change in feed.take():
                     handle(change)
@@ -94,7 +94,7 @@ class Nodes:
 
     def _apply_pending(self) -> None:
         """Apply pending changes even without requests from nodes, so that they do not pile up."""
-        if not any(feed.begins_anew for feed, _ in self._feeds):
+        if not any(feed.needs_resync for feed, _ in self._feeds):
             self._current()
 
     def _on_pod(self, change: ObjectChange) -> None:

@@ -65,10 +65,10 @@ class Rbac:
 
     def _catch_up(self) -> None:
         self._has_changes = False
-        if any(feed.begins_anew for feed in self._feeds.values()):
+        if any(feed.needs_resync for feed in self._feeds.values()):
             self._policy = Policy()
             for feed in self._feeds.values():
-                feed.begin_anew()
+                feed.resync()
         for plural, feed in self._feeds.items():
             apply = self._policy.set_role if plural.endswith("roles") else self._policy.set_binding
             for change in feed.take():

@@ -173,7 +173,7 @@ class HttpServer:
                 await _run_upgrade(opening, response, extra_headers)
 
 
-def _request(request: http.Request, notes: Headers) -> Request:
+def _request(request: http.Request, extra_headers: Headers) -> Request:
     return Request(
         method=request.method,
         path=request.path,
@@ -182,7 +182,7 @@ def _request(request: http.Request, notes: Headers) -> Request:
         read=request.read,
         peer=request.peer,
         target=request.target.decode("latin-1"),
-        audit_id=notes[0][1],
+        audit_id=extra_headers[0][1],
         response_headers=extra_headers,
         upgrade=request.upgrade,
     )

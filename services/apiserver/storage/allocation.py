@@ -33,10 +33,10 @@ _PORTS = paths.CLAIMS + "nodeports/"
 
 def address_key(address: str) -> str:
     """Return the store key of an address's IPAddress object."""
-    return paths.key(IP_ADDRESSES, "", _spelled(address))
+    return paths.key(IP_ADDRESSES, "", _canonical(address))
 
 
-def _spelled(address: str) -> str:
+def _canonical(address: str) -> str:
     """Return the canonical form of an address, which is its IPAddress object's name."""
     return str(ips.parse(address) or address)
 
@@ -99,16 +99,16 @@ class Allocation:
             raise errors.invalid(resource, trees.name_of(new), causes)
         if services.needs_cluster_ip(new):
             new.setdefault("spec", {}).setdefault("ipFamilies", [family])
-        self._settle_address(new, held, resource, claims)
-        self._settle_ports(new, held, resource, claims)
-        self._settle_health_port(new, held, resource, claims)
-        wanted = dict(self._claims_of(new))
-        for key in sorted(wanted.keys() - held.keys()):
+        self._allocate_address(new, held, resource, claims)
+        self._allocate_ports(new, held, resource, claims)
+        self._allocate_health_port(new, held, resource, claims)
+        needed = dict(self._claims_of(new))
+        for key in sorted(needed.keys() - held.keys()):
             transaction.guards[key] = 0
-            transaction.puts[key] = wanted[key]()
-        transaction.deletes.extend(sorted(held.keys() - wanted.keys()))
+            transaction.puts[key] = needed[key]()
+        transaction.deletes.extend(sorted(held.keys() - needed.keys()))
 
-    def _settle_address(
+    def _allocate_address(
         self,
         new: Json,
         held: Container[str],
@@ -134,7 +134,7 @@ class Allocation:
                 continue
         raise exhausted("a serviceIP")
 
-    def _settle_ports(
+    def _allocate_ports(
         self,
         new: Json,
         held: Container[str],
@@ -143,8 +143,8 @@ class Allocation:
     ) -> None:
         if not services.needs_node_ports(new):
             return
-        mine: set[str] = set()
-        used = _Claimed(_port_key, *claims, mine)
+        own_ports: set[str] = set()
+        used = _Claimed(_port_key, *claims, own_ports)
         causes = []
         for path, port in trees.indexed(new, "spec.ports"):
             number = port.get("nodePort")
@@ -152,14 +152,14 @@ class Allocation:
                 continue
             key = _port_key(number)
             why = self._node_ports.problem(number, used)
-            if why and key not in held and key not in mine:
+            if why and key not in held and key not in own_ports:
                 causes.append(checks.invalid(f"{path}.nodePort", number, why))
-            mine.add(key)
+            own_ports.add(key)
         if causes:
             raise errors.invalid(resource, trees.name_of(new), causes)
         for port in services.ports_without_node_port(new):
             port["nodePort"] = self._free_port(used, "a nodePort")
-            mine.add(_port_key(port["nodePort"]))
+            own_ports.add(_port_key(port["nodePort"]))
 
     def _free_port(self, used: Container[int], what: str) -> int:
         try:
@@ -167,7 +167,7 @@ class Allocation:
         except RangeFullError:
             raise exhausted(what) from None
 
-    def _settle_health_port(
+    def _allocate_health_port(
         self,
         new: Json,
         held: Container[str],
@@ -176,8 +176,8 @@ class Allocation:
     ) -> None:
         if not service_rules.has_health_port(new):
             return
-        mine = {_port_key(number) for number in services.node_ports(new)}
-        used = _Claimed(_port_key, *claims, mine)
+        own_ports = {_port_key(number) for number in services.node_ports(new)}
+        used = _Claimed(_port_key, *claims, own_ports)
         number = services.health_port(new)
         if not number:
             new["spec"]["healthCheckNodePort"] = self._free_port(used, "a healthCheckNodePort")
@@ -215,7 +215,7 @@ class Allocation:
 def address_metadata(address: str) -> Json:
     """Return the name and labels of the IPAddress for a ClusterIP."""
     return {
-        "name": _spelled(address),
+        "name": _canonical(address),
         "labels": {
             "ipaddress.kubernetes.io/ip-family": "IPv6" if ":" in address else "IPv4",
             "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",

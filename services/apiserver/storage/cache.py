@@ -21,19 +21,19 @@ from ..core.watching.selection import Selection
 from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
 from ..core.watching.watch_cache import Clock, WatchCache
 from . import paths
-from .etcd import CompactedError, Etcd, KeyValue, prefix_end, turned_away
+from .etcd import CompactedError, Etcd, KeyValue, not_attempted, prefix_end
 from .etcd_watch import MARKER, Batch, Change, EtcdWatch
 from .unreadable import UnreadableObjects
 
-RESUMED = 1_000
+REPLAYED_REVISIONS = 1_000
 """Revisions of history replayed at startup, so that watches from the previous process can resume
 without a relist.
 """
 
-FRESH_S = 5.0
+CONSISTENT_READ_TIMEOUT_S = 5.0
 """How long a consistent read waits for the caches to catch up with the store."""
 
-NAMED_S = 3.0
+REVISION_TIMEOUT_S = 3.0
 """How long a read waits for a client-specified resourceVersion, as in Kubernetes."""
 
 PROGRESS_AFTER_S = 0.02
@@ -42,11 +42,11 @@ PROGRESS_AFTER_S = 0.02
 SILENT_S = 2.0
 """A watch that ignores progress requests for this long is abandoned and reopened."""
 
-LEFT_SILENT_S = 0.2
+FAILED_MEMBER_SILENT_S = 0.2
 """The same, if its member has already failed other calls."""
 
-DECRYPT_AGAIN_S = 2.0
-DECRYPT_AGAIN_MAX = 200
+DECRYPT_RETRY_S = 2.0
+DECRYPT_RETRY_MAX = 200
 """Maximum number of undecryptable objects retried per interval."""
 
 RETRY_INITIAL_S = 0.05
@@ -110,23 +110,23 @@ class Caches:
         self._listeners: dict[Owner, Listener] = {}
         self._rng = rng or random.Random()
         self._waiters: list[_Waiter] = []
-        self._wanted = asyncio.Event()
-        self._moved = asyncio.Event()
+        self._has_waiters = asyncio.Event()
+        self._advanced = asyncio.Event()
         self._watch: EtcdWatch | None = None
-        self._asked = asyncio.Event()
-        self._askers: list[asyncio.Future[int]] = []
+        self._revision_requested = asyncio.Event()
+        self._revision_waiters: list[asyncio.Future[int]] = []
 
     def of(self, resource: Resource) -> WatchCache:
         """Return the cache of a resource, shared by all its versions."""
         owner = (resource.group, resource.plural)
         found = self._caches.get(owner)
-        return self._added(owner) if found is None else found
+        return self._add_cache(owner) if found is None else found
 
-    def _added(self, owner: Owner) -> WatchCache:
+    def _add_cache(self, owner: Owner) -> WatchCache:
         """Create a cache; those of custom resources are created on first use."""
-        made = self._caches[owner] = WatchCache(self._clock, self._loaded_at)
+        cache = self._caches[owner] = WatchCache(self._clock, self._loaded_at)
         self._fields[owner] = self._fields_of(*owner)
-        return made
+        return cache
 
     def fields_of(self, resource: Resource) -> FieldsOf:
         """Return the function that extracts a resource's selectable fields."""
@@ -161,8 +161,8 @@ class Caches:
             return
         expired = cache.last_change_of(lambda entry: versions.fault(entry.raw))
         for entry in cache.select(paths.prefix(resource), Selection()):
-            known = self.unreadable.of(resource).get(entry.key)
-            if known is not None and not known.is_decoded:
+            unreadable = self.unreadable.of(resource).get(entry.key)
+            if unreadable is not None and not unreadable.is_decoded:
                 continue
             if why := versions.fault(entry.raw):
                 self.unreadable.add(owner, Unreadable(entry.key, why, is_decoded=True))
@@ -199,7 +199,7 @@ class Caches:
     def check_watchable(self) -> None:
         """Raise Unavailable if a new watch would get no events."""
         if self._is_stopping or not self._etcd.has_quorum:
-            raise turned_away(STOPPING if self._is_stopping else NO_QUORUM)
+            raise not_attempted(STOPPING if self._is_stopping else NO_QUORUM)
 
     async def load(self) -> None:
         """Load the whole registry. The first load uses an older revision; `follow` catches up.
@@ -208,7 +208,7 @@ class Caches:
         """
         self.newest = newest = await self._etcd.current_revision()
         try:
-            await self._load(newest if self.revision else max(newest - RESUMED, 1))
+            await self._load(newest if self.revision else max(newest - REPLAYED_REVISIONS, 1))
         except CompactedError:
             await self._load(newest)
 
@@ -221,7 +221,7 @@ class Caches:
                 owner = self._layout.owner(item.key)
                 if owner is not None:
                     if owner not in self._caches:
-                        self._added(owner)
+                        self._add_cache(owner)
                     entry, fault = self._read(owner, item)
                     if entry is not None:
                         loaded.setdefault(owner, []).append(entry)
@@ -262,15 +262,15 @@ class Caches:
             wait_s = delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
             await asyncio.sleep(wait_s)
 
-    async def decrypt_again(self) -> None:
+    async def retry_decryption(self) -> None:
         """Reload the caches when a missing key or KMS plugin is back.
 
         Returns without encryption.
         """
         while (vault := self._etcd.vault) is not None:
-            await asyncio.sleep(DECRYPT_AGAIN_S)
+            await asyncio.sleep(DECRYPT_RETRY_S)
             failed = [found for found in self.unreadable if found.ciphertext]
-            for found in self._rng.sample(failed, min(len(failed), DECRYPT_AGAIN_MAX)):
+            for found in self._rng.sample(failed, min(len(failed), DECRYPT_RETRY_MAX)):
                 _, fault = await vault.open(found.key, found.ciphertext)
                 if not fault and self._watch is not None:
                     self._is_outdated = True
@@ -284,30 +284,32 @@ class Caches:
         await self.reload()
         self._is_outdated = False
 
-    async def press(self) -> None:
+    async def poll_progress(self) -> None:
         """Request watch progress while a read is waiting for a revision, until cancelled."""
         while True:
-            await self._wanted.wait()
+            await self._has_waiters.wait()
             silent_s = 0.0
             wait_s = PROGRESS_AFTER_S
             while self._waiters:
                 try:
                     async with asyncio.timeout(wait_s):
-                        await self._moved.wait()
-                    self._moved.clear()  # not earlier: it may advance during the request
+                        await self._advanced.wait()
+                    self._advanced.clear()  # not earlier: it may advance during the request
                     silent_s, wait_s = 0.0, PROGRESS_AFTER_S
                     continue
                 except TimeoutError:
                     silent_s += wait_s
                 if not self._waiters or self._watch is None:
                     continue
-                if silent_s > (LEFT_SILENT_S if self._watch.is_left_behind else SILENT_S):
+                if silent_s > (
+                    FAILED_MEMBER_SILENT_S if self._watch.has_member_failed else SILENT_S
+                ):
                     self._watch.abandon()
                     silent_s = 0.0
                 else:
                     await self._watch.ask_progress()
                 wait_s = min(wait_s * 2, SILENT_S / 4)
-            self._wanted.clear()
+            self._has_waiters.clear()
 
     async def fresh(self) -> int:
         """Wait until the caches contain all acknowledged writes; return their revision.
@@ -315,7 +317,7 @@ class Caches:
         Raises Unavailable or Timeout if the store does not respond.
         """
         self._etcd.check_quorum()
-        await self.reached(await self._store_revision(), FRESH_S)
+        await self.reached(await self._store_revision(), CONSISTENT_READ_TIMEOUT_S)
         return self.revision
 
     async def request_progress(self) -> int:
@@ -325,13 +327,13 @@ class Caches:
             cache.ask_progress()
         return revision
 
-    async def reached(self, revision: int, timeout_s: float | None = NAMED_S) -> None:
+    async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:
         """Wait until the caches have reached a revision. Raises Timeout."""
         if self.revision >= revision:
             return
         waiter = _Waiter(revision, asyncio.get_running_loop().create_future())
         self._waiters.append(waiter)
-        self._wanted.set()
+        self._has_waiters.set()
         try:
             async with asyncio.timeout(timeout_s):
                 await waiter.reached
@@ -341,31 +343,31 @@ class Caches:
             if waiter in self._waiters:
                 self._waiters.remove(waiter)
 
-    async def answer(self) -> None:
+    async def fetch_revisions(self) -> None:
         """Fetch the store's current revision for waiting reads, until cancelled.
 
         All reads that arrive during one request share the next one.
         """
         while True:
-            await self._asked.wait()
-            self._asked.clear()
-            askers, self._askers = self._askers, []
+            await self._revision_requested.wait()
+            self._revision_requested.clear()
+            waiters, self._revision_waiters = self._revision_waiters, []
             try:
                 revision = await self._etcd.current_revision()
             except ApiError as error:
-                for asker in askers:
-                    if not asker.done():
-                        asker.set_exception(error)
+                for future in waiters:
+                    if not future.done():
+                        future.set_exception(error)
             else:
-                for asker in askers:
-                    if not asker.done():
-                        asker.set_result(revision)
+                for future in waiters:
+                    if not future.done():
+                        future.set_result(revision)
 
     async def _store_revision(self) -> int:
-        asker: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._askers.append(asker)
-        self._asked.set()
-        return await asker
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._revision_waiters.append(future)
+        self._revision_requested.set()
+        return await future
 
     async def _follow_once(self) -> None:
         self._watch = EtcdWatch(self._etcd, paths.ROOT, self.revision + 1)
@@ -399,7 +401,7 @@ class Caches:
 
     def _change(self, owner: Owner, change: Change) -> None:
         cache = self._caches.get(owner)
-        cache = self._added(owner) if cache is None else cache
+        cache = self._add_cache(owner) if cache is None else cache
         entry, fault = (None, None) if change.value is None else self._read(owner, _stored(change))
         if fault is not None:  # no event: watchers keep the last state that they saw
             self.unreadable.add(owner, fault)
@@ -420,7 +422,7 @@ class Caches:
             self.revision = self._clock.revision = revision
         if self.revision >= self.newest:  # older states may use a key that has been retired
             self.unreadable.report()
-        self._moved.set()
+        self._advanced.set()
         for waiter in [found for found in self._waiters if found.revision <= self.revision]:
             self._waiters.remove(waiter)
             if not waiter.reached.done():
@@ -446,9 +448,9 @@ def _stored(change: Change) -> KeyValue:
     return KeyValue(change.key, change.value, change.revision, fault=change.fault)
 
 
-def _too_large(wanted: int, current: int) -> Timeout:
+def _too_large(requested: int, current: int) -> Timeout:
     return Timeout(
-        f"Timeout: Too large resource version: {wanted}, current: {current}",
+        f"Timeout: Too large resource version: {requested}, current: {current}",
         details={
             "causes": [
                 {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}

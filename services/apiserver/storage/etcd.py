@@ -36,13 +36,13 @@ from .etcd_timings import Timings, operation_of
 if TYPE_CHECKING:
     from .encryption.transformer import Transformer
 
-CALL_S = 10.0
+CALL_TIMEOUT_S = 10.0
 """A call's deadline over all its attempts; longer than a leader election."""
 
-ATTEMPT_S = 1.5
+ATTEMPT_TIMEOUT_S = 1.5
 """One attempt's deadline, after which a hung member is left for another."""
 
-RANGE_ATTEMPT_S = 5.0
+RANGE_TIMEOUT_S = 5.0
 """One attempt's deadline for a range read, which may be slow."""
 
 PAGE_KEYS_MAX = 500
@@ -164,7 +164,7 @@ class Member:
 
     async def version(self) -> tuple[int, ...]:
         """Return the etcd version that the member reports. Raises AioRpcError."""
-        status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_S)
+        status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_TIMEOUT_S)
         return tuple(int(part) for part in re.findall(r"[0-9]+", status.version)[:3])
 
 
@@ -187,7 +187,7 @@ class Etcd:
         self.member_count = len(servers)
         self.has_quorum = True
         """While False, only transactions that were already sent are repeated; see `quorum`."""
-        self._at = 0
+        self._member_index = 0
         self._rng = rng or random.Random()
 
     async def close(self) -> None:
@@ -200,23 +200,23 @@ class Etcd:
     @property
     def member(self) -> Member:
         """The member that currently receives requests."""
-        return self._members[self._at]
+        return self._members[self._member_index]
 
     def leave(self, member: Member) -> None:
         """Fail over to the next member, if `member` is still the current one."""
         if member is self.member:
-            self._at = (self._at + 1) % len(self._members)
+            self._member_index = (self._member_index + 1) % len(self._members)
 
     def check_quorum(self) -> None:
         """Raise Unavailable while the store has no quorum."""
         if not self.has_quorum:
-            raise turned_away(NO_QUORUM)
+            raise not_attempted(NO_QUORUM)
 
     async def problems(self) -> list[str]:
         """Probe each member; return its error message, or "" if it is healthy."""
         async with asyncio.TaskGroup() as tasks:
-            asked = [tasks.create_task(_problem_of(member)) for member in self._members]
-        return [task.result() for task in asked]
+            probes = [tasks.create_task(_problem_of(member)) for member in self._members]
+        return [task.result() for task in probes]
 
     async def get(self, key: str) -> KeyValue | None:
         """Return a key's current value, with a linearizable read."""
@@ -233,7 +233,7 @@ class Etcd:
         first = start.encode(errors="surrogateescape")
         request = pb.RangeRequest(key=first, range_end=end.encode(), limit=limit, revision=revision)
         reply = await self._call(
-            lambda member: member.kv.Range, request, ("list", start), attempt_s=RANGE_ATTEMPT_S
+            lambda member: member.kv.Range, request, ("list", start), attempt_s=RANGE_TIMEOUT_S
         )
         items = await self._key_values(reply.kvs)
         return Page(items, revision or reply.header.revision, reply.more, reply.count)
@@ -289,15 +289,15 @@ class Etcd:
             nonlocal tried_before
             tried_before = True
 
-        what = operation_of(transaction.guards, transaction.puts)
-        reply = await self._call(lambda member: member.txn, request, what, on_retry=note_retry)
+        labels = operation_of(transaction.guards, transaction.puts)
+        reply = await self._call(lambda member: member.txn, request, labels, on_retry=note_retry)
         if reply.succeeded:
             return Committed(int(reply.header.revision))
         current: dict[str, KeyValue | None] = {}
-        for key, answer in zip(transaction.guards, reply.responses, strict=True):
-            found = await self._key_values(answer.response_range.kvs)
+        for key, response in zip(transaction.guards, reply.responses, strict=True):
+            found = await self._key_values(response.response_range.kvs)
             current[key] = found[0] if found else None
-        if tried_before and (revision := _done_by_us(transaction, current)):
+        if tried_before and (revision := _own_commit_revision(transaction, current)):
             return Committed(revision)
         return Refused(current, is_doubtful=tried_before)
 
@@ -342,13 +342,13 @@ class Etcd:
         The store raises the alarm again at the next write if it is still over its quota.
         """
 
-        async def ask(request: pb.AlarmRequest) -> Any:
+        async def alarm(request: pb.AlarmRequest) -> Any:
             return await self._call(lambda member: member.maintenance.Alarm, request, ("alarm", ""))
 
-        listed = await ask(pb.AlarmRequest(action=pb.AlarmRequest.GET))
+        listed = await alarm(pb.AlarmRequest(action=pb.AlarmRequest.GET))
         members = [each.memberID for each in listed.alarms if each.alarm == pb.NOSPACE]
         for id in members:
-            await ask(
+            await alarm(
                 pb.AlarmRequest(action=pb.AlarmRequest.DEACTIVATE, memberID=id, alarm=pb.NOSPACE)
             )
         return bool(members)
@@ -357,16 +357,16 @@ class Etcd:
         self,
         method: Callable[[Member], Callable[..., Awaitable[R]]],
         request: Any,
-        what: tuple[str, str],
+        labels: tuple[str, str],
         *,
-        attempt_s: float = ATTEMPT_S,
+        attempt_s: float = ATTEMPT_TIMEOUT_S,
         on_retry: Callable[[], None] | None = None,
         is_probe: bool = False,
     ) -> R:
         """Call the store with retries. `labels` is the operation and a key, for metrics."""
         loop = asyncio.get_running_loop()
-        began = loop.time()
-        deadline = began + CALL_S
+        started = loop.time()
+        deadline = started + CALL_TIMEOUT_S
         attempt = 0
         while True:
             may_have_committed = attempt > 0 and on_retry is not None
@@ -375,7 +375,7 @@ class Etcd:
             member = self.member
             try:
                 reply = await method(member)(request, timeout=attempt_s)
-                self.timings.observe(*what, loop.time() - began)
+                self.timings.observe(*labels, loop.time() - started)
                 return reply
             except grpc.aio.AioRpcError as error:
                 if error.code() not in _TRANSIENT:
@@ -421,7 +421,7 @@ def translated(
     return Internal(f"the store refused: {text}")
 
 
-def turned_away(message: str) -> Unavailable:
+def not_attempted(message: str) -> Unavailable:
     """Return the error for a request that was not attempted; clients obey its Retry-After."""
     return Unavailable(message, details={"retryAfterSeconds": 1})
 
@@ -451,7 +451,7 @@ def _key_value(kv: Any, value: bytes, fault: str = "") -> KeyValue:
     return KeyValue(key_text(kv.key), value, kv.mod_revision, kv.create_revision, fault)
 
 
-def _done_by_us(transaction: Transaction, current: Mapping[str, KeyValue | None]) -> int:
+def _own_commit_revision(transaction: Transaction, current: Mapping[str, KeyValue | None]) -> int:
     """Return the revision at which an earlier attempt committed; 0 if none did.
 
     Our values are unique: each contains a UID that we generated, or derives from the exact revision
@@ -465,7 +465,7 @@ def _done_by_us(transaction: Transaction, current: Mapping[str, KeyValue | None]
                 return 0
             revision = found.revision
     if not transaction.puts:
-        gone = [key for key in transaction.deletes if key in transaction.guards]
-        if gone and all(current[key] is None for key in gone):
+        deleted = [key for key in transaction.deletes if key in transaction.guards]
+        if deleted and all(current[key] is None for key in deleted):
             return max(transaction.guards.values())
     return revision

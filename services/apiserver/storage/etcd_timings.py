@@ -24,10 +24,10 @@ class Timings:
     def observe(self, operation: str, key: str, seconds: float) -> None:
         """Record one request; `key` is "" if it has none."""
         group, plural = (self._owner(key) if key else None) or ("", "")
-        which = (operation, group, plural)
-        found = self.taken.get(which)
+        labels = (operation, group, plural)
+        found = self.taken.get(labels)
         if found is None:
-            found = self.taken[which] = Histogram(DURATIONS_S)
+            found = self.taken[labels] = Histogram(DURATIONS_S)
         found.observe(seconds)
 
 

@@ -35,13 +35,13 @@ def encode(
         read = b"%b%b%b" % (_KEY, size, raw)
         read = b"%b%b%b" % (_RANGE, varint(len(read)), read)
         reads += (_FAILURE, varint(len(read)), read)
-    ended = _LEASE + varint(lease) if lease else b""
+    lease_field = _LEASE + varint(lease) if lease else b""
     for key, value in puts.items():
         raw = key.encode()
         head = b"%b%b%b%b%b" % (_KEY, varint(len(raw)), raw, _VALUE, varint(len(value)))
-        put_size = len(head) + len(value) + len(ended)
+        put_size = len(head) + len(value) + len(lease_field)
         size = varint(put_size)
-        parts += (_SUCCESS, varint(put_size + len(size) + 1), _PUT, size, head, value, ended)
+        parts += (_SUCCESS, varint(put_size + len(size) + 1), _PUT, size, head, value, lease_field)
     for key in deletes:
         raw = key.encode()
         delete = b"%b%b%b" % (_KEY, varint(len(raw)), raw)

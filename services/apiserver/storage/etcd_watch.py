@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 MARKER = "progress"
 """The key under the prefix that is written to force an event if progress requests are unsafe."""
 
-ORDERLY_SINCE = ((3, 4, 31), (3, 5, 13), (3, 6, 0))
+ORDERED_PROGRESS_SINCE = ((3, 4, 31), (3, 5, 13), (3, 6, 0))
 """Older etcd versions sent progress notifications ahead of pending events (etcd issue 15220)."""
 
 _REQUIRE_LEADER = (("hasleader", "true"),)
@@ -56,7 +56,7 @@ class EtcdWatch:
         self._start = start_revision
         self._member = etcd.member
         self._call: Any = None
-        self._is_orderly = False
+        self._has_ordered_progress = False
         self._is_abandoned = False
         self._writing = asyncio.Lock()
 
@@ -69,9 +69,9 @@ class EtcdWatch:
             progress_notify=True,
             fragment=True,
         )
-        held: list[Change] = []  # of a revision that the next fragment may continue
+        pending: list[Change] = []  # of a revision that the next fragment may continue
         try:
-            self._is_orderly = tells_progress_in_order(await self._member.version())
+            self._has_ordered_progress = has_ordered_progress(await self._member.version())
             self._call = self._member.watch.Watch(metadata=_REQUIRE_LEADER)
             await self._call.write(pb.WatchRequest(create_request=create))
             while True:
@@ -79,13 +79,15 @@ class EtcdWatch:
                 if response is grpc.aio.EOF:
                     raise Unavailable("the store ended the watch")
                 if response.canceled:
-                    raise _ended(response)
+                    raise _cancel_error(response)
                 if response.created:
                     continue
-                batch, held = _batch(response, held)
-                if held and not batch.changes:
+                batch, pending = _batch(response, pending)
+                if pending and not batch.changes:
                     continue
-                yield batch if self._etcd.vault is None else await _opened(batch, self._etcd.vault)
+                yield (
+                    batch if self._etcd.vault is None else await _decrypted(batch, self._etcd.vault)
+                )
         except grpc.aio.AioRpcError as error:
             self._etcd.leave(self._member)
             raise translated(error) from None
@@ -98,7 +100,7 @@ class EtcdWatch:
                 self._call.cancel()
 
     @property
-    def is_left_behind(self) -> bool:
+    def has_member_failed(self) -> bool:
         """Whether the client has failed over from this watch's member."""
         return self._member is not self._etcd.member
 
@@ -106,7 +108,7 @@ class EtcdWatch:
         """Request a progress notification."""
         if self._call is None:
             return
-        if not self._is_orderly:
+        if not self._has_ordered_progress:
             with suppress(ApiError):  # the reader will notice the failure
                 await self._etcd.touch(self._prefix + MARKER)
             return
@@ -127,7 +129,7 @@ class EtcdWatch:
             self._call.cancel()
 
 
-async def _opened(batch: Batch, vault: "Transformer") -> Batch:
+async def _decrypted(batch: Batch, vault: "Transformer") -> Batch:
     """Return a batch with its values decrypted."""
     changes = []
     for each in batch.changes:
@@ -146,21 +148,21 @@ def _is_cancelled() -> bool:
     return task is not None and task.cancelling() > 0
 
 
-def tells_progress_in_order(version: tuple[int, ...]) -> bool:
+def has_ordered_progress(version: tuple[int, ...]) -> bool:
     """Return whether an etcd version sends progress only after all earlier events."""
-    series = [first for first in ORDERLY_SINCE if first[:2] == version[:2]]
-    return version >= (series[0] if series else ORDERLY_SINCE[-1])
+    series = [first for first in ORDERED_PROGRESS_SINCE if first[:2] == version[:2]]
+    return version >= (series[0] if series else ORDERED_PROGRESS_SINCE[-1])
 
 
-def _ended(response: Any) -> Exception:
+def _cancel_error(response: Any) -> Exception:
     if response.compact_revision:
         return CompactedError(int(response.compact_revision))
     return Unavailable(f"the store ended the watch: {response.cancel_reason or 'no reason given'}")
 
 
-def _batch(response: Any, held: list[Change]) -> tuple[Batch, list[Change]]:
+def _batch(response: Any, pending: list[Change]) -> tuple[Batch, list[Change]]:
     """Return the complete revisions so far, and the changes that wait for the next fragment."""
-    changes = held + [
+    changes = pending + [
         Change(
             key_text(event.kv.key),
             None if event.type == kv_pb2.Event.DELETE else event.kv.value,
@@ -168,9 +170,11 @@ def _batch(response: Any, held: list[Change]) -> tuple[Batch, list[Change]]:
         )
         for event in response.events
     ]
-    held = []
+    pending = []
     if response.fragment and changes:
-        held = [change for change in changes if change.revision == changes[-1].revision]
-        del changes[-len(held) :]
+        pending = [change for change in changes if change.revision == changes[-1].revision]
+        del changes[-len(pending) :]
     # A response with events may lag behind the header's revision: more of them may follow.
-    return Batch(changes, changes[-1].revision if changes else int(response.header.revision)), held
+    return Batch(
+        changes, changes[-1].revision if changes else int(response.header.revision)
+    ), pending

@@ -10,10 +10,10 @@ from pybernetes.machinery.resource import Resource
 
 from .etcd import Etcd
 
-EVENT_S = 3600
+EVENT_TTL_S = 3600
 """An Event's TTL after its last write, as in Kubernetes."""
 
-SHARED_S = 300
+LEASE_REUSE_S = 300
 """Events written within this window share a lease, which extends their TTL by up to this."""
 
 
@@ -31,8 +31,8 @@ class Leases:
         if resource.plural != "events":
             return 0
         now_s = self._clock.monotonic_s()
-        if not self._lease or now_s - self._granted_s >= SHARED_S:
-            self._lease = await self._etcd.grant(EVENT_S + SHARED_S)
+        if not self._lease or now_s - self._granted_s >= LEASE_REUSE_S:
+            self._lease = await self._etcd.grant(EVENT_TTL_S + LEASE_REUSE_S)
             self._granted_s = now_s
         return self._lease
 

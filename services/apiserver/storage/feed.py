@@ -35,11 +35,11 @@ class Feed:
         self._watcher: Watcher | None = None
 
     @property
-    def begins_anew(self) -> bool:
+    def needs_resync(self) -> bool:
         """Whether the consumer's state is invalid and the next `take` yields all objects."""
         return self._watcher is None or self._watcher.is_cut
 
-    def begin_anew(self) -> None:
+    def resync(self) -> None:
         """Make the next `take` yield all objects."""
         if self._watcher is not None:
             self._cache.unwatch(self._watcher)
@@ -47,11 +47,11 @@ class Feed:
 
     def take(self) -> Iterator[ObjectChange]:
         """Yield the pending changes."""
-        if not self.begins_anew:
+        if not self.needs_resync:
             assert self._watcher is not None
-            for told in self._watcher.take():
-                yield ObjectChange(told.entry, told.type == "DELETED")
+            for event in self._watcher.take():
+                yield ObjectChange(event.entry, event.type == "DELETED")
             return
-        self.begin_anew()
+        self.resync()
         self._watcher = self._cache.watch(Selection(), self._cache.revision, self._wake)
         yield from map(ObjectChange, self._cache.select(self._prefix, Selection()))

@@ -34,7 +34,7 @@ from .identity import Identity
 
 SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 SLICES = Resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", namespaced=True)
-OF_SERVICE = "kubernetes.io/service-name"
+SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 CONTEXTS_MAX = 200
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
@@ -62,75 +62,84 @@ class Calls:
         identity: Identity | None,
     ) -> Json:
         """Post JSON to a webhook and return its JSON response. Raises ApiError."""
-        place = _place(client_config)
-        sent = body if isinstance(body, bytes) else orjson.dumps(body)
+        location = _location(client_config)
+        payload = body if isinstance(body, bytes) else orjson.dumps(body)
         fields = [
             ("Accept", f"{JSON_TYPE}, */*"),
             ("Content-Type", JSON_TYPE),
-            ("Content-Length", str(len(sent))),
+            ("Content-Length", str(len(payload))),
         ]
-        call = Call("POST", place.target(math.ceil(timeout_s)), fields, sent)
-        answer = await self._ask(place, client_config, call, timeout_s, identity or Identity())
-        return responses.read(answer.status, answer.content_type, answer.body)
+        call = Call("POST", location.target(math.ceil(timeout_s)), fields, payload)
+        response = await self._send(
+            location, client_config, call, timeout_s, identity or Identity()
+        )
+        return responses.read(response.status, response.content_type, response.body)
 
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: Identity
     ) -> WebhookResponse:
         """GET a path and return the response, whatever its status. Raises Unavailable."""
         call = Call("GET", target, [("Accept", accept)])
-        return await self._ask(_place(client_config), client_config, call, timeout_s, identity)
+        return await self._send(_location(client_config), client_config, call, timeout_s, identity)
 
     async def close(self) -> None:
         await self._connections.close()
 
-    async def _ask(
-        self, place: Place, client_config: Json, call: Call, timeout_s: float, identity: Identity
+    async def _send(
+        self, location: Place, client_config: Json, call: Call, timeout_s: float, identity: Identity
     ) -> WebhookResponse:
         """Send a request and return the response. Raises Unavailable with the reason."""
-        fields = [("Host", place.authority), ("User-Agent", AGENT), *call.fields, *identity.headers]
-        address = place.authority
+        fields = [
+            ("Host", location.authority),
+            ("User-Agent", AGENT),
+            *call.fields,
+            *identity.headers,
+        ]
+        address = location.authority
         try:
             async with asyncio.timeout(timeout_s):
-                line = self._line(place, client_config.get("caBundle") or "", identity)
-                address = f"{line.upstream.host}:{line.upstream.port}"
-                return await self._connections.ask(line, replace(call, fields=fields))
+                connection_key = self._connection_key(
+                    location, client_config.get("caBundle") or "", identity
+                )
+                address = f"{connection_key.upstream.host}:{connection_key.upstream.port}"
+                return await self._connections.send(connection_key, replace(call, fields=fields))
         except (OSError, Disconnected, ApiError) as error:
-            url = f"{place.scheme}://{place.authority}{call.target}"
+            url = f"{location.scheme}://{location.authority}{call.target}"
             text = f'{call.method.title()} "{url}": {reason(error, address)}'
             raise Unavailable(text) from None
 
-    def _line(self, place: Place, bundle: str, identity: Identity) -> ConnectionKey:
+    def _connection_key(self, location: Place, bundle: str, identity: Identity) -> ConnectionKey:
         """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
-        upstream, is_external = Upstream(place.scheme, place.host, place.port), True
-        if place.service:
-            service = self._service(place)
-            if outside := trees.text(service, "spec.externalName"):
-                upstream = Upstream(place.scheme, outside, place.port)
+        upstream, is_external = Upstream(location.scheme, location.host, location.port), True
+        if location.service:
+            service = self._service(location)
+            if external_name := trees.text(service, "spec.externalName"):
+                upstream = Upstream(location.scheme, external_name, location.port)
             else:
-                upstream, is_external = self._behind(service, place), False
-        context = _context(identity, bundle) if place.scheme == HTTPS else None
-        return ConnectionKey(upstream, is_external, place.host, context)
+                upstream, is_external = self._ready_endpoint(service, location), False
+        context = _context(identity, bundle) if location.scheme == HTTPS else None
+        return ConnectionKey(upstream, is_external, location.host, context)
 
-    def _service(self, place: Place) -> Json:
-        key = paths.key(SERVICES, place.namespace, place.service)
+    def _service(self, location: Place) -> Json:
+        key = paths.key(SERVICES, location.namespace, location.service)
         found = self._cache_of(SERVICES).get(key)
         if found is None:
-            raise Unavailable(f'service "{place.service}" not found')
+            raise Unavailable(f'service "{location.service}" not found')
         return found.tree()
 
-    def _behind(self, service: Json, place: Place) -> Upstream:
+    def _ready_endpoint(self, service: Json, location: Place) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""
-        port_name = port_named(service, place.port)
-        selection = Selection(place.namespace, by_labels=_of_service(place.service))
-        prefix = paths.collection(SLICES, place.namespace)
+        port_name = port_named(service, location.port)
+        selection = Selection(location.namespace, by_labels=_service_selector(location.service))
+        prefix = paths.collection(SLICES, location.namespace)
         slices = (each.tree() for each in self._cache_of(SLICES).select(prefix, selection))
-        ready = ready_endpoints(slices, place.namespace, port_name, place.scheme)
+        ready = ready_endpoints(slices, location.namespace, port_name, location.scheme)
         if not ready:
-            raise Unavailable(f'no endpoints available for service "{place.service}"')
+            raise Unavailable(f'no endpoints available for service "{location.service}"')
         return self._rng.choice(ready)
 
 
-def _place(client_config: Json) -> Place:
+def _location(client_config: Json) -> Place:
     try:
         return place_of(client_config)
     except ValueError as error:
@@ -148,5 +157,5 @@ def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=CONTEXTS_MAX)
-def _of_service(name: str) -> labels.Selector:
-    return labels.parse(f"{OF_SERVICE}={name}")
+def _service_selector(name: str) -> labels.Selector:
+    return labels.parse(f"{SERVICE_NAME_LABEL}={name}")

@@ -17,7 +17,7 @@ from ..nodes.backends import Upstream, connected
 from ..nodes.direct import Connection
 from .tunnels import external
 
-ANSWER_BYTES_MAX = 64 << 20
+RESPONSE_BYTES_MAX = 64 << 20
 """Maximum response size, enough for a list of converted objects."""
 
 IDLE_MAX = 100
@@ -56,22 +56,22 @@ class Call:
     body: bytes = b""
 
 
-class Open:
+class PooledConnection:
     """One pooled connection."""
 
-    def __init__(self, line: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
-        self.line = line
+    def __init__(self, destination: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
+        self.destination = destination
         self.is_used = False
         self.idle_since_s = 0.0
-        self.is_sound = False
+        self.is_reusable = False
         """The connection can be reused."""
         self.has_response = False
         self._pipe = pipe
         self._stack = stack
 
-    async def ask(self, call: Call) -> WebhookResponse:
+    async def send(self, call: Call) -> WebhookResponse:
         """Send a request and return the response. Raises Unavailable, Disconnected."""
-        self.is_sound = self.has_response = False
+        self.is_reusable = self.has_response = False
         exchange = Exchange(self._pipe, call.method)
         try:
             await exchange.send_request(call.target, call.fields, call.body)
@@ -80,13 +80,13 @@ class Open:
             async for piece in exchange.body(head):
                 pieces.append(piece)
                 size += len(piece)
-                if size > ANSWER_BYTES_MAX:
-                    raise Unavailable(f"the response has more than {ANSWER_BYTES_MAX} bytes")
+                if size > RESPONSE_BYTES_MAX:
+                    raise Unavailable(f"the response has more than {RESPONSE_BYTES_MAX} bytes")
         finally:
             self.has_response = exchange.has_response
-        self.is_sound = exchange.is_reusable
-        kinds = [value for name, value in head.fields if name.lower() == "content-type"]
-        return WebhookResponse(head.status, "".join(kinds[:1]), b"".join(pieces))
+        self.is_reusable = exchange.is_reusable
+        content_types = [value for name, value in head.fields if name.lower() == "content-type"]
+        return WebhookResponse(head.status, "".join(content_types[:1]), b"".join(pieces))
 
     async def close(self) -> None:
         await self._stack.aclose()
@@ -98,52 +98,52 @@ class Connections:
     def __init__(self, nodes: Nodes, clock: Clock) -> None:
         self._nodes = nodes
         self._clock = clock
-        self._idle: OrderedDict[int, Open] = OrderedDict()
+        self._idle: OrderedDict[int, PooledConnection] = OrderedDict()
 
-    async def ask(self, line: ConnectionKey, call: Call) -> WebhookResponse:
+    async def send(self, destination: ConnectionKey, call: Call) -> WebhookResponse:
         """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
         while True:
-            found = self._take(line) or await self._opened(line)
+            connection = self._take(destination) or await self._connect(destination)
             try:
-                return await found.ask(call)
+                return await connection.send(call)
             except (Disconnected, Unavailable):
-                if found.has_response or not found.is_used:
+                if connection.has_response or not connection.is_used:
                     raise  # else it was closed while idle: retry
             finally:
-                await self._give_back(found)
+                await self._release(connection)
 
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
             await self._idle.popitem()[1].close()
 
-    def _take(self, line: ConnectionKey) -> Open | None:
+    def _take(self, destination: ConnectionKey) -> PooledConnection | None:
         """Return the most recently used idle connection to a destination."""
         for key in reversed(self._idle):
-            if self._idle[key].line == line:
+            if self._idle[key].destination == destination:
                 return self._idle.pop(key)
         return None
 
-    async def _opened(self, line: ConnectionKey) -> Open:
-        upstream = line.upstream
+    async def _connect(self, destination: ConnectionKey) -> PooledConnection:
+        upstream = destination.upstream
         async with AsyncExitStack() as stack:
-            if line.is_external:
+            if destination.is_external:
                 pipe = await stack.enter_async_context(external(upstream))
             else:
                 pipe = await stack.enter_async_context(connected(upstream, self._nodes))
-            if line.context is not None:
-                secured = TlsPipe(pipe, line.context, line.server_name)
+            if destination.context is not None:
+                secured = TlsPipe(pipe, destination.context, destination.server_name)
                 await secured.handshake()
                 pipe = secured
-            return Open(line, pipe, stack.pop_all())
+            return PooledConnection(destination, pipe, stack.pop_all())
 
-    async def _give_back(self, found: Open) -> None:
+    async def _release(self, connection: PooledConnection) -> None:
         now_s = self._clock.monotonic_s()
-        if found.is_sound:
-            found.is_used, found.idle_since_s = True, now_s
-            self._idle[id(found)] = found
+        if connection.is_reusable:
+            connection.is_used, connection.idle_since_s = True, now_s
+            self._idle[id(connection)] = connection
         else:
-            await found.close()
+            await connection.close()
         while self._idle:
             oldest = next(iter(self._idle.values()))
             if len(self._idle) <= IDLE_MAX and now_s - oldest.idle_since_s < IDLE_S:

@@ -11,14 +11,14 @@ _PREFIX = "error trying to reach service: "
 _REFUSED = ("Connect call failed", "Connection refused", "has no address")
 _EXPIRED = (9, 10)
 """OpenSSL verify codes: the certificate is not yet valid, or has expired."""
-_MISNAMED = (62, 64)
+_HOSTNAME_MISMATCH = (62, 64)
 
 
 def reason(error: Exception, address: str) -> str:
     """Return Go's message for a failed connection to `host:port`."""
     match error:
         case ssl.SSLCertVerificationError():
-            return f"tls: failed to verify certificate: x509: {_mistrust(error)}"
+            return f"tls: failed to verify certificate: x509: {_verify_message(error)}"
         case ssl.SSLError():
             if "WRONG_VERSION_NUMBER" in str(error):
                 return "http: server gave HTTP response to HTTPS client"
@@ -39,10 +39,10 @@ def reason(error: Exception, address: str) -> str:
     return str(error)
 
 
-def _mistrust(error: ssl.SSLCertVerificationError) -> str:
+def _verify_message(error: ssl.SSLCertVerificationError) -> str:
     if error.verify_code in _EXPIRED:
         return "certificate has expired or is not yet valid"
-    if error.verify_code in _MISNAMED:
+    if error.verify_code in _HOSTNAME_MISMATCH:
         _, _, names = error.verify_message.partition("not valid for ")
         return f"certificate is not valid for {names.strip(chr(39) + '.')}"
     return "certificate signed by unknown authority"

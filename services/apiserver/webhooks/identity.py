@@ -18,12 +18,14 @@ class Identity:
     key: Path | None = None
     headers: tuple[tuple[str, str], ...] = ()
     """Headers that identify the user."""
-    trusts_anybody: bool = False
+    skips_verification: bool = False
 
     def context(self, bundle: str) -> ssl.SSLContext:
         """Build the TLS context; `bundle` verifies the server. Raises OSError."""
         context = (
-            tls_pipe.insecure_context() if self.trusts_anybody else client_context(ca_pem=bundle)
+            tls_pipe.insecure_context()
+            if self.skips_verification
+            else client_context(ca_pem=bundle)
         )
         if self.cert is not None:
             context.load_cert_chain(self.cert, self.key)

@@ -39,7 +39,7 @@ _QUOTED: Final = (403, 406, 415)
 def read(status: int, content_type: str, body: bytes) -> Json:
     """Return a response's JSON. Raises ApiError for an error response."""
     if not 200 <= status <= 206:
-        raise errors.from_status(_refusal(status, content_type, body))
+        raise errors.from_status(_error_status(status, content_type, body))
     if not body:
         kind = content_type or "application/json"
         text = f"0-length response with status code: {status} and content type: {kind}"
@@ -55,7 +55,7 @@ def read(status: int, content_type: str, body: bytes) -> Json:
     return found
 
 
-def _refusal(status: int, content_type: str, body: bytes) -> Json:
+def _error_status(status: int, content_type: str, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
     try:
         found = orjson.loads(body)
@@ -63,15 +63,15 @@ def _refusal(status: int, content_type: str, body: bytes) -> Json:
         found = None
     if isinstance(found, dict) and found.get("kind") == "Status":
         return found
-    said = "unknown"
+    body_text = "unknown"
     if content_type.startswith("text/"):
-        said = body[:TEXT_BYTES_MAX].decode(errors="replace").strip()
+        body_text = body[:TEXT_BYTES_MAX].decode(errors="replace").strip()
     if status in _QUOTED:
-        text = said
+        text = body_text
     elif status in _TEXTS:
         text = _TEXTS[status]
     elif status >= 500:
-        quoted = orjson.dumps(said).decode()
+        quoted = orjson.dumps(body_text).decode()
         text = f"an error on the server ({quoted}) has prevented the request from succeeding"
     else:
         text = (

@@ -177,7 +177,7 @@ async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_p
                 await client.commit(write)
             with pytest.raises(errors.Unavailable, match="partly done"), etcd.partly_done():
                 await client.commit(write)
-            await asyncio.wait([in_flight], timeout=etcd.ATTEMPT_S + 0.2)
+            await asyncio.wait([in_flight], timeout=etcd.ATTEMPT_TIMEOUT_S + 0.2)
             store.members[0].resume()
         assert isinstance(in_flight.result(), etcd.Committed)
         await client.close()

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 
 from ...core.encryption_settings import Provider
 
-SEALED: Final = b"k8s:enc:"
+ENCRYPTED_PREFIX: Final = b"k8s:enc:"
 """The prefix of every encrypted value."""
 
 _BLOCK_BYTES: Final = 16
@@ -37,7 +37,7 @@ class Identity:
         return value
 
     def open(self, data: bytes, path: str) -> bytes:
-        if data.startswith(SEALED):
+        if data.startswith(ENCRYPTED_PREFIX):
             raise ValueError("identity transformer tried to read encrypted data")
         return data
 
@@ -75,27 +75,27 @@ class AesCbc:
 
     def seal(self, value: bytes, path: str) -> bytes:
         """Return a random IV followed by the ciphertext, with PKCS #7 padding."""
-        start = os.urandom(_BLOCK_BYTES)
+        iv = os.urandom(_BLOCK_BYTES)
         padding = _BLOCK_BYTES - len(value) % _BLOCK_BYTES
-        encryptor = self._started(start).encryptor()
+        encryptor = self._cipher(iv).encryptor()
         text: bytes = encryptor.update(value + bytes([padding]) * padding) + encryptor.finalize()
-        return start + text
+        return iv + text
 
     def open(self, data: bytes, path: str) -> bytes:
-        start, text = data[:_BLOCK_BYTES], data[_BLOCK_BYTES:]
+        iv, text = data[:_BLOCK_BYTES], data[_BLOCK_BYTES:]
         if not text or len(text) % _BLOCK_BYTES:
             raise ValueError("the stored data is not a multiple of the block size")
-        decryptor = self._started(start).decryptor()
+        decryptor = self._cipher(iv).decryptor()
         value: bytes = decryptor.update(text) + decryptor.finalize()
         padding = value[-1]
         if not 0 < padding <= _BLOCK_BYTES or value[-padding:] != bytes([padding]) * padding:
             raise ValueError("invalid padding on input")
         return value[:-padding]
 
-    def _started(self, start: bytes) -> Any:
+    def _cipher(self, iv: bytes) -> Any:
         from cryptography.hazmat.primitives.ciphers import Cipher, modes
 
-        return Cipher(self._algorithm, modes.CBC(start))
+        return Cipher(self._algorithm, modes.CBC(iv))
 
 
 class Secretbox:

@@ -28,7 +28,7 @@ from .ciphers import AesGcm
 
 SEED_BYTES: Final = 32
 INFO_BYTES: Final = 32
-ASKED_AGAIN_S: Final = 60.0
+STATUS_INTERVAL_S: Final = 60.0
 """Interval at which the plugin's status is polled for key rotation."""
 
 SEED_VALID_S: Final = 180.0
@@ -81,10 +81,10 @@ class Kms:
 
     async def prepare_writing(self) -> None:
         """Ensure a seed that is encrypted with the plugin's current key. Raises Internal."""
-        if self._age_s() < (SEED_VALID_S if self._lock.locked() else ASKED_AGAIN_S):
+        if self._age_s() < (SEED_VALID_S if self._lock.locked() else STATUS_INTERVAL_S):
             return
         async with self._lock:
-            if self._age_s() >= ASKED_AGAIN_S and not self._recent_failure(None):
+            if self._age_s() >= STATUS_INTERVAL_S and not self._recent_failure(None):
                 await self._refresh()
         if self._age_s() >= SEED_VALID_S:
             raise self._failed(self._failures[None][1])
@@ -107,7 +107,7 @@ class Kms:
             reply = await self._stub.Decrypt(request, timeout=self._timeout_s)
         except grpc.aio.AioRpcError as error:
             why = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
-            self._note_failure(None if error.code() in _UNREACHABLE else source, why)
+            self._record_failure(None if error.code() in _UNREACHABLE else source, why)
             raise self._failed(why) from None
         self._seeds[source] = reply.plaintext
 
@@ -116,19 +116,19 @@ class Kms:
         try:
             status = await self._stub.Status(pb.StatusRequest(), timeout=self._timeout_s)
             if status.healthz != "ok":
-                self._note_failure(None, f"got unexpected healthz status: {status.healthz}")
+                self._record_failure(None, f"got unexpected healthz status: {status.healthz}")
                 return
             if self._current is None or self._current.head.key_id != status.key_id:
                 self._current = await self._new_seed()
         except grpc.aio.AioRpcError as error:
-            self._note_failure(None, error.details() or error.code().name)
+            self._record_failure(None, error.details() or error.code().name)
         else:
             self._healthy_s = self._clock.monotonic_s()
 
     def _age_s(self) -> float:
         return self._clock.monotonic_s() - self._healthy_s
 
-    def _note_failure(self, source: Source | None, why: str) -> None:
+    def _record_failure(self, source: Source | None, why: str) -> None:
         self._failures[source] = (self._clock.monotonic_s(), why)
         log.warning("KMS plugin failed", provider=self._name, why=why)
 

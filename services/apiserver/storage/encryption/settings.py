@@ -11,7 +11,7 @@ from ...core.encryption_settings import Encrypted
 from ...settings_file import load, raise_if_invalid, state_of
 from .transformer import Transformer
 
-LOOKED_AT_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 """Polling interval of the file; a new key must be loaded before it is used."""
 
 log = get_logger("encryption")
@@ -30,16 +30,16 @@ def read(file: Path) -> list[Encrypted]:
     return encryption_settings.read(tree)
 
 
-async def follow(file: Path, vault: Transformer) -> None:
+async def follow(file: Path, transformer: Transformer) -> None:
     """Reload the file into the transformer until cancelled. An invalid file is ignored."""
-    known = state_of(file)
+    last_state = state_of(file)
     while True:
-        await asyncio.sleep(LOOKED_AT_S)
-        if (found := state_of(file)) == known:
+        await asyncio.sleep(POLL_INTERVAL_S)
+        if (found := state_of(file)) == last_state:
             continue
-        known = found
+        last_state = found
         try:
-            vault.use(read(file))
+            transformer.use(read(file))
         except ValueError as error:
             log.error("encryption settings not reloaded", why=str(error))
         else:

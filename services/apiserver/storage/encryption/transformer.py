@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
 
 from ...core.encryption_settings import Encrypted, Provider
-from .ciphers import SEALED, Cipher, Identity, cipher_of
+from .ciphers import ENCRYPTED_PREFIX, Cipher, Identity, cipher_of
 from .kms import Kms
 
 Owner = tuple[str, str]
@@ -44,94 +44,99 @@ class Transformer:
         self._owner_of = owner_of
         self._clock = clock
         self._ids = ids
-        self._services: dict[Provider, Kms] = {}
-        self._written: dict[str, bytes] = {}
+        self._plugins: dict[Provider, Kms] = {}
+        self._stored_with: dict[str, bytes] = {}
         """The provider prefix and KMS key ID of each encrypted object, to detect stale ones."""
         self.use(settings)
 
     def use(self, settings: Sequence[Encrypted]) -> None:
         """Apply a new configuration."""
         self._settings = [
-            (each, tuple(self._way(provider) for provider in each.providers)) for each in settings
+            (each, tuple(self._prefixed_cipher(provider) for provider in each.providers))
+            for each in settings
         ]
-        self._ways: dict[Owner, Sequence[_PrefixedCipher]] = {}
+        self._ciphers: dict[Owner, Sequence[_PrefixedCipher]] = {}
 
     async def close(self) -> None:
         """Close the connections to KMS plugins."""
-        for service in self._services.values():
-            await service.close()
+        for plugin in self._plugins.values():
+            await plugin.close()
 
     async def sealed(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
         """Encrypt the values of a transaction. Raises Internal."""
         found = {}
         for path, value in puts.items():
-            way = self._ways_of(path)[0]
-            if isinstance(way.cipher, Kms):
-                await way.cipher.prepare_writing()
-            found[path] = way.prefix + way.cipher.seal(value, path) if way.prefix else value
+            transformer = self._ciphers_of(path)[0]
+            if isinstance(transformer.cipher, Kms):
+                await transformer.cipher.prepare_writing()
+            found[path] = (
+                transformer.prefix + transformer.cipher.seal(value, path)
+                if transformer.prefix
+                else value
+            )
         return found
 
     async def is_stale(self, path: str) -> bool:
         """Return whether an object is stored with an outdated provider or key. Raises Internal."""
-        way = self._ways_of(path)[0]
-        wanted = way.prefix
-        if isinstance(way.cipher, Kms):
-            await way.cipher.prepare_writing()
-            wanted += way.cipher.key_id.encode()
-        return self._written.get(path, b"") != wanted
+        transformer = self._ciphers_of(path)[0]
+        expected = transformer.prefix
+        if isinstance(transformer.cipher, Kms):
+            await transformer.cipher.prepare_writing()
+            expected += transformer.cipher.key_id.encode()
+        return self._stored_with.get(path, b"") != expected
 
     def forget(self, path: str) -> None:
         """Drop the record of a deleted key."""
-        self._written.pop(path, None)
+        self._stored_with.pop(path, None)
 
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
         """Return the plaintext and "", or the stored data and why it cannot be decrypted."""
         why = ""
-        for way in self._ways_of(path):
-            if not data.startswith(way.prefix):
+        for transformer in self._ciphers_of(path):
+            if not data.startswith(transformer.prefix):
                 continue
-            rest = data[len(way.prefix) :]
-            mark = way.prefix
+            rest = data[len(transformer.prefix) :]
+            mark = transformer.prefix
             try:
-                if isinstance(way.cipher, Kms):
-                    await way.cipher.prepare_reading(rest)
-                    mark += way.cipher.key_of(rest).encode()
-                value = way.cipher.open(rest, path)
+                if isinstance(transformer.cipher, Kms):
+                    await transformer.cipher.prepare_reading(rest)
+                    mark += transformer.cipher.key_of(rest).encode()
+                value = transformer.cipher.open(rest, path)
             except (ValueError, Internal) as error:
-                why = why or (str(error) if way.prefix else "")
+                why = why or (str(error) if transformer.prefix else "")
                 continue
             if mark:
-                self._written[path] = mark
+                self._stored_with[path] = mark
             else:
                 self.forget(path)
             return value, ""
         return data, f"unable to decrypt: {why or _no_provider(data)}"
 
-    def _ways_of(self, path: str) -> Sequence[_PrefixedCipher]:
+    def _ciphers_of(self, path: str) -> Sequence[_PrefixedCipher]:
         """Return the ciphers for a key's resource; the first is used for writing."""
         owner = self._owner_of(path)
         if owner is None:
             return _PLAIN
-        found = self._ways.get(owner)
+        found = self._ciphers.get(owner)
         if found is None:
-            fitting = (ways for each, ways in self._settings if each.cover(*owner))
-            found = self._ways[owner] = next(fitting, _PLAIN)
+            matching = (ciphers for each, ciphers in self._settings if each.cover(*owner))
+            found = self._ciphers[owner] = next(matching, _PLAIN)
         return found
 
-    def _way(self, provider: Provider) -> _PrefixedCipher:
+    def _prefixed_cipher(self, provider: Provider) -> _PrefixedCipher:
         if provider.kind == "identity":
             return _PLAIN[0]
         if provider.kind != "kms":
             prefix = f"k8s:enc:{provider.kind}:v1:{provider.name}:"
             return _PrefixedCipher(prefix.encode(), cipher_of(provider))
-        service = self._services.get(provider)
-        if service is None:
-            service = self._services[provider] = Kms(provider, self._clock, self._ids)
-        return _PrefixedCipher(f"k8s:enc:kms:v2:{provider.name}:".encode(), service)
+        plugin = self._plugins.get(provider)
+        if plugin is None:
+            plugin = self._plugins[provider] = Kms(provider, self._clock, self._ids)
+        return _PrefixedCipher(f"k8s:enc:kms:v2:{provider.name}:".encode(), plugin)
 
 
 def _no_provider(data: bytes) -> str:
-    if not data.startswith(SEALED):
+    if not data.startswith(ENCRYPTED_PREFIX):
         return "the value is not encrypted, and the identity provider is not configured"
     prefix = b":".join(data[:200].split(b":")[:5]).decode(errors="replace")
     return f"no configured provider has the key {prefix!r}"

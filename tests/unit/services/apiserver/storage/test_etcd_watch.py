@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.services.apiserver.storage.etcd import Etcd
-from pybernetes.services.apiserver.storage.etcd_watch import EtcdWatch, tells_progress_in_order
+from pybernetes.services.apiserver.storage.etcd_watch import EtcdWatch, has_ordered_progress
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -106,4 +106,4 @@ async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
 def test_progress_is_believed_since_it_is_told_in_order(
     version: tuple[int, ...], is_orderly: bool
 ) -> None:
-    assert tells_progress_in_order(version) is is_orderly
+    assert has_ordered_progress(version) is is_orderly
