@@ -23,30 +23,30 @@ from ..discovery import DiscoveredResource, GroupResource
 from .parts import Parts
 
 ABSENT_MAX = 10_000
-"""Uids known to be gone for ever: saves a call for each of their dependents."""
+"""The size of the cache of absent owner uids, which saves a request per dependent."""
 
 WORKERS_MIN = 20
-"""A large owner leaves thousands behind. Source: --concurrent-gc-syncs."""
+"""A deleted owner may have thousands of dependents. Source: --concurrent-gc-syncs."""
 
 RECHECK_AFTER = timedelta(seconds=30)
-"""How soon to look again at an owner that our caches have not shown yet."""
+"""The requeue delay for an object whose owner is not in the caches yet."""
 
 SYNC_S = 10.0
-"""How long to wait for the first list of a resource before we go on without it."""
+"""How long to wait for a resource's informer to sync before continuing without it."""
 
 SETTLE_S = 0.1
-"""After definitions have changed, how long to wait for more before we ask what there is."""
+"""The debounce delay between a CRD change and the discovery refresh."""
 
 DISCOVERY_BACKOFF_MAX_S = 5.0
 _NEEDED = frozenset({"list", "watch", "delete"})
 _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
-"""Short-lived by nature, many, and owned by nobody. Source: DefaultIgnoredResources."""
+"""Numerous, short-lived and without owners. Source: DefaultIgnoredResources."""
 
 log = get_logger("garbage-collector")
 
 
 class GarbageCollector:
-    """Follows every resource that can be deleted, and deletes what nobody owns."""
+    """Watches every deletable resource, and deletes objects whose owners no longer exist."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
@@ -54,9 +54,9 @@ class GarbageCollector:
         self._followed: dict[GroupResource, Informer[Kind]] = {}
         self._woken = asyncio.Event()
         self._is_joining = False
-        """New kinds are being found, and put into the graph."""
+        """Whether new resources are being discovered and added to the graph."""
         self._doubtful: dict[Uid, None] = {}
-        """Objects whose owners are known from a call only."""
+        """Objects whose owners were found only by a live read."""
         parts.offered.add_handler(self._woken.set)
         self._absent: OrderedDict[Uid, None] = OrderedDict()
         self._progress = parts.client.progress
@@ -73,14 +73,14 @@ class GarbageCollector:
     name = "discovery"
 
     def left(self) -> Iterator[str]:
-        """Name what has to come before everything else."""
+        """Yield the pending discovery work, for progress reporting."""
         if not self._followed:
             yield "of all resources"
         elif self._woken.is_set() or self._is_joining:
             yield "of changed CRDs"
 
     async def run(self, workers: int) -> None:
-        """Wait until everything is in the graph, then collect, and keep up with new kinds."""
+        """Wait for the graph to be complete, then collect garbage and track new resources."""
         if not self._followed:
             await self._follow()
         async with asyncio.TaskGroup() as tasks:
@@ -101,7 +101,7 @@ class GarbageCollector:
             self._progress.moved()
 
     async def _follow(self) -> None:
-        """Have in the graph what the server offers now, and nothing else."""
+        """Start and stop informers so that the graph covers exactly the discovered resources."""
         offered = await self._ask_what_there_is()
         wanted = {
             which: offer.resource
@@ -118,7 +118,7 @@ class GarbageCollector:
                 self._followed[which] = informer = self._parts.caches.of_resource(resource)
                 informer.add_handler(cast("Any", self._changed))
         for informer in self._followed.values():
-            with suppress(TimeoutError):  # of a resource that is gone again there is no list
+            with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
         self._progress.moved()
@@ -161,7 +161,7 @@ class GarbageCollector:
         return garbage.Observed(item, tuple(owners), self._graph.dependents(uid), when)
 
     def _in_graph(self, item: Object, ref: OwnerReference) -> Owner | None:
-        """Return what our caches know of an owner; None: nothing."""
+        """Return an owner's state according to the caches; None if unknown."""
         if ref.uid in self._absent:
             return Owner.ABSENT
         owner = self._graph.get(ref.uid)
@@ -172,7 +172,7 @@ class GarbageCollector:
         return Owner.WAITING if garbage.is_waiting(owner) else Owner.SOLID
 
     async def _ask(self, item: Object, ref: OwnerReference) -> Owner:
-        """Ask the server about an owner. One of a kind that we do not know counts as solid."""
+        """Get an owner's state from the API server. An owner of an unknown kind counts as solid."""
         resource = await self._parts.offered.of_version(ref.api_version, ref.kind)
         if resource is None or (resource.namespaced and not item.metadata.namespace):
             log.debug("owner cannot be resolved", kind=ref.kind, name=ref.name)

@@ -25,29 +25,31 @@ S = TypeVar("S")
 
 
 class Loop(Protocol):
-    """Something that runs while we lead."""
+    """A controller that runs while this process is the leader."""
 
     async def run(self, workers: int) -> None:
-        """Run for ever."""
+        """Run until cancelled."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """The shared parts, from which loops are put together."""
+    """The clients, caches and other dependencies that all controllers share."""
 
     client: ObjectsClient
     caches: Caches
     clock: Clock
     ids: Ids
     tasks: asyncio.TaskGroup
-    """For what runs whether we lead or not."""
+    """For tasks that run regardless of leadership."""
     offered: DiscoveredResources
     removal_handlers: list[Callable[[str], None]] = field(default_factory=list)
-    """Called with the namespace of each object that vanishes, whatever its kind."""
+    """Called with the namespace of each deleted object, of any kind."""
 
     def acting_as(self, user: str | None) -> "Parts":
-        """Return the parts of a loop that calls as some user; None: as this program."""
+        """Return a context whose client impersonates `user`; None keeps this component's
+        identity.
+        """
         return self if user is None else replace(self, client=self.client.with_options(user=user))
 
     def controller(
@@ -62,10 +64,10 @@ class Parts:
         size: Callable[[S], int] = lambda seen: 0,
         workers_min: int = 1,
     ) -> Controller[K, S]:
-        """Return a loop whose events come from `component`, or else from `<name>-controller`.
+        """Build a controller whose Events come from `component`, by default `<name>-controller`.
 
-        `size` says how many objects a pass reads, if they may be many. `workers_min` is for loops
-        that write each of thousands of objects once.
+        `size` returns how many objects a reconcile reads, if that can be many. `workers_min` is for
+        controllers that write each of thousands of objects once.
         """
         component = component or f"{name}-controller"
         events = EventRecorder(self.client, component=component, clock=self.clock, ids=self.ids)
@@ -96,4 +98,4 @@ def on_spec_change(enqueue: Callable[[Key], None]) -> Callable[[Any, Any], None]
 
 
 Loops: TypeAlias = Mapping[str, Callable[[Parts, Config], Loop]]
-"""Loops by name, and what makes them."""
+"""Controller factories by name."""

@@ -12,20 +12,19 @@ from ...caches import key_for, label_keys
 
 
 class Selections:
-    """The selectors of autoscalers, found through one label pair of a pod."""
+    """The selectors of HPAs, indexed by one label pair."""
 
     def __init__(self) -> None:
         self._places: dict[Key, str] = {}
         self._selectors: dict[str, dict[Key, Selector]] = {}
 
     def put(self, key: Key, selector: Selector) -> None:
-        """Note whom an autoscaler selects."""
+        """Record an HPA's selector."""
         self.remove(key)
         place = self._places[key] = key_for(key[0], _pairs(selector))
         self._selectors.setdefault(place, {})[key] = selector
 
     def remove(self, key: Key) -> None:
-        """Forget an autoscaler."""
         place = self._places.pop(key, None)
         if place is not None:
             del self._selectors[place][key]
@@ -46,7 +45,7 @@ class Selections:
 
 
 def selector_of(text: str) -> Selector:
-    """Read the selector of a Scale; one that is empty or malformed selects nothing."""
+    """Parse the selector of a Scale; an empty or malformed one selects nothing."""
     try:
         return labels.parse(text) if text else labels.NOTHING
     except errors.BadRequest:
@@ -54,11 +53,11 @@ def selector_of(text: str) -> Selector:
 
 
 def pods_of(pods: Informer[Pod], namespace: str, selector: Selector) -> list[Pod]:
-    """Return the pods that are selected, found through one pair of labels."""
+    """Return the selected pods, using the label index."""
     near = pods.by_index("label", key_for(namespace, _pairs(selector)))
     return [pod for pod in near if selector.matches(pod.metadata.labels)]
 
 
 def _pairs(selector: Selector) -> dict[str, str]:
-    """Return the labels that every object selected has."""
+    """Return the selector's equality requirements as labels."""
     return {one.key: one.values[0] for one in selector.requirements if one.operator == "="}

@@ -31,15 +31,15 @@ from .selections import pods_of, selector_of
 
 NAME = "vertical-pod-autoscaler"
 UPDATER = "vpa-updater"
-"""What events name as their source, as those of the program that does this elsewhere."""
+"""The source component of its Events, as in the upstream VPA."""
 KEPT_FOR = timedelta(minutes=1)
-"""So much of what was learnt may be lost."""
+"""The checkpoint interval: a restart loses at most this much history."""
 
 log = get_logger(NAME)
 
 
 class Autoscalers:
-    """What the loop sees, and what it has learnt about each autoscaler's pods."""
+    """Gathers the inputs for VPA reconciles, and keeps each VPA's usage history."""
 
     def __init__(self, parts: Parts, config: Config) -> None:
         self.vpas = parts.caches.of(VerticalPodAutoscaler)
@@ -54,7 +54,7 @@ class Autoscalers:
         self._clock = parts.clock
 
     async def observe(self, key: Key) -> vertical.Observed | None:
-        """Measure the pods of the target."""
+        """Fetch the metrics of the target's pods and add them to the history."""
         vpa = self.vpas.get(*key)
         if vpa is None:
             self._memories.pop(key, None)
@@ -91,7 +91,7 @@ class Autoscalers:
         )
 
     async def _measured(self, namespace: str, selector: str) -> Sequence[PodMetrics]:
-        """Return what pods use; nothing if nobody can say: the next look asks again."""
+        """Return the pods' metrics; none on an error, since the next sync retries."""
         try:
             found = await self._client.list(PodMetrics, namespace, label_selector=selector)
         except errors.ApiError as error:
@@ -101,7 +101,7 @@ class Autoscalers:
 
 
 def vertical_pod_autoscalers(parts: Parts, config: Config) -> Loop:
-    """Look at each autoscaler every period, and at once when it changes."""
+    """Build the VPA controller; it syncs periodically, and when a VPA's spec changes."""
     seen = Autoscalers(parts, config)
     needs: tuple[Informer[Any], ...] = (seen.vpas, seen.checkpoints, seen.ranges, seen.pods)
     events = EventRecorder(parts.client, component=UPDATER, clock=parts.clock, ids=parts.ids)

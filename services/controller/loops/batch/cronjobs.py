@@ -14,7 +14,6 @@ from ..parts import Loop, Parts
 
 
 def cronjobs(parts: Parts, _: Config) -> Loop:
-    """Make Jobs at the times of each schedule."""
     cronjobs, jobs, clock = parts.caches.of(CronJob), parts.caches.of(Job), parts.clock
     jobs.add_index("cronjob", controller_uid)
     set_at: dict[str, datetime] = {}

@@ -9,7 +9,7 @@ from ..parts import Loop, Parts
 
 
 def expired_jobs(parts: Parts, _: Config) -> Loop:
-    """Remove each Job when its time is over."""
+    """Build the controller that deletes each finished Job when its TTL expires."""
     jobs, clock = parts.caches.of(Job), parts.clock
 
     async def observe(key: Key) -> ttl.Observed | None:

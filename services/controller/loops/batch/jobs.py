@@ -18,16 +18,16 @@ from ..parts import Loop, Parts
 from .orphan_pods import orphan_pods
 
 GATHER_S = 0.05
-"""What happens to pods that run side by side is gathered for so long, and written at once."""
+"""Events of a parallel Job's pods are batched for this long into one reconcile."""
 RETRIES_BEFORE_ASKING_AGAIN = 3
-"""A watch that broke has lost the bookmark that was requested, and the next is a minute away."""
+"""A broken watch loses the requested bookmark, and the next periodic one takes a minute."""
 
 
 class JobLoop:
-    """The loop of Jobs and that of the pods they leave behind.
+    """The Job controller, and the controller for the orphaned pods of Jobs.
 
-    Pods are counted by what two caches say. So both must show at least what whoever led before us
-    has written: a finalizer that is gone already would make its pod count again.
+    Pods are counted from two caches, so both must include all writes of the previous leader.
+    Otherwise a pod whose finalizer is already removed would be counted again.
     """
 
     def __init__(self, parts: Parts) -> None:
@@ -50,7 +50,7 @@ class JobLoop:
         self._caches.pods.add_handler(self._pod_changed)
 
     async def run(self, workers: int) -> None:
-        """Run both, for ever."""
+        """Run both controllers until cancelled."""
         self._written_before = None
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._loop.run(workers), name="job")
@@ -100,11 +100,10 @@ class JobLoop:
 
 
 def jobs(parts: Parts, _: Config) -> Loop:
-    """Run each Job's pods and count them."""
     return JobLoop(parts)
 
 
 def _job_uids(pod: Pod) -> Iterable[str]:
-    """Index the pods that a Job has to look at; most of a large one have ended and are counted."""
+    """Index function: unfinished or uncounted pods by Job uid, which skips most of a large Job."""
     ref = controller_of(pod.metadata)
     return (ref.uid,) if ref is not None and is_job_reference(ref) and is_relevant(pod) else ()

@@ -12,7 +12,7 @@ from ..parts import Loop, Parts
 
 
 def orphan_pods(parts: Parts) -> Loop:
-    """Free pods from the finalizer of a Job that is gone, or has ended."""
+    """Remove the tracking finalizer from the pods of deleted or finished Jobs."""
     pods, jobs = parts.caches.pods, parts.caches.of(Job)
 
     async def observe(key: Key) -> orphan.Observed | None:
@@ -22,7 +22,7 @@ def orphan_pods(parts: Parts) -> Loop:
         return orphan.Observed(pod, await _job_of(pod))
 
     async def _job_of(pod: Pod) -> Job | None:
-        """Return the pod's Job. Ask the server for one that the cache does not have, or not yet."""
+        """Return the pod's Job; on a cache miss, get it from the API server."""
         ref = controller_of(pod.metadata)
         if ref is None or not is_job_reference(ref):
             return None
@@ -51,7 +51,7 @@ def orphan_pods(parts: Parts) -> Loop:
             loop.queue.add(key_of(new))
 
     def job_changed(old: Job | None, new: Job | None) -> None:
-        """Look at the pods of a Job that is gone, or has ended without them."""
+        """Enqueue the pods of a deleted or finished Job."""
         if old is not None and (new is None or job_conditions.finished(new) is not None):
             for pod in pods.by_index("job", old.metadata.uid):
                 loop.queue.add(key_of(pod))

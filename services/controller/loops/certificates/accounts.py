@@ -12,11 +12,11 @@ from .cluster_ca import ClusterCa
 
 
 class AccountToken(Secret, frozen=True):
-    """A Secret with the token of a service account; we read no others here."""
+    """A Secret of type service-account-token; a separate type gives it its own informer."""
 
 
 def token_secrets(parts: Parts, config: Config) -> Loop:
-    """Fill such Secrets, and delete them with their accounts."""
+    """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
     accounts = parts.caches.accounts
     held = parts.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
     held.add_index("account", lambda found: (_account_of(found),))
@@ -71,7 +71,7 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
 
 
 async def _find_account(parts: Parts, found: Secret) -> ServiceAccount | None:
-    """Return the account that a Secret names; before saying no, ask the server."""
+    """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
     meta = found.metadata
     name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))
     account = parts.caches.accounts.get(meta.namespace, name)

@@ -9,11 +9,11 @@ from ..parts import Loop, Parts
 
 
 class Token(Secret, frozen=True):
-    """A bootstrap token; of Secrets we read no others here."""
+    """A bootstrap token Secret; a separate type gives it its own informer."""
 
 
 class Info(ConfigMap, frozen=True):
-    """What everybody may know of the cluster."""
+    """The public cluster-info ConfigMap."""
 
 
 def _tokens(parts: Parts) -> Informer[Token]:
@@ -22,7 +22,7 @@ def _tokens(parts: Parts) -> Informer[Token]:
 
 
 def token_cleaner(parts: Parts, _: Config) -> Loop:
-    """Delete each token when its time is up."""
+    """Delete each bootstrap token when it expires."""
     tokens = _tokens(parts)
 
     async def observe(name: str) -> bootstrap.Token | None:
@@ -46,7 +46,7 @@ def token_cleaner(parts: Parts, _: Config) -> Loop:
 
 
 def bootstrap_signer(parts: Parts, _: Config) -> Loop:
-    """Sign what newcomers are told, so that they can trust it by their token."""
+    """Sign cluster-info, so that joining nodes can verify it with their bootstrap token."""
     tokens = _tokens(parts)
     chosen = f"metadata.name={bootstrap.INFO}"
     infos = parts.caches.of(Info, field_selector=chosen, namespace=bootstrap.INFO_NAMESPACE)

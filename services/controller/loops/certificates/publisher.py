@@ -9,7 +9,7 @@ from .cluster_ca import ClusterCa
 
 
 def root_ca_publisher(parts: Parts, config: Config) -> Loop:
-    """Tell the pods of every namespace whom to trust."""
+    """Publish the cluster's CA bundle to every namespace."""
     caches = parts.caches
     ca = ClusterCa(config.cluster_ca)
 

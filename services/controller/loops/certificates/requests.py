@@ -16,7 +16,7 @@ END = "-----END CERTIFICATE-----"
 
 
 def approvals(parts: Parts, config: Config) -> Loop:
-    """Approve what nodes ask for themselves."""
+    """Auto-approve the CSRs of nodes for their own certificates."""
     requests = parts.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> approval.Observed | None:
@@ -31,7 +31,7 @@ def approvals(parts: Parts, config: Config) -> Loop:
         return approval.Observed(found, held[0] if held else "", parts.clock.now())
 
     async def may(found: CertificateSigningRequest, right: str) -> bool:
-        """Ask whether whoever made the request has a right."""
+        """Check with a SubjectAccessReview whether the requester has a permission."""
         asker = found.spec
         access = {
             "verb": "create",
@@ -69,7 +69,7 @@ def approvals(parts: Parts, config: Config) -> Loop:
 
 
 def signatures(parts: Parts, config: Config) -> Loop:
-    """Sign what is approved; without an authority nobody does."""
+    """Sign approved CSRs, if a signing CA is configured."""
     requests = parts.caches.of(CertificateSigningRequest)
     cert_file, key_file = config.cluster_signing_cert, config.cluster_signing_key
     validity = timedelta(seconds=config.cluster_signing_duration_s)
@@ -106,7 +106,7 @@ def signatures(parts: Parts, config: Config) -> Loop:
 
 
 def old_requests(parts: Parts, _: Config) -> Loop:
-    """Remove what nobody needs any more."""
+    """Delete expired CSRs."""
     requests = parts.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> cleaning.Observed | None:
@@ -134,7 +134,7 @@ def old_requests(parts: Parts, _: Config) -> Loop:
 
 
 def _end_of(found: CertificateSigningRequest) -> datetime | None:
-    """Return when the certificate ends that was given, if one was; of a chain it is the first."""
+    """Return when the issued certificate expires, if any; of a chain, the first certificate."""
     if not found.status.certificate:
         return None
     pem = base64.b64decode(found.status.certificate).decode()

@@ -16,11 +16,11 @@ TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 
 
 class Tracking(ConfigMap, frozen=True):
-    """Since when the API server writes down uses of tokens."""
+    """The ConfigMap that records since when the API server tracks legacy token usage."""
 
 
 def unused_token_cleaner(parts: Parts, _: Config) -> Loop:
-    """Delete tokens that were made by themselves and that nobody uses."""
+    """Delete auto-generated legacy tokens that are unused."""
     caches = parts.caches
     held = caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
     chosen = f"metadata.name={TRACKING}"
@@ -42,7 +42,7 @@ def unused_token_cleaner(parts: Parts, _: Config) -> Loop:
         return account is not None and any(ref.name == meta.name for ref in account.secrets)
 
     def is_mounted(found: Secret) -> bool:
-        """Whether the Secret's name stands anywhere in the spec of a pod."""
+        """Whether the Secret's name appears anywhere in a pod's spec."""
         quoted = msgspec.json.encode(found.metadata.name)
         pods = caches.pods.list(found.metadata.namespace)
         return any(quoted in msgspec.json.encode(pod.spec) for pod in pods)

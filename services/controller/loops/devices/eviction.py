@@ -14,7 +14,7 @@ from ..parts import Loop, Parts
 
 
 def device_taint_evictions(parts: Parts, _: Config) -> Loop:
-    """Delete pods whose claims do not tolerate the taints of their devices, or no longer."""
+    """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
     pods, clock = parts.caches.pods, parts.clock
     claims, slices = parts.caches.of(ResourceClaim), parts.caches.of(ResourceSlice)
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
@@ -49,7 +49,7 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
     )
 
     def slice_changed(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
-        """Another generation of a pool also says something of the devices in its other slices."""
+        """Enqueue affected pods; a new pool generation also affects the pool's other slices."""
         affected = {**no_execute_taints(old), **no_execute_taints(new)}
         if old is None or new is None or old.spec.pool != new.spec.pool:
             for found in filter(None, (old, new)):
@@ -78,7 +78,7 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
 
 
 def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceTaint, ...]:
-    """Return what the newest generation of the pool says of a device."""
+    """Return a device's NoExecute taints in the newest generation of its pool."""
     for found in slices.by_index("tainted device", "/".join(device)):
         others = slices.by_index("pool", _pool(found))
         if found.spec.pool.generation == max(each.spec.pool.generation for each in others):
@@ -98,14 +98,14 @@ def _pool(found: ResourceSlice) -> str:
 
 
 def _devices(claim: ResourceClaim | None) -> Iterator[Device]:
-    """Yield the devices that a claim was given."""
+    """Yield the devices allocated to a ResourceClaim."""
     if claim is not None and claim.status.allocation is not None:
         for given in claim.status.allocation.devices.results:
             yield given.driver, given.pool, given.device
 
 
 def _consumers(claim: ResourceClaim | None) -> Iterator[Key]:
-    """Yield the pods that a claim is reserved for."""
+    """Yield the pods that a ResourceClaim is reserved for."""
     if claim is not None:
         for each in claim.status.reserved_for:
             if (each.api_group, each.resource) == ("", Pod.resource.plural):

@@ -1,4 +1,4 @@
-"""Gathers the pods and claims that the ResourceClaim controller reconciles."""
+"""Gathers the pods and ResourceClaims that the ResourceClaim controller reconciles."""
 
 from collections.abc import Iterator
 
@@ -15,21 +15,21 @@ from ..parts import Parts
 
 
 class Observer:
-    """Looks pods and claims up, in the caches if they can be trusted."""
+    """Looks up pods and ResourceClaims in the caches, with live reads where they may be stale."""
 
     def __init__(self, parts: Parts) -> None:
         self.pods = parts.caches.pods
         self.claims = parts.caches.of(ResourceClaim)
         self.templates = parts.caches.of(ResourceClaimTemplate)
         self.freed: set[str] = set()
-        """The uids of claims that held devices until a moment ago."""
+        """The uids of ResourceClaims that were just deallocated."""
         self._client = parts.client
         self.pods.add_index("resource claim", device_claims.claim_keys)
         self.pods.add_index("resource claim template", _templates_named)
         self.claims.add_index("pod", lambda claim: (device_claims.owner_uid(claim),))
 
     def pod(self, namespace: str, name: str) -> pod_claims.Observed | None:
-        """Return a pod with its claims and their templates."""
+        """Return a pod with its ResourceClaims and their templates."""
         pod = self.pods.get(namespace, name)
         if pod is None:
             return None
@@ -42,7 +42,7 @@ class Observer:
         )
 
     async def claim(self, namespace: str, name: str) -> claims.Observed | None:
-        """Return a claim with what is known of the pods that it is for."""
+        """Return a ResourceClaim with the state of its consumers."""
         claim = self.claims.get(namespace, name)
         if claim is None:
             return None
@@ -55,7 +55,7 @@ class Observer:
         )
 
     def claims_of(self, pod: Pod) -> Iterator[ResourceClaim]:
-        """Yield the claims that a pod names, and those that were made for it."""
+        """Yield the ResourceClaims that a pod references or owns."""
         for key in device_claims.claim_keys(pod):
             namespace, _, name = key.partition("/")
             if (claim := self.claims.get(namespace, name)) is not None:
@@ -69,7 +69,9 @@ class Observer:
         return pod is not None and pod.metadata.uid == uid and not claims.needs_claims(pod)
 
     async def _is_gone(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
-        """Ask the server about pods that the cache does not know: they may be new."""
+        """Whether a consumer no longer needs its ResourceClaim; a cache miss is checked by a live
+        read.
+        """
         if (consumer.api_group, consumer.resource) != ("", Pod.resource.plural):
             return False
         pod = self.pods.get(namespace, consumer.name)

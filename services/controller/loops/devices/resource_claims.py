@@ -15,13 +15,13 @@ from ..parts import Loop, Parts
 from .observing import Observer
 
 Key: TypeAlias = tuple[str, str, str]
-"""Plural, namespace and name: of a pod or a claim."""
+"""The plural, namespace and name of a pod or ResourceClaim."""
 Seen: TypeAlias = pod_claims.Observed | claims.Observed
 PODS = Pod.resource.plural
 
 
 def resource_claims(parts: Parts, _: Config) -> Loop:
-    """Make the claims that pods need, and free what they need no longer."""
+    """Create the ResourceClaims that pods need, and deallocate unused ones."""
     known = Observer(parts)
 
     async def observe(key: Key) -> Seen | None:
@@ -95,5 +95,5 @@ def _has_claims(pod: Pod) -> bool:
 
 
 def _facts(pod: Pod) -> tuple[object, ...]:
-    """Return what a pod's claims depend on."""
+    """Return the pod fields that its ResourceClaims depend on."""
     return pod.metadata.uid, pod.spec.node_name, pod.status.resource_claim_statuses

@@ -11,7 +11,7 @@ PUBLISHER = "root-ca-certificate-publisher"
 
 
 def service_accounts(parts: Parts, config: Config) -> Loop:
-    """Give every namespace its ServiceAccount, if possible once its pods find whom to trust."""
+    """Create each namespace's default ServiceAccount, preferably after kube-root-ca.crt."""
     caches = parts.caches
     is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
 

@@ -12,16 +12,16 @@ from ..parts import Loop, Parts
 from .extension_servers import kept_in
 
 SETTLE_S = 0.1
-"""After a deletion in a closing namespace, how long to wait for more before we look."""
+"""The debounce delay between a deletion in a terminating namespace and its reconcile."""
 
 READING = 5
-"""So much more than an object of a cache costs one that is read from the server."""
+"""The cost of an object listed from the API server, relative to a cached one."""
 
 _NEEDED = frozenset({"list", "deletecollection"})
 
 
 def namespace_deletions(parts: Parts, _: Config) -> Loop:
-    """Empty namespaces that are being deleted, then let them go."""
+    """Delete the content of terminating namespaces, then finalize them."""
     caches = parts.caches
 
     async def observe(name: str) -> namespace.Observed | None:
@@ -65,9 +65,9 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
 async def _contents(
     client: ObjectsClient, name: str
 ) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
-    """Return what is left, and why some of it could not be listed.
+    """Return the remaining objects, and any list errors.
 
-    Ask the server, not a cache: what we overlook would stay for ever.
+    This lists from the API server, not a cache: a missed object would never be deleted.
     """
     contents = {}
     failures: list[str] = []
@@ -81,7 +81,7 @@ async def _contents(
         known.add(which)
         try:
             left = await client.list_raw(resource, name)
-        except errors.NotFound:  # the resource itself has just vanished
+        except errors.NotFound:  # the resource was just removed
             continue
         except (errors.Unavailable, errors.Timeout):
             raise
@@ -104,7 +104,7 @@ def _remains(resource: Resource, left: list[Json]) -> namespace.RemainingObjects
 
 
 def _grace_s(tree: Json) -> int:
-    """Return how long a pod may take to end; one that has ended takes no time."""
+    """Return a pod's termination grace period; 0 if it has already terminated."""
     if tree.get("status", {}).get("phase") in ("Succeeded", "Failed"):
         return 0
     return int(tree.get("spec", {}).get("terminationGracePeriodSeconds") or 0)

@@ -16,15 +16,15 @@ _NEEDED = frozenset({"list", "deletecollection"})
 
 @dataclass(frozen=True, slots=True)
 class ExtensionObjects:
-    """Objects of other servers."""
+    """The objects that aggregated API servers hold."""
 
     objects: Mapping[Resource, list[Json]]
     undiscovered: tuple[str, ...]
-    """Versions of groups, `example.com/v1`, whose server cannot be reached."""
+    """Group versions, such as `example.com/v1`, whose server is unreachable."""
 
 
 async def kept_in(client: ObjectsClient, namespace: str) -> ExtensionObjects:
-    """Ask each server that an APIService names what it has in a namespace."""
+    """List a namespace's objects on the server of each APIService."""
     objects: dict[Resource, list[Json]] = {}
     silent = []
     for registered in await client.list_raw(_API_SERVICES):

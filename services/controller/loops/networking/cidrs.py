@@ -8,7 +8,7 @@ from ..parts import Loop, Parts
 
 
 def service_cidrs(parts: Parts, _: Config) -> Loop:
-    """Put ranges into force, and keep those that are in use."""
+    """Mark ServiceCIDRs ready, and block the deletion of those in use."""
     caches = parts.caches
 
     async def observe(name: str) -> servicecidr.Observed | None:

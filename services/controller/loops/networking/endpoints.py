@@ -17,11 +17,11 @@ from ..parts import Loop, Parts
 
 AUTOMATIC = "automatic-hints"
 WHOLE = 5
-"""So much more than a pass over slices costs one that writes all addresses again."""
+"""The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
 
 def endpoint_slices(parts: Parts, _: Config) -> Loop:
-    """Say in slices who stands behind each Service."""
+    """Publish each Service's backends in EndpointSlices."""
     caches = parts.caches
     caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
     zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
@@ -74,10 +74,10 @@ def endpoint_slices(parts: Parts, _: Config) -> Loop:
 
 
 def endpoint_objects(parts: Parts, _: Config) -> Loop:
-    """Say the same in one Endpoints object a Service."""
+    """Publish each Service's backends in one Endpoints object."""
     caches = parts.caches
     bereft: set[Key] = set()
-    """Names of Services that are gone, whose Endpoints may not be."""
+    """The keys of deleted Services whose Endpoints may still exist."""
 
     async def observe(key: Key) -> endpoints.Observed | None:
         service = caches.services.get(*key)
@@ -89,7 +89,7 @@ def endpoint_objects(parts: Parts, _: Config) -> Loop:
         return endpoints.Observed(service, present, _candidates(caches, service))
 
     def begin() -> Iterator[Key]:
-        """Begin to lead: nobody may have heard of Services that went before."""
+        """Yield the keys at the start of a term, including Services deleted before it."""
         bereft.update(
             key for key in map(key_of, caches.endpoints.list()) if caches.services.get(*key) is None
         )
@@ -124,7 +124,7 @@ def _without_service(present: Endpoints, is_left_over: bool) -> endpoints.Observ
 
 
 def _follow(caches: Caches, queue: WorkQueue[Key]) -> None:
-    """Add a Service to the queue when it changes, or what stands behind it does."""
+    """Enqueue a Service when it or one of its pods changes."""
 
     def service_changed(old: Service | None, new: Service | None) -> None:
         for service in (old, new):
@@ -159,7 +159,7 @@ def _candidates(caches: Caches, service: Service) -> tuple[Pod, ...]:
 
 
 def _same_endpoint(old: Pod, new: Pod) -> bool:
-    """Whether a change of a pod concerns nobody who connects to it."""
+    """Whether a pod update leaves its endpoint unchanged."""
     return (
         old.metadata.labels == new.metadata.labels
         and old.status.pod_ip == new.status.pod_ip

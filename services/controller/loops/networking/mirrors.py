@@ -12,7 +12,7 @@ INDEX = "mirrored"
 
 
 def endpoint_mirrors(parts: Parts, _: Config) -> Loop:
-    """Say in slices what people say in Endpoints."""
+    """Mirror user-managed Endpoints to EndpointSlices."""
     caches = parts.caches
     caches.slices.add_index(INDEX, _endpoints_of)
 

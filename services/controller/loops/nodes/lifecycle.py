@@ -14,20 +14,20 @@ from ..parts import Loop, Parts
 from .reachability import ProbingLoop, Reachability
 
 NODE_WORKERS = 32
-"""At once, when thousands of nodes come together."""
+"""The minimum number of workers, for when thousands of nodes register together."""
 
 STARTUP_S = 60
-"""Until a new node's first Lease. Source: --node-startup-grace-period."""
+"""The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
 
 
 def node_lifecycle_loop(parts: Parts, config: Config) -> Loop:
-    """Judge nodes by their Leases; taint those that are not ready."""
+    """Monitor node Leases, and taint the nodes that are not ready."""
     monitor = _Monitor(parts, config)
     return ProbingLoop(monitor.loop, monitor.reachability)
 
 
 class _Monitor:
-    """Remembers when each node was last heard from, and whether any is ready."""
+    """Tracks each node's last heartbeat, and whether any node is ready."""
 
     def __init__(self, parts: Parts, config: Config) -> None:
         self._parts = parts
@@ -80,7 +80,7 @@ class _Monitor:
         return seen
 
     async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:
-        """Return whether our watch is behind, or writes fail, which the node's then do, too."""
+        """Whether the Lease cache is stale, or writes are failing, which blocks heartbeats too."""
         failure = self.loop.queue.failure(name)
         if failure is not None and not isinstance(failure, errors.Conflict):
             return True
@@ -105,7 +105,7 @@ class _Monitor:
             return
         name, had_ready = found.metadata.name, bool(self._ready)
         if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
-            self._heard[name] = self._parts.clock.now()  # it writes its status before its Lease
+            self._heard[name] = self._parts.clock.now()  # a node writes its status before its Lease
         self._ready.discard(name)
         self._not_ready.discard(name)
         if new is not None:
@@ -122,5 +122,5 @@ class _Monitor:
 
 
 def _lease_s(lease: Lease | None) -> float:
-    """Return how long a node itself says that it may be silent; without a Lease it just begins."""
+    """Return the node's leaseDurationSeconds, or the startup grace period without a Lease."""
     return STARTUP_S if lease is None else lease.spec.lease_duration_seconds or 0

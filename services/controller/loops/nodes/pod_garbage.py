@@ -13,15 +13,15 @@ from ...shell import Controller
 from ..parts import Loop, Parts
 
 SWEEP_AFTER_S = 20.0
-"""After a pod ends, how long until finished pods are counted. Source: gcCheckPeriod."""
+"""The delay between a pod's termination and the next sweep. Source: gcCheckPeriod."""
 
 
 SWEEP: Key = ("", "")
-"""The key of the pass over all finished pods."""
+"""The queue key for the sweep of all terminated pods."""
 
 
 def pod_garbage(parts: Parts, _: Config) -> Loop:
-    """Remove pods of nodes that are gone, and the oldest of too many finished pods."""
+    """Delete the pods of deleted nodes, and the oldest terminated pods above the threshold."""
     caches = parts.caches
     clock = parts.clock
     gone: dict[str, datetime] = {}

@@ -12,7 +12,7 @@ from ...config import Config
 from ..parts import Loop, Parts
 
 LATE_S = 1.0
-"""A probe that is later than this means that the API server, the store or we were stalled."""
+"""A probe that is later than this means that the API server, the store or this process stalled."""
 
 log = get_logger("node-lifecycle")
 
@@ -35,7 +35,7 @@ class Reachability:
         return self._clock.monotonic_s() - self._responded_s > self._period_s + LATE_S
 
     async def run(self) -> None:
-        """Probe every period, for ever."""
+        """Probe every period until cancelled."""
         while True:
             if not await self._responds():
                 self._responded_s = float("-inf")
@@ -65,7 +65,7 @@ class ProbingLoop:
     reachability: Reachability
 
     async def run(self, workers: int) -> None:
-        """Run both, for ever."""
+        """Run the probe and the controller until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.reachability.run(), name="reachability")
             tasks.create_task(self.loop.run(workers), name="controller")

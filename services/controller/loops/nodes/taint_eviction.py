@@ -12,7 +12,7 @@ from .reachability import ProbingLoop, Reachability
 
 
 def taint_evictions(parts: Parts, config: Config) -> Loop:
-    """Delete pods that do not tolerate the NoExecute taints of their node, or no longer."""
+    """Evict pods that do not, or no longer, tolerate their node's NoExecute taints."""
     caches, clock = parts.caches, parts.clock
     first_seen: dict[str, dict[TaintKey, datetime]] = {}
     awaited: dict[str, frozenset[str]] = {}

@@ -8,14 +8,14 @@ from ..parts import Loop, Parts
 from .lifecycle import NODE_WORKERS
 
 GROWING_S = 1.0
-"""When no node has come for so long, a large cluster has the size that its nodes are told of."""
+"""A large cluster's nodes are annotated only after no node has joined for this long."""
 
 ALL = "*"
-"""The key of the pass that finds who has to be told."""
+"""The queue key that enqueues all nodes with an outdated annotation."""
 
 
 def node_ttls(parts: Parts, _: Config) -> Loop:
-    """Let every node say the time that suits the size of the cluster."""
+    """Annotate every node with the TTL for the cluster's size."""
     nodes, clock = parts.caches.nodes, parts.clock
     count = step = 0
     grew_s = clock.monotonic_s()

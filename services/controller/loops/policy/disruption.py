@@ -26,7 +26,7 @@ BUDGETS = PodDisruptionBudget.resource.plural
 
 
 def disruption_budgets(parts: Parts, _: Config) -> Loop:
-    """Say how many pods of each budget may go, and unmark those that nobody deleted."""
+    """Update each PDB's allowed disruptions, and reset stale DisruptionTarget conditions."""
     caches, clock = parts.caches, parts.clock
     budgets = caches.of(PodDisruptionBudget)
     budgets.add_index("selector", _selector_keys)
@@ -95,7 +95,7 @@ def _what(obj: Pod | PodDisruptionBudget) -> What:
 
 
 def _selector_keys(budget: PodDisruptionBudget) -> tuple[str, ...]:
-    """Return the key under which pods find a budget; one without a selector covers none."""
+    """Index function: the label key of a PDB's selector; a PDB without one matches no pods."""
     if budget.spec.selector is None:
         return ()
     return (selector_key(budget, budget.spec.selector),)
@@ -122,7 +122,7 @@ def _covering(
 
 
 def _counts_same(old: Pod, new: Pod) -> bool:
-    """Return whether a change of a pod changes no budget."""
+    """Whether a pod update leaves all PDB counts unchanged."""
     return (
         pods.is_ready(old) == pods.is_ready(new)
         and old.metadata.labels == new.metadata.labels

@@ -16,11 +16,13 @@ from ..parts import Loop, Parts
 from .usages import Usages
 
 PATIENCE = 3
-"""So often we look again for the event of a new object; then there may be none to wait for."""
+"""Retries while waiting for a new object's watch event, which may never come; then a bookmark is
+requested.
+"""
 
 
 def resource_quotas(parts: Parts, _: Config) -> Loop:
-    """Count what each quota limits."""
+    """Recompute the usage of each ResourceQuota."""
     clock = parts.clock
     quotas = parts.caches.of(ResourceQuota)
     charges = resourcequota.Charges()
@@ -38,7 +40,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
             return None
         followed = {which: await usages.follow(which) for which in resourcequota.tracked(found)}
         known = {which: cache for which, cache in followed.items() if cache is not None}
-        found = quotas.get(*key)  # it may have been charged while a cache was filled
+        found = quotas.get(*key)  # the quota may have been charged while an informer synced
         if found is None:
             return None
         await check_seen(key, found, known)
@@ -51,7 +53,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
     async def check_seen(
         key: Key, found: ResourceQuota, known: dict[quota.GroupResource, Informer[Any]]
     ) -> None:
-        """Raise Conflict unless the caches hold all that the quota has been charged for."""
+        """Raise Conflict unless the caches include every object that the quota was charged for."""
         late = [
             cache.name
             for which, cache in known.items()
@@ -63,7 +65,9 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
             raise errors.Conflict(f"caches are older than the last quota update: {', '.join(late)}")
 
     def begin() -> Iterator[Key]:
-        """Begin to lead: whoever counted before may have seen more than our caches have."""
+        """Yield the keys at the start of a term; the previous leader's caches may have been
+        newer.
+        """
         for found in quotas.list():
             charges.change(None, found)
             yield key_of(found)

@@ -8,7 +8,7 @@ from ..parts import Loop, Parts
 
 
 def aggregated_roles(parts: Parts, _: Config) -> Loop:
-    """Keep them as their parts are; there are few, so each looks at every role."""
+    """Sync aggregated ClusterRoles; there are few, so each reconcile scans every ClusterRole."""
     roles = parts.caches.of(ClusterRole)
     roles.add_index("aggregated", lambda role: ("",) if role.aggregation_rule else ())
 

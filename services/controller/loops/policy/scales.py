@@ -12,7 +12,7 @@ from ..parts import Parts
 
 
 class Scales:
-    """Replicas by controller: from the caches where they have it, else from the server."""
+    """Looks up a controller's replicas in the caches, or else through its scale subresource."""
 
     def __init__(self, parts: Parts) -> None:
         self._client = parts.client
@@ -20,7 +20,7 @@ class Scales:
         self._offered = parts.offered
 
     async def of(self, ref: OwnerReference, namespace: str) -> int | str:
-        """Return the replicas asked for, or why nobody can say."""
+        """Return the controller's desired replicas, or an error message."""
         if (ref.api_version, ref.kind) == (
             ReplicaSet.resource.api_version,
             ReplicaSet.resource.kind,
@@ -31,7 +31,7 @@ class Scales:
         return await self._ask(ref, namespace)
 
     def _of_replicaset(self, ref: OwnerReference, namespace: str) -> int | None:
-        """Return what a ReplicaSet's Deployment says, as it may be halfway; else it itself."""
+        """Return the replicas of the owning Deployment, which may be mid-rollout, else its own."""
         rs = self._caches.replicasets.get(namespace, ref.name)
         if rs is None or rs.metadata.uid != ref.uid:
             return None
@@ -49,7 +49,8 @@ class Scales:
         try:
             scale = await self._client.get_raw(resource, ref.name, namespace, subresource="scale")
         except errors.NotFound as error:
-            if error.details is None or not error.details.get("name"):  # not the object is missing
+            # the subresource is missing, not the object
+            if error.details is None or not error.details.get("name"):
                 name = errors.qualified(resource.group, resource.plural)
                 return f"{name} does not implement the scale subresource"
             scale = {"metadata": {}}

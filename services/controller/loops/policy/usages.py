@@ -27,10 +27,10 @@ class _Known:
 
 
 class Usages:
-    """Follows every resource that some quota counts."""
+    """Watches every resource that a ResourceQuota counts."""
 
     def __init__(self, parts: Parts, changed: Callable[[quota.GroupResource, str], None]) -> None:
-        """`changed` is told of each namespace in which objects take more or less; "": of all."""
+        """`changed` is called with each namespace whose usage changed; "" means all."""
         self._parts = parts
         self._changed = changed
         self._read: dict[quota.GroupResource, Informer[Any]] = {
@@ -39,11 +39,11 @@ class Usages:
             quota.CLAIMS: parts.caches.of(PersistentVolumeClaim),
             quota.DEVICE_CLAIMS: parts.caches.of(ResourceClaim),
         }
-        """Resources whose objects are read, not only counted."""
+        """Resources whose usage depends on the objects' content, not only on their number."""
         self._followed: dict[quota.GroupResource, Informer[Any]] = {}
         self._known: dict[str, _Known] = {}
         self._absent: dict[quota.GroupResource, None] = {}
-        """Resources that quotas limit and nobody offers yet."""
+        """Resources that quotas limit but the API server does not serve yet."""
         parts.offered.add_handler(self._look_again)
 
     @cached_property
@@ -54,7 +54,7 @@ class Usages:
         return classes
 
     async def follow(self, which: quota.GroupResource) -> Informer[Any] | None:
-        """Return the filled cache of a resource; None: the server has no such resource."""
+        """Return the synced informer of a resource; None if the API server does not serve it."""
         informer = self._read.get(which)
         if informer is None:
             offer = (await self._parts.offered.all()).get(which)
@@ -65,7 +65,7 @@ class Usages:
         await informer.synced.wait()
         if which == quota.DEVICE_CLAIMS:
             await self._classes.synced.wait()
-        if self._followed.get(which) is not informer:  # a definition may have come again
+        if self._followed.get(which) is not informer:  # the CRD may have been recreated
             self._followed[which] = informer
             informer.add_handler(lambda old, new: self._object_changed(which, old, new))
         return informer
@@ -73,7 +73,7 @@ class Usages:
     def of(
         self, which: quota.GroupResource, namespace: str, spec: Json, now: datetime
     ) -> Iterator[quota.Amounts]:
-        """Yield what each object of a namespace takes that is in a quota's scope."""
+        """Yield the usage of each object in a namespace that is in a quota's scope."""
         objects = self._followed[which].list(namespace)
         if which not in self._read:
             if quota.is_in_scope(spec, which, {}):
@@ -89,7 +89,7 @@ class Usages:
                 yield known.usage
 
     def next_end(self, namespace: str, now: datetime) -> datetime | None:
-        """Return when the next pod that is being deleted counts no more, even if it hangs."""
+        """Return when the next terminating pod stops counting, even if it is stuck."""
         ends = [
             meta.deletion_timestamp + timedelta(seconds=meta.deletion_grace_period_seconds or 0)
             for pod in self._parts.caches.pods.list(namespace)
@@ -124,7 +124,7 @@ class Usages:
         return known
 
     def _look_again(self) -> None:
-        """Have quotas looked at whose resources may exist by now."""
+        """Enqueue the quotas whose resources may exist by now."""
         absent, self._absent = self._absent, {}
         for which in absent:
             self._changed(which, "")
@@ -141,7 +141,7 @@ class Usages:
 
 
 def _takes_same(old: Object, new: Object) -> bool:
-    """Return, at a glance, whether a change leaves what an object takes as it was."""
+    """Cheaply check whether an update leaves an object's quota usage unchanged."""
     match old, new:
         case Pod(), Pod():
             return (
@@ -159,7 +159,7 @@ def _takes_same(old: Object, new: Object) -> bool:
 
 
 def _sizes(pod: Pod) -> object:
-    """Return what is said about the resources of a pod's running containers."""
+    """Return the resource-related status fields of a pod's containers."""
     running = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     found = [(each.name, each.resources, each.allocated_resources) for each in running]
     pending = pods.condition(pod, "PodResizePending")
