@@ -22,7 +22,7 @@ from .config import Config
 from .core.accounts import user_of
 from .discovery import DiscoveredResources
 from .loops.catalogue import LOOPS
-from .loops.parts import Parts
+from .loops.parts import ControllerContext
 from .metrics import ControllerMetrics
 from .servicer import serve_controllers
 from .state_metrics import StateMetrics
@@ -52,7 +52,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
-    parts = Parts(
+    parts = ControllerContext(
         client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)
     )
     controllers = [

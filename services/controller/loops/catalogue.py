@@ -8,12 +8,12 @@ from .garbage import GarbageCollector
 from .namespaces.catalogue import LOOPS as NAMESPACES
 from .networking.catalogue import LOOPS as NETWORKING
 from .nodes.catalogue import LOOPS as NODES
-from .parts import Loops
+from .parts import ControllerFactories
 from .policy.catalogue import LOOPS as POLICY
 from .storage.catalogue import LOOPS as STORAGE
 from .workloads.catalogue import LOOPS as WORKLOADS
 
-LOOPS: Loops = {
+LOOPS: ControllerFactories = {
     **WORKLOADS,
     **BATCH,
     **NETWORKING,

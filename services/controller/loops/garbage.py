@@ -20,7 +20,7 @@ from ..core.garbage import garbage
 from ..core.garbage.garbage import Owner
 from ..core.garbage.graph import Graph, Uid
 from ..discovery import DiscoveredResource, GroupResource
-from .parts import Parts
+from .parts import ControllerContext
 
 ABSENT_MAX = 10_000
 """The size of the cache of absent owner uids, which saves a request per dependent."""
@@ -34,11 +34,11 @@ RECHECK_AFTER = timedelta(seconds=30)
 SYNC_S = 10.0
 """How long to wait for a resource's informer to sync before continuing without it."""
 
-SETTLE_S = 0.1
+DEBOUNCE_S = 0.1
 """The debounce delay between a CRD change and the discovery refresh."""
 
 DISCOVERY_BACKOFF_MAX_S = 5.0
-_NEEDED = frozenset({"list", "watch", "delete"})
+_REQUIRED_VERBS = frozenset({"list", "watch", "delete"})
 _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 """Numerous, short-lived and without owners. Source: DefaultIgnoredResources."""
 
@@ -48,20 +48,20 @@ log = get_logger("garbage-collector")
 class GarbageCollector:
     """Watches every deletable resource, and deletes objects whose owners no longer exist."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ControllerContext) -> None:
         self._parts = parts
         self._graph = Graph()
-        self._followed: dict[GroupResource, Informer[Kind]] = {}
-        self._woken = asyncio.Event()
-        self._is_joining = False
+        self._informers: dict[GroupResource, Informer[Kind]] = {}
+        self._crds_changed = asyncio.Event()
+        self._is_resyncing = False
         """Whether new resources are being discovered and added to the graph."""
-        self._doubtful: dict[Uid, None] = {}
+        self._unconfirmed: dict[Uid, None] = {}
         """Objects whose owners were found only by a live read."""
-        parts.offered.add_handler(self._woken.set)
+        parts.discovery.add_handler(self._crds_changed.set)
         self._absent: OrderedDict[Uid, None] = OrderedDict()
         self._progress = parts.client.progress
         self._progress.add(self)
-        self._loop = parts.controller(
+        self._controller = parts.controller(
             "garbage-collector",
             observe=self._observe,
             reconcile=garbage.reconcile,
@@ -74,61 +74,61 @@ class GarbageCollector:
 
     def left(self) -> Iterator[str]:
         """Yield the pending discovery work, for progress reporting."""
-        if not self._followed:
+        if not self._informers:
             yield "of all resources"
-        elif self._woken.is_set() or self._is_joining:
+        elif self._crds_changed.is_set() or self._is_resyncing:
             yield "of changed CRDs"
 
     async def run(self, workers: int) -> None:
         """Wait for the graph to be complete, then collect garbage and track new resources."""
-        if not self._followed:
-            await self._follow()
+        if not self._informers:
+            await self._sync_informers()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._keep_up(), name="garbage-collector-kinds")
-            tasks.create_task(self._loop.run(workers), name="garbage-collector")
+            tasks.create_task(self._resync_on_crd_change(), name="garbage-collector-kinds")
+            tasks.create_task(self._controller.run(workers), name="garbage-collector")
 
-    async def _keep_up(self) -> None:
+    async def _resync_on_crd_change(self) -> None:
         while True:
-            await self._woken.wait()
-            await asyncio.sleep(SETTLE_S)
-            self._is_joining = True
-            self._woken.clear()
-            await self._follow()
-            for uid in self._doubtful:
-                self._loop.queue.add(uid)
-            self._doubtful.clear()
-            self._is_joining = False
+            await self._crds_changed.wait()
+            await asyncio.sleep(DEBOUNCE_S)
+            self._is_resyncing = True
+            self._crds_changed.clear()
+            await self._sync_informers()
+            for uid in self._unconfirmed:
+                self._controller.queue.add(uid)
+            self._unconfirmed.clear()
+            self._is_resyncing = False
             self._progress.moved()
 
-    async def _follow(self) -> None:
+    async def _sync_informers(self) -> None:
         """Start and stop informers so that the graph covers exactly the discovered resources."""
-        offered = await self._ask_what_there_is()
-        wanted = {
-            which: offer.resource
-            for which, offer in offered.items()
-            if which not in _IGNORED and offer.verbs >= _NEEDED
+        discovered = await self._discover()
+        deletable = {
+            key: entry.resource
+            for key, entry in discovered.items()
+            if key not in _IGNORED and entry.verbs >= _REQUIRED_VERBS
         }
-        for which, informer in [*self._followed.items()]:
-            if which not in wanted or not self._parts.offered.has(informer.kind.resource):
-                del self._followed[which]
+        for key, informer in [*self._informers.items()]:
+            if key not in deletable or not self._parts.discovery.has(informer.kind.resource):
+                del self._informers[key]
                 for obj in self._parts.caches.drop(informer.kind.resource):
                     self._changed(obj, None)
-        for which, resource in wanted.items():
-            if which not in self._followed:
-                self._followed[which] = informer = self._parts.caches.of_resource(resource)
+        for key, resource in deletable.items():
+            if key not in self._informers:
+                self._informers[key] = informer = self._parts.caches.of_resource(resource)
                 informer.add_handler(cast("Any", self._changed))
-        for informer in self._followed.values():
+        for informer in self._informers.values():
             with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
         self._progress.moved()
 
-    async def _ask_what_there_is(self) -> Mapping[GroupResource, DiscoveredResource]:
+    async def _discover(self) -> Mapping[GroupResource, DiscoveredResource]:
         rng = random.Random()
         attempt = 0
         while True:
             try:
-                return await self._parts.offered.all()
+                return await self._parts.discovery.all()
             except errors.ApiError as error:
                 log.warning("discovery failed", error=error.message)
                 await asyncio.sleep(
@@ -138,7 +138,7 @@ class GarbageCollector:
 
     def _changed(self, old: Object | None, new: Object | None) -> None:
         for uid in self._graph.change(old, new):
-            self._loop.queue.add(uid)
+            self._controller.queue.add(uid)
         if old is not None and new is None:
             for handler in self._parts.removal_handlers:
                 handler(old.metadata.namespace)
@@ -150,17 +150,17 @@ class GarbageCollector:
         owners = []
         recheck = False
         for ref in item.metadata.owner_references:
-            state = self._in_graph(item, ref)
+            state = self._cached_owner_state(item, ref)
             if state is None:
-                state = await self._ask(item, ref)
+                state = await self._live_owner_state(item, ref)
                 recheck = recheck or state is Owner.SOLID
                 if state is Owner.SOLID:
-                    self._doubtful[uid] = None
+                    self._unconfirmed[uid] = None
             owners.append(state)
         when = self._parts.clock.now() + RECHECK_AFTER if recheck else None
         return garbage.Observed(item, tuple(owners), self._graph.dependents(uid), when)
 
-    def _in_graph(self, item: Object, ref: OwnerReference) -> Owner | None:
+    def _cached_owner_state(self, item: Object, ref: OwnerReference) -> Owner | None:
         """Return an owner's state according to the caches; None if unknown."""
         if ref.uid in self._absent:
             return Owner.ABSENT
@@ -171,9 +171,9 @@ class GarbageCollector:
             return None
         return Owner.WAITING if garbage.is_waiting(owner) else Owner.SOLID
 
-    async def _ask(self, item: Object, ref: OwnerReference) -> Owner:
+    async def _live_owner_state(self, item: Object, ref: OwnerReference) -> Owner:
         """Get an owner's state from the API server. An owner of an unknown kind counts as solid."""
-        resource = await self._parts.offered.of_version(ref.api_version, ref.kind)
+        resource = await self._parts.discovery.of_version(ref.api_version, ref.kind)
         if resource is None or (resource.namespaced and not item.metadata.namespace):
             log.debug("owner cannot be resolved", kind=ref.kind, name=ref.name)
             return Owner.SOLID

@@ -33,7 +33,7 @@ class Loop(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class ControllerContext:
     """The clients, caches and other dependencies that all controllers share."""
 
     client: ObjectsClient
@@ -42,7 +42,7 @@ class Parts:
     ids: Ids
     tasks: asyncio.TaskGroup
     """For tasks that run regardless of leadership."""
-    offered: DiscoveredResources
+    discovery: DiscoveredResources
     removal_handlers: list[Callable[[str], None]] = field(default_factory=list)
     """Called with the namespace of each deleted object, of any kind."""
 
@@ -97,5 +97,5 @@ def on_spec_change(enqueue: Callable[[Key], None]) -> Callable[[Any, Any], None]
     return changed
 
 
-Loops: TypeAlias = Mapping[str, Callable[[Parts, Config], Loop]]
+ControllerFactories: TypeAlias = Mapping[str, Callable[[ControllerContext, Config], Loop]]
 """Controller factories by name."""

@@ -187,8 +187,8 @@ def _warning_events(observed: Observed, overdue: list[Pod]) -> Iterator[Action]:
     unmanaged = [pod.metadata.name for pod in observed.pods if controller_of(pod.metadata) is None]
     if unmanaged and needs_scales(pdb):
         text = (
-            f"{len(unmanaged)} of the selected pods have no controller and are not counted as expected"
-            ' pods; to count them, set ".spec.minAvailable" to an integer'
+            f"{len(unmanaged)} of the selected pods have no controller and are not counted as"
+            ' expected pods; to count them, set ".spec.minAvailable" to an integer'
         )
         yield RecordEvent(pdb, "Warning", "UnmanagedPods", text)
     for pod in overdue:

@@ -20,7 +20,7 @@ from ...core.autoscaling.replicas import ReadinessDelays
 from ...core.autoscaling.targets import TargetScale
 from ...perform import Performer
 from ...shell import Controller
-from ..parts import Loop, Parts, on_spec_change
+from ..parts import ControllerContext, Loop, on_spec_change
 from .attempts import Attempts
 from .metrics import MetricsClient
 from .scales import Scales
@@ -33,11 +33,11 @@ NAME = "horizontal-pod-autoscaler"
 class HpaObserver:
     """Gathers the inputs for HPA reconciles, and keeps each HPA's history between them."""
 
-    def __init__(self, parts: Parts, config: Config) -> None:
+    def __init__(self, parts: ControllerContext, config: Config) -> None:
         self.hpas = parts.caches.of(HorizontalPodAutoscaler)
         self.hpas.add_index("target", _target_keys)
         self.pods = parts.caches.pods
-        self._scales = Scales(parts.client, parts.offered)
+        self._scales = Scales(parts.client, parts.discovery)
         self._metrics = MetricsClient(parts.client, self._scales)
         self._selections = Selections()
         self._histories: dict[Key, History] = {}
@@ -90,7 +90,7 @@ class HpaObserver:
         return pods_of(self.pods, key[0], selector)
 
 
-def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
+def horizontal_pod_autoscalers(parts: ControllerContext, config: Config) -> Loop:
     """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
     observer = HpaObserver(parts, config)
     hpas = observer.hpas

@@ -15,30 +15,30 @@ class Selections:
     """The selectors of HPAs, indexed by one label pair."""
 
     def __init__(self) -> None:
-        self._places: dict[Key, str] = {}
+        self._index_keys: dict[Key, str] = {}
         self._selectors: dict[str, dict[Key, Selector]] = {}
 
     def put(self, key: Key, selector: Selector) -> None:
         """Record an HPA's selector."""
         self.remove(key)
-        place = self._places[key] = key_for(key[0], _pairs(selector))
-        self._selectors.setdefault(place, {})[key] = selector
+        index_key = self._index_keys[key] = key_for(key[0], _pairs(selector))
+        self._selectors.setdefault(index_key, {})[key] = selector
 
     def remove(self, key: Key) -> None:
-        place = self._places.pop(key, None)
-        if place is not None:
-            del self._selectors[place][key]
-            if not self._selectors[place]:
-                del self._selectors[place]
+        index_key = self._index_keys.pop(key, None)
+        if index_key is not None:
+            del self._selectors[index_key][key]
+            if not self._selectors[index_key]:
+                del self._selectors[index_key]
 
     def of(self, pods: Iterable[Pod]) -> list[str]:
         """Return the autoscalers that select any of the pods, each as namespace/name."""
-        alike = {frozenset(pod.metadata.labels.items()): pod for pod in pods}
+        by_labels = {frozenset(pod.metadata.labels.items()): pod for pod in pods}
         found = {
             key
-            for pod in alike.values()
-            for place in label_keys(pod)
-            for key, selector in self._selectors.get(place, {}).items()
+            for pod in by_labels.values()
+            for index_key in label_keys(pod)
+            for key, selector in self._selectors.get(index_key, {}).items()
             if selector.matches(pod.metadata.labels)
         }
         return sorted("/".join(key) for key in found)
@@ -54,8 +54,8 @@ def selector_of(text: str) -> Selector:
 
 def pods_of(pods: Informer[Pod], namespace: str, selector: Selector) -> list[Pod]:
     """Return the selected pods, using the label index."""
-    near = pods.by_index("label", key_for(namespace, _pairs(selector)))
-    return [pod for pod in near if selector.matches(pod.metadata.labels)]
+    candidates = pods.by_index("label", key_for(namespace, _pairs(selector)))
+    return [pod for pod in candidates if selector.matches(pod.metadata.labels)]
 
 
 def _pairs(selector: Selector) -> dict[str, str]:

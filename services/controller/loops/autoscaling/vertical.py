@@ -24,7 +24,7 @@ from ...core.autoscaling.checkpoints import StoredCheckpoints, usage_of
 from ...core.autoscaling.observations import UsageHistory, update_history
 from ...perform import Performer
 from ...shell import Controller
-from ..parts import Loop, Parts, on_spec_change
+from ..parts import ControllerContext, Loop, on_spec_change
 from .attempts import Attempts
 from .scales import Scales
 from .selections import pods_of, selector_of
@@ -32,24 +32,24 @@ from .selections import pods_of, selector_of
 NAME = "vertical-pod-autoscaler"
 UPDATER = "vpa-updater"
 """The source component of its Events, as in the upstream VPA."""
-KEPT_FOR = timedelta(minutes=1)
+CHECKPOINT_PERIOD = timedelta(minutes=1)
 """The checkpoint interval: a restart loses at most this much history."""
 
 log = get_logger(NAME)
 
 
-class Autoscalers:
+class VpaObserver:
     """Gathers the inputs for VPA reconciles, and keeps each VPA's usage history."""
 
-    def __init__(self, parts: Parts, config: Config) -> None:
+    def __init__(self, parts: ControllerContext, config: Config) -> None:
         self.vpas = parts.caches.of(VerticalPodAutoscaler)
         self.checkpoints = parts.caches.of(VerticalPodAutoscalerCheckpoint)
         self.checkpoints.add_index("autoscaler", _autoscaler_keys)
         self.ranges = parts.caches.of(LimitRange)
         self.pods = parts.caches.pods
         self._client = parts.client
-        self._scales = Scales(parts.client, parts.offered)
-        self._memories: dict[Key, UsageHistory] = {}
+        self._scales = Scales(parts.client, parts.discovery)
+        self._histories: dict[Key, UsageHistory] = {}
         self._period_s = config.vertical_pod_autoscaler_sync_period_s
         self._clock = parts.clock
 
@@ -57,7 +57,7 @@ class Autoscalers:
         """Fetch the metrics of the target's pods and add them to the history."""
         vpa = self.vpas.get(*key)
         if vpa is None:
-            self._memories.pop(key, None)
+            self._histories.pop(key, None)
             return None
         target = vpa.spec.target_ref or CrossVersionObjectReference()
         selector, replicas, error = "", None, ""
@@ -65,32 +65,32 @@ class Autoscalers:
             selector, replicas = await self._scales.pods(key[0], target)
         except (errors.Unavailable, errors.Timeout):
             raise
-        except errors.ApiError as refusal:
-            error = f"Cannot read targetRef. Reason: {refusal.message}"
-        chosen = pods_of(self.pods, key[0], selector_of(selector)) if selector else []
-        found = [pod for pod in chosen if pods.is_active(pod)]
-        metrics = await self._measured(key[0], selector) if found else ()
-        kept = {
+        except errors.ApiError as api_error:
+            error = f"Cannot read targetRef. Reason: {api_error.message}"
+        selected = pods_of(self.pods, key[0], selector_of(selector)) if selector else []
+        found = [pod for pod in selected if pods.is_active(pod)]
+        metrics = await self._pod_metrics(key[0], selector) if found else ()
+        checkpoints = {
             each.spec.container_name: each
             for each in self.checkpoints.by_index("autoscaler", "/".join(key))
         }
-        memory = self._memories.get(key)
-        if memory is None:
-            memory = UsageHistory({name: usage_of(each) for name, each in kept.items()})
-        memory = self._memories[key] = update_history(memory, found, metrics)
+        history = self._histories.get(key)
+        if history is None:
+            history = UsageHistory({name: usage_of(each) for name, each in checkpoints.items()})
+        history = self._histories[key] = update_history(history, found, metrics)
         return vertical.Observed(
             vpa=vpa,
             error=error,
             pods=found,
             replicas=len(found) if replicas is None else replicas,
-            usage=memory.usage,
-            checkpoints=StoredCheckpoints(kept, KEPT_FOR),
+            usage=history.usage,
+            checkpoints=StoredCheckpoints(checkpoints, CHECKPOINT_PERIOD),
             ranges=self.ranges.list(key[0]),
             period_s=self._period_s,
             now=self._clock.now(),
         )
 
-    async def _measured(self, namespace: str, selector: str) -> Sequence[PodMetrics]:
+    async def _pod_metrics(self, namespace: str, selector: str) -> Sequence[PodMetrics]:
         """Return the pods' metrics; none on an error, since the next sync retries."""
         try:
             found = await self._client.list(PodMetrics, namespace, label_selector=selector)
@@ -100,25 +100,30 @@ class Autoscalers:
         return found.items
 
 
-def vertical_pod_autoscalers(parts: Parts, config: Config) -> Loop:
+def vertical_pod_autoscalers(parts: ControllerContext, config: Config) -> Loop:
     """Build the VPA controller; it syncs periodically, and when a VPA's spec changes."""
-    seen = Autoscalers(parts, config)
-    needs: tuple[Informer[Any], ...] = (seen.vpas, seen.checkpoints, seen.ranges, seen.pods)
+    observer = VpaObserver(parts, config)
+    needs: tuple[Informer[Any], ...] = (
+        observer.vpas,
+        observer.checkpoints,
+        observer.ranges,
+        observer.pods,
+    )
     events = EventRecorder(parts.client, component=UPDATER, clock=parts.clock, ids=parts.ids)
     parts.tasks.create_task(events.run(), name=f"events-{NAME}")
     loop: Controller[Key, vertical.Observed] = Controller(
         NAME,
-        observe=seen.observe,
+        observe=observer.observe,
         reconcile=vertical.reconcile,
         perform=Attempts(Performer(NAME, parts.client, events), parts.client),
-        keys=lambda: map(key_of, seen.vpas.list()),
+        keys=lambda: map(key_of, observer.vpas.list()),
         needs=needs,
         caches=parts.caches,
         clock=parts.clock,
         progress=parts.client.progress,
     )
 
-    seen.vpas.add_handler(on_spec_change(loop.queue.add))
+    observer.vpas.add_handler(on_spec_change(loop.queue.add))
     return loop
 
 

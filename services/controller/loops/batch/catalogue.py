@@ -1,8 +1,8 @@
 """The controllers of this package, by name."""
 
-from ..parts import Loops
+from ..parts import ControllerFactories
 from .cronjobs import cronjobs
 from .expired_jobs import expired_jobs
 from .jobs import jobs
 
-LOOPS: Loops = {"job": jobs, "cronjob": cronjobs, "ttl-after-finished": expired_jobs}
+LOOPS: ControllerFactories = {"job": jobs, "cronjob": cronjobs, "ttl-after-finished": expired_jobs}

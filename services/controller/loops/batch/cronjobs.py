@@ -10,22 +10,22 @@ from ...caches import controller_uid, owners_of
 from ...config import Config
 from ...core.batch import cronjob
 from ...core.ownership import controller_of
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def cronjobs(parts: Parts, _: Config) -> Loop:
+def cronjobs(parts: ControllerContext, _: Config) -> Loop:
     cronjobs, jobs, clock = parts.caches.of(CronJob), parts.caches.of(Job), parts.clock
     jobs.add_index("cronjob", controller_uid)
-    set_at: dict[str, datetime] = {}
+    schedule_changed_at: dict[str, datetime] = {}
 
     async def observe(key: Key) -> cronjob.Observed | None:
         owner = cronjobs.get(*key)
         if owner is None:
             return None
-        now, since = clock.now(), set_at.get(owner.metadata.uid)
-        mine = jobs.by_index("cronjob", owner.metadata.uid)
-        occupant = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
-        return cronjob.Observed(owner, tuple(mine), occupant, now, since)
+        now, since = clock.now(), schedule_changed_at.get(owner.metadata.uid)
+        owned = jobs.by_index("cronjob", owner.metadata.uid)
+        existing_job = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
+        return cronjob.Observed(owner, tuple(owned), existing_job, now, since)
 
     loop = parts.controller(
         "cronjob",
@@ -40,9 +40,9 @@ def cronjobs(parts: Parts, _: Config) -> Loop:
             if found is not None:
                 loop.queue.add(key_of(found))
         if new is None and old is not None:
-            set_at.pop(old.metadata.uid, None)
-        elif new is not None and old is not None and _times(old) != _times(new):
-            set_at[new.metadata.uid] = clock.now()
+            schedule_changed_at.pop(old.metadata.uid, None)
+        elif new is not None and old is not None and _schedule_fields(old) != _schedule_fields(new):
+            schedule_changed_at[new.metadata.uid] = clock.now()
 
     def job_changed(old: Job | None, new: Job | None) -> None:
         for job in (old, new):
@@ -55,5 +55,5 @@ def cronjobs(parts: Parts, _: Config) -> Loop:
     return loop
 
 
-def _times(owner: CronJob) -> Iterable[str | None]:
+def _schedule_fields(owner: CronJob) -> Iterable[str | None]:
     return owner.spec.schedule, owner.spec.time_zone

@@ -5,10 +5,10 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.batch import ttl
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def expired_jobs(parts: Parts, _: Config) -> Loop:
+def expired_jobs(parts: ControllerContext, _: Config) -> Loop:
     """Build the controller that deletes each finished Job when its TTL expires."""
     jobs, clock = parts.caches.of(Job), parts.clock
 

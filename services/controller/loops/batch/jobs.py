@@ -14,31 +14,31 @@ from ...core.batch import job, job_conditions
 from ...core.batch.backoff import Failures
 from ...core.batch.job_pods import is_job_reference, is_relevant
 from ...core.ownership import controller_of
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .orphan_pods import orphan_pods
 
-GATHER_S = 0.05
+BATCH_PERIOD_S = 0.05
 """Events of a parallel Job's pods are batched for this long into one reconcile."""
-RETRIES_BEFORE_ASKING_AGAIN = 3
+RETRIES_BEFORE_PROGRESS_REQUEST = 3
 """A broken watch loses the requested bookmark, and the next periodic one takes a minute."""
 
 
-class JobLoop:
+class JobController:
     """The Job controller, and the controller for the orphaned pods of Jobs.
 
     Pods are counted from two caches, so both must include all writes of the previous leader.
     Otherwise a pod whose finalizer is already removed would be counted again.
     """
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ControllerContext) -> None:
         self._parts = parts
         self._caches = parts.caches
         self._jobs = parts.caches.of(Job)
         self._failures: dict[str, Failures] = {}
-        self._written_before: int | None = None
+        self._start_revision: int | None = None
         self._jobs.add_index("selector", lambda job: (selector_key(job, job.spec.selector),))
         self._caches.pods.add_index("job", _job_uids)
-        self._loop = parts.controller(
+        self._controller = parts.controller(
             "job",
             observe=self._observe,
             reconcile=job.reconcile,
@@ -51,37 +51,37 @@ class JobLoop:
 
     async def run(self, workers: int) -> None:
         """Run both controllers until cancelled."""
-        self._written_before = None
+        self._start_revision = None
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._loop.run(workers), name="job")
+            tasks.create_task(self._controller.run(workers), name="job")
             tasks.create_task(self._orphans.run(workers), name="orphan-pods")
 
     async def _observe(self, key: Key) -> job.Observed | None:
-        if self._written_before is None:
-            self._written_before = int(await self._parts.client.request_progress())
-        if min(self._jobs.revision, self._caches.pods.revision) < self._written_before:
-            if self._loop.queue.retries(key) >= RETRIES_BEFORE_ASKING_AGAIN:
+        if self._start_revision is None:
+            self._start_revision = int(await self._parts.client.request_progress())
+        if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
+            if self._controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
                 await self._parts.client.request_progress()
             raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
         if owner is None:
             return None
-        mine = self._caches.pods.by_index("job", owner.metadata.uid)
+        owned = self._caches.pods.by_index("job", owner.metadata.uid)
         orphans = self._caches.pods.by_index("orphan", selector_key(owner, owner.spec.selector))
-        told = self._failures.get(owner.metadata.uid, Failures())
-        return job.Observed(owner, (*mine, *orphans), told, self._parts.clock.now())
+        failures = self._failures.get(owner.metadata.uid, Failures())
+        return job.Observed(owner, (*owned, *orphans), failures, self._parts.clock.now())
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
         if new is None or job_conditions.finished(new) is not None:
             for found in (old, new):
                 if found is not None:
                     self._failures.pop(found.metadata.uid, None)
-                    self._loop.queue.add(key_of(found))
+                    self._controller.queue.add(key_of(found))
             return
         if old is None or old.metadata.uid != new.metadata.uid:
             for pod in self._caches.pods.by_index("controller", new.metadata.uid):
-                self._include(new, pod)
-        self._loop.queue.add(key_of(new))
+                self._record_result(new, pod)
+        self._controller.queue.add(key_of(new))
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         for pod in (old, new):
@@ -89,18 +89,20 @@ class JobLoop:
                 continue
             for owner in owners_of(self._jobs, pod):
                 if job_conditions.finished(owner) is None:
-                    is_alone = owner.spec.parallelism == 1
-                    self._loop.queue.add_after(key_of(owner), 0 if is_alone else GATHER_S)
+                    is_serial = owner.spec.parallelism == 1
+                    self._controller.queue.add_after(
+                        key_of(owner), 0 if is_serial else BATCH_PERIOD_S
+                    )
                     if pod is new and controller_of(pod.metadata) is not None:
-                        self._include(owner, pod)
+                        self._record_result(owner, pod)
 
-    def _include(self, owner: Job, pod: Pod) -> None:
+    def _record_result(self, owner: Job, pod: Pod) -> None:
         uid = owner.metadata.uid
         self._failures[uid] = self._failures.get(uid, Failures()).with_pod(owner.spec, pod)
 
 
-def jobs(parts: Parts, _: Config) -> Loop:
-    return JobLoop(parts)
+def jobs(parts: ControllerContext, _: Config) -> Loop:
+    return JobController(parts)
 
 
 def _job_uids(pod: Pod) -> Iterable[str]:

@@ -8,10 +8,10 @@ from pybernetes.machinery import errors
 from ...core.batch import job_conditions, orphan
 from ...core.batch.job_pods import is_job_reference, is_tracked
 from ...core.ownership import controller_of
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def orphan_pods(parts: Parts) -> Loop:
+def orphan_pods(parts: ControllerContext) -> Loop:
     """Remove the tracking finalizer from the pods of deleted or finished Jobs."""
     pods, jobs = parts.caches.pods, parts.caches.of(Job)
 

@@ -7,7 +7,7 @@ from pybernetes.machinery import errors
 from ...config import Config
 from ...core.certificates import account_tokens
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .cluster_ca import ClusterCa
 
 
@@ -15,20 +15,20 @@ class AccountToken(Secret, frozen=True):
     """A Secret of type service-account-token; a separate type gives it its own informer."""
 
 
-def token_secrets(parts: Parts, config: Config) -> Loop:
+def token_secrets(parts: ControllerContext, config: Config) -> Loop:
     """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
     accounts = parts.caches.accounts
-    held = parts.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
-    held.add_index("account", lambda found: (_account_of(found),))
+    secrets = parts.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
+    secrets.add_index("account", lambda found: (_account_of(found),))
     accounts.add_index("secret", _secrets_of)
     ca = ClusterCa(config.cluster_ca)
 
     async def observe(key: Key) -> account_tokens.Observation | None:
         namespace, name = key
-        found = held.get(namespace, name)
+        found = secrets.get(namespace, name)
         if found is None:
-            naming = accounts.by_index("secret", f"{namespace}/{name}")
-            return account_tokens.DeletedSecret(name, naming[0]) if naming else None
+            referencing = accounts.by_index("secret", f"{namespace}/{name}")
+            return account_tokens.DeletedSecret(name, referencing[0]) if referencing else None
         account = await _find_account(parts, found)
         token = ""
         if account is not None and account_tokens.needs_token(found):
@@ -46,8 +46,8 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
         "serviceaccount-token",
         observe=observe,
         reconcile=account_tokens.reconcile,
-        keys=lambda: map(key_of, held.list()),
-        needs=(held, accounts),
+        keys=lambda: map(key_of, secrets.list()),
+        needs=(secrets, accounts),
     )
 
     def token_changed(old: AccountToken | None, new: AccountToken | None) -> None:
@@ -57,20 +57,20 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-            for found in held.by_index("account", "/".join(key_of(old))):
+            for found in secrets.by_index("account", "/".join(key_of(old))):
                 loop.queue.add(key_of(found))
 
     def ca_changed() -> None:
-        for found in held.list():
+        for found in secrets.list():
             loop.queue.add(key_of(found))
 
     ca.follow(parts.tasks, ca_changed)
-    held.add_handler(token_changed)
+    secrets.add_handler(token_changed)
     accounts.add_handler(account_changed)
     return loop
 
 
-async def _find_account(parts: Parts, found: Secret) -> ServiceAccount | None:
+async def _find_account(parts: ControllerContext, found: Secret) -> ServiceAccount | None:
     """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
     meta = found.metadata
     name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))

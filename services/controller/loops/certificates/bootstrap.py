@@ -5,23 +5,23 @@ from pybernetes.client.informer import Informer
 
 from ...config import Config
 from ...core.certificates import bootstrap
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
 class Token(Secret, frozen=True):
     """A bootstrap token Secret; a separate type gives it its own informer."""
 
 
-class Info(ConfigMap, frozen=True):
+class ClusterInfo(ConfigMap, frozen=True):
     """The public cluster-info ConfigMap."""
 
 
-def _tokens(parts: Parts) -> Informer[Token]:
-    chosen = f"type={bootstrap.TYPE}"
-    return parts.caches.of(Token, field_selector=chosen, namespace=bootstrap.NAMESPACE)
+def _tokens(parts: ControllerContext) -> Informer[Token]:
+    selector = f"type={bootstrap.TYPE}"
+    return parts.caches.of(Token, field_selector=selector, namespace=bootstrap.NAMESPACE)
 
 
-def token_cleaner(parts: Parts, _: Config) -> Loop:
+def token_cleaner(parts: ControllerContext, _: Config) -> Loop:
     """Delete each bootstrap token when it expires."""
     tokens = _tokens(parts)
 
@@ -45,11 +45,13 @@ def token_cleaner(parts: Parts, _: Config) -> Loop:
     return loop
 
 
-def bootstrap_signer(parts: Parts, _: Config) -> Loop:
+def bootstrap_signer(parts: ControllerContext, _: Config) -> Loop:
     """Sign cluster-info, so that joining nodes can verify it with their bootstrap token."""
     tokens = _tokens(parts)
-    chosen = f"metadata.name={bootstrap.INFO}"
-    infos = parts.caches.of(Info, field_selector=chosen, namespace=bootstrap.INFO_NAMESPACE)
+    selector = f"metadata.name={bootstrap.INFO}"
+    infos = parts.caches.of(
+        ClusterInfo, field_selector=selector, namespace=bootstrap.INFO_NAMESPACE
+    )
 
     async def observe(name: str) -> bootstrap.Signatures | None:
         info = infos.get(bootstrap.INFO_NAMESPACE, name)

@@ -4,11 +4,11 @@ from pybernetes.api.core_v1 import ConfigMap, Namespace
 
 from ...config import Config
 from ...core.certificates import root_ca
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .cluster_ca import ClusterCa
 
 
-def root_ca_publisher(parts: Parts, config: Config) -> Loop:
+def root_ca_publisher(parts: ControllerContext, config: Config) -> Loop:
     """Publish the cluster's CA bundle to every namespace."""
     caches = parts.caches
     ca = ClusterCa(config.cluster_ca)

@@ -10,12 +10,12 @@ from pybernetes.transport.subjects import end_of
 
 from ...config import Config
 from ...core.certificates import approval, cleaning, signing
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 END = "-----END CERTIFICATE-----"
 
 
-def approvals(parts: Parts, config: Config) -> Loop:
+def csr_approver(parts: ControllerContext, config: Config) -> Loop:
     """Auto-approve the CSRs of nodes for their own certificates."""
     requests = parts.caches.of(CertificateSigningRequest)
 
@@ -24,31 +24,33 @@ def approvals(parts: Parts, config: Config) -> Loop:
         if found is None or not approval.is_pending(found):
             return None
         ca = config.cluster_signing_cert
-        enough = approval.sufficient_permissions(found, b"" if ca is None else ca.read_bytes())
-        if not enough:
+        sufficient = approval.sufficient_permissions(found, b"" if ca is None else ca.read_bytes())
+        if not sufficient:
             return None
-        held = [right for right in enough if await may(found, right)]
-        return approval.Observed(found, held[0] if held else "", parts.clock.now())
+        granted = [
+            permission for permission in sufficient if await is_authorized(found, permission)
+        ]
+        return approval.Observed(found, granted[0] if granted else "", parts.clock.now())
 
-    async def may(found: CertificateSigningRequest, right: str) -> bool:
+    async def is_authorized(found: CertificateSigningRequest, permission: str) -> bool:
         """Check with a SubjectAccessReview whether the requester has a permission."""
-        asker = found.spec
+        requester = found.spec
         access = {
             "verb": "create",
             "group": CertificateSigningRequest.resource.group,
             "version": "*",
             "resource": CertificateSigningRequest.resource.plural,
-            "subresource": right,
+            "subresource": permission,
         }
         spec = {
-            "user": asker.username,
-            "uid": asker.uid,
-            "groups": asker.groups,
-            "extra": asker.extra,
+            "user": requester.username,
+            "uid": requester.uid,
+            "groups": requester.groups,
+            "extra": requester.extra,
             "resourceAttributes": access,
         }
-        answer = await parts.client.create(SubjectAccessReview, {"spec": spec})
-        return answer.status.allowed
+        review = await parts.client.create(SubjectAccessReview, {"spec": spec})
+        return review.status.allowed
 
     loop = parts.controller(
         "certificatesigningrequest-approving",
@@ -68,7 +70,7 @@ def approvals(parts: Parts, config: Config) -> Loop:
     return loop
 
 
-def signatures(parts: Parts, config: Config) -> Loop:
+def csr_signer(parts: ControllerContext, config: Config) -> Loop:
     """Sign approved CSRs, if a signing CA is configured."""
     requests = parts.caches.of(CertificateSigningRequest)
     cert_file, key_file = config.cluster_signing_cert, config.cluster_signing_key
@@ -83,9 +85,9 @@ def signatures(parts: Parts, config: Config) -> Loop:
             or key_file is None
         ):
             return None
-        authority = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
+        ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(parts.ids.uid().replace("-", ""), 16)
-        return signing.Observed(found, authority, serial, parts.clock.now(), validity)
+        return signing.Observed(found, ca, serial, parts.clock.now(), validity)
 
     loop = parts.controller(
         "certificatesigningrequest-signing",
@@ -105,7 +107,7 @@ def signatures(parts: Parts, config: Config) -> Loop:
     return loop
 
 
-def old_requests(parts: Parts, _: Config) -> Loop:
+def csr_cleaner(parts: ControllerContext, _: Config) -> Loop:
     """Delete expired CSRs."""
     requests = parts.caches.of(CertificateSigningRequest)
 
@@ -113,7 +115,7 @@ def old_requests(parts: Parts, _: Config) -> Loop:
         found = requests.get("", name)
         if found is None:
             return None
-        return cleaning.Observed(found, _end_of(found), parts.clock.now())
+        return cleaning.Observed(found, _expiry_of(found), parts.clock.now())
 
     loop = parts.controller(
         "certificatesigningrequest-cleaner",
@@ -133,7 +135,7 @@ def old_requests(parts: Parts, _: Config) -> Loop:
     return loop
 
 
-def _end_of(found: CertificateSigningRequest) -> datetime | None:
+def _expiry_of(found: CertificateSigningRequest) -> datetime | None:
     """Return when the issued certificate expires, if any; of a chain, the first certificate."""
     if not found.status.certificate:
         return None

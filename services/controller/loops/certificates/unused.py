@@ -9,7 +9,7 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.certificates import account_tokens, unused_tokens
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .accounts import AccountToken
 
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
@@ -19,19 +19,23 @@ class Tracking(ConfigMap, frozen=True):
     """The ConfigMap that records since when the API server tracks legacy token usage."""
 
 
-def unused_token_cleaner(parts: Parts, _: Config) -> Loop:
+def unused_token_cleaner(parts: ControllerContext, _: Config) -> Loop:
     """Delete auto-generated legacy tokens that are unused."""
     caches = parts.caches
-    held = caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
-    chosen = f"metadata.name={TRACKING}"
-    tracking = caches.of(Tracking, field_selector=chosen, namespace="kube-system")
+    secrets = caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
+    selector = f"metadata.name={TRACKING}"
+    tracking = caches.of(Tracking, field_selector=selector, namespace="kube-system")
 
     async def observe(key: Key) -> unused_tokens.Observed | None:
-        found = held.get(*key)
+        found = secrets.get(*key)
         if found is None:
             return None
-        said = tracking.get("kube-system", TRACKING)
-        since = date.fromisoformat(said.data["since"]) if said and "since" in said.data else None
+        config_map = tracking.get("kube-system", TRACKING)
+        since = (
+            date.fromisoformat(config_map.data["since"])
+            if config_map and "since" in config_map.data
+            else None
+        )
         named = is_named(found)
         mounted = named and is_mounted(found)
         return unused_tokens.Observed(found, named, mounted, since, parts.clock.now())
@@ -51,8 +55,8 @@ def unused_token_cleaner(parts: Parts, _: Config) -> Loop:
         "legacy-serviceaccount-token-cleaner",
         observe=observe,
         reconcile=unused_tokens.reconcile,
-        keys=lambda: map(key_of, held.list()),
-        needs=(held, tracking, caches.accounts, caches.pods),
+        keys=lambda: map(key_of, secrets.list()),
+        needs=(secrets, tracking, caches.accounts, caches.pods),
     )
 
     def token_changed(old: AccountToken | None, new: AccountToken | None) -> None:
@@ -64,6 +68,6 @@ def unused_token_cleaner(parts: Parts, _: Config) -> Loop:
             for ref in new.secrets:
                 loop.queue.add((new.metadata.namespace, ref.name))
 
-    held.add_handler(token_changed)
+    secrets.add_handler(token_changed)
     caches.accounts.add_handler(account_changed)
     return loop

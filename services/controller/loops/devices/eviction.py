@@ -10,10 +10,10 @@ from pybernetes.client.kinds import Key, key_of
 from ...config import Config
 from ...core.devices import eviction
 from ...core.devices.eviction import Device, no_execute_taints
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def device_taint_evictions(parts: Parts, _: Config) -> Loop:
+def device_taint_evictions(parts: ControllerContext, _: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
     pods, clock = parts.caches.pods, parts.clock
     claims, slices = parts.caches.of(ResourceClaim), parts.caches.of(ResourceSlice)
@@ -21,7 +21,7 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
     claims.add_index("device", lambda claim: map("/".join, _devices(claim)))
     slices.add_index("pool", lambda found: (_pool(found),))
     slices.add_index("tainted device", lambda found: map("/".join, no_execute_taints(found)))
-    awaited: set[str] = set()
+    pending_evictions: set[str] = set()
 
     async def observe(key: Key) -> eviction.Observed | None:
         pod = pods.get(*key)
@@ -32,10 +32,10 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
         taints = {
             device: _taints_of(slices, device) for claim in used for device in _devices(claim)
         }
-        seen = eviction.Observed(pod, used, taints, uid in awaited, now)
-        awaited.discard(uid)
+        seen = eviction.Observed(pod, used, taints, uid in pending_evictions, now)
+        pending_evictions.discard(uid)
         if (end := eviction.deadline(seen)) is not None and end > now:
-            awaited.add(uid)
+            pending_evictions.add(uid)
         return seen
 
     loop = parts.controller(
@@ -65,7 +65,7 @@ def device_taint_evictions(parts: Parts, _: Config) -> Loop:
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-            awaited.discard(old.metadata.uid)
+            pending_evictions.discard(old.metadata.uid)
         if new is None or (old is not None and old.spec.node_name == new.spec.node_name):
             return
         if claims.by_index("consumer", new.metadata.uid):
@@ -100,8 +100,8 @@ def _pool(found: ResourceSlice) -> str:
 def _devices(claim: ResourceClaim | None) -> Iterator[Device]:
     """Yield the devices allocated to a ResourceClaim."""
     if claim is not None and claim.status.allocation is not None:
-        for given in claim.status.allocation.devices.results:
-            yield given.driver, given.pool, given.device
+        for result in claim.status.allocation.devices.results:
+            yield result.driver, result.pool, result.device
 
 
 def _consumers(claim: ResourceClaim | None) -> Iterator[Key]:

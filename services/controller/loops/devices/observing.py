@@ -11,21 +11,21 @@ from pybernetes.api.resource_v1 import (
 from pybernetes.machinery import device_claims, errors
 
 from ...core.devices import claims, pod_claims
-from ..parts import Parts
+from ..parts import ControllerContext
 
 
 class Observer:
     """Looks up pods and ResourceClaims in the caches, with live reads where they may be stale."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ControllerContext) -> None:
         self.pods = parts.caches.pods
         self.claims = parts.caches.of(ResourceClaim)
         self.templates = parts.caches.of(ResourceClaimTemplate)
-        self.freed: set[str] = set()
+        self.deallocated: set[str] = set()
         """The uids of ResourceClaims that were just deallocated."""
         self._client = parts.client
         self.pods.add_index("resource claim", device_claims.claim_keys)
-        self.pods.add_index("resource claim template", _templates_named)
+        self.pods.add_index("resource claim template", _template_keys)
         self.claims.add_index("pod", lambda claim: (device_claims.owner_uid(claim),))
 
     def pod(self, namespace: str, name: str) -> pod_claims.Observed | None:
@@ -33,8 +33,8 @@ class Observer:
         pod = self.pods.get(namespace, name)
         if pod is None:
             return None
-        wanted = [entry.resource_claim_template_name for entry in pod.spec.resource_claims]
-        templates = (self.templates.get(namespace, each) for each in wanted if each)
+        template_names = [entry.resource_claim_template_name for entry in pod.spec.resource_claims]
+        templates = (self.templates.get(namespace, each) for each in template_names if each)
         return pod_claims.Observed(
             pod,
             {each.metadata.name: each for each in self.claims_of(pod)},
@@ -49,9 +49,9 @@ class Observer:
         consumers = claim.status.reserved_for
         return claims.Observed(
             claim,
-            frozenset([each.uid for each in consumers if await self._is_gone(namespace, each)]),
+            frozenset([each.uid for each in consumers if await self._is_stale(namespace, each)]),
             self._is_obsolete(claim),
-            claim.metadata.uid in self.freed,
+            claim.metadata.uid in self.deallocated,
         )
 
     def claims_of(self, pod: Pod) -> Iterator[ResourceClaim]:
@@ -68,7 +68,7 @@ class Observer:
         pod = self.pods.get(claim.metadata.namespace, owner)
         return pod is not None and pod.metadata.uid == uid and not claims.needs_claims(pod)
 
-    async def _is_gone(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
+    async def _is_stale(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
         """Whether a consumer no longer needs its ResourceClaim; a cache miss is checked by a live
         read.
         """
@@ -83,7 +83,7 @@ class Observer:
         return pod.metadata.uid != consumer.uid or not claims.needs_claims(pod)
 
 
-def _templates_named(pod: Pod) -> Iterator[str]:
+def _template_keys(pod: Pod) -> Iterator[str]:
     for entry in pod.spec.resource_claims:
         if entry.resource_claim_template_name:
             yield f"{pod.metadata.namespace}/{entry.resource_claim_template_name}"

@@ -11,58 +11,68 @@ from ...config import Config
 from ...core.actions import Action, Object
 from ...core.devices import claims, pod_claims
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .observing import Observer
 
 Key: TypeAlias = tuple[str, str, str]
 """The plural, namespace and name of a pod or ResourceClaim."""
-Seen: TypeAlias = pod_claims.Observed | claims.Observed
+Observation: TypeAlias = pod_claims.Observed | claims.Observed
 PODS = Pod.resource.plural
 
 
-def resource_claims(parts: Parts, _: Config) -> Loop:
+def resource_claims(parts: ControllerContext, _: Config) -> Loop:
     """Create the ResourceClaims that pods need, and deallocate unused ones."""
-    known = Observer(parts)
+    observer = Observer(parts)
 
-    async def observe(key: Key) -> Seen | None:
+    async def observe(key: Key) -> Observation | None:
         plural, namespace, name = key
-        return known.pod(namespace, name) if plural == PODS else await known.claim(namespace, name)
+        return (
+            observer.pod(namespace, name)
+            if plural == PODS
+            else await observer.claim(namespace, name)
+        )
 
-    loop: Controller[Key, Seen] = parts.controller(
+    loop: Controller[Key, Observation] = parts.controller(
         "resourceclaim",
         observe=observe,
         reconcile=_reconcile,
         keys=lambda: [
-            *map(_key, filter(_has_claims, known.pods.list())),
-            *map(_key, known.claims.list()),
+            *map(_key, filter(_has_claims, observer.pods.list())),
+            *map(_key, observer.claims.list()),
         ],
-        needs=(known.pods, known.claims, known.templates),
+        needs=(observer.pods, observer.claims, observer.templates),
         component="resource_claim",
     )
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        if new is not None and _has_claims(new) and (old is None or _facts(old) != _facts(new)):
+        if (
+            new is not None
+            and _has_claims(new)
+            and (old is None or _relevant_fields(old) != _relevant_fields(new))
+        ):
             loop.queue.add(_key(new))
         is_replaced = old is not None and (new is None or new.metadata.uid != old.metadata.uid)
         for pod in (old if is_replaced else None, new):
             if pod is not None and (pod is old or not claims.needs_claims(pod)):
-                for claim in known.claims_of(pod):
+                for claim in observer.claims_of(pod):
                     loop.queue.add(_key(claim))
 
     def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
         claim = new or old
         if claim is None:
             return
-        had, has = (each is not None and each.status.allocation is not None for each in (old, new))
-        if new is None or has or claims.FINALIZER not in new.metadata.finalizers:
-            known.freed.discard(claim.metadata.uid)
-        elif had:
-            known.freed.add(claim.metadata.uid)
+        was_allocated, is_allocated = (
+            each is not None and each.status.allocation is not None for each in (old, new)
+        )
+        if new is None or is_allocated or claims.FINALIZER not in new.metadata.finalizers:
+            observer.deallocated.discard(claim.metadata.uid)
+        elif was_allocated:
+            observer.deallocated.add(claim.metadata.uid)
         if new is not None:
             loop.queue.add(_key(new))
-        if old is None or new is None or had != has:
+        if old is None or new is None or was_allocated != is_allocated:
             meta, uid = claim.metadata, device_claims.owner_uid(claim)
-            for pod in known.pods.by_index("resource claim", f"{meta.namespace}/{meta.name}"):
+            for pod in observer.pods.by_index("resource claim", f"{meta.namespace}/{meta.name}"):
                 loop.queue.add(_key(pod))
             for ref in meta.owner_references:
                 if ref.uid == uid:
@@ -71,16 +81,16 @@ def resource_claims(parts: Parts, _: Config) -> Loop:
     def template_changed(_: object, new: ResourceClaimTemplate | None) -> None:
         if new is not None:
             name = f"{new.metadata.namespace}/{new.metadata.name}"
-            for pod in known.pods.by_index("resource claim template", name):
+            for pod in observer.pods.by_index("resource claim template", name):
                 loop.queue.add(_key(pod))
 
-    known.pods.add_handler(pod_changed)
-    known.claims.add_handler(claim_changed)
-    known.templates.add_handler(template_changed)
+    observer.pods.add_handler(pod_changed)
+    observer.claims.add_handler(claim_changed)
+    observer.templates.add_handler(template_changed)
     return loop
 
 
-def _reconcile(seen: Seen) -> Iterator[Action]:
+def _reconcile(seen: Observation) -> Iterator[Action]:
     if isinstance(seen, claims.Observed):
         return claims.reconcile(seen)
     return pod_claims.reconcile(seen)
@@ -94,6 +104,6 @@ def _has_claims(pod: Pod) -> bool:
     return bool(pod.spec.resource_claims)
 
 
-def _facts(pod: Pod) -> tuple[object, ...]:
+def _relevant_fields(pod: Pod) -> tuple[object, ...]:
     """Return the pod fields that its ResourceClaims depend on."""
     return pod.metadata.uid, pod.spec.node_name, pod.status.resource_claim_statuses

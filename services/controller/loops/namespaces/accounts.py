@@ -5,12 +5,12 @@ from pybernetes.api.core_v1 import ConfigMap, Namespace, ServiceAccount
 from ...config import Config
 from ...core.certificates import root_ca
 from ...core.namespaces import serviceaccount
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 PUBLISHER = "root-ca-certificate-publisher"
 
 
-def service_accounts(parts: Parts, config: Config) -> Loop:
+def service_accounts(parts: ControllerContext, config: Config) -> Loop:
     """Create each namespace's default ServiceAccount, preferably after kube-root-ca.crt."""
     caches = parts.caches
     is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
@@ -20,8 +20,8 @@ def service_accounts(parts: Parts, config: Config) -> Loop:
         if found is None:
             return None
         account = caches.accounts.get(name, serviceaccount.DEFAULT)
-        is_furnished = not is_published or caches.root_cas.get(name, root_ca.NAME) is not None
-        return serviceaccount.Observed(found, account, is_furnished, parts.clock.now())
+        has_root_ca = not is_published or caches.root_cas.get(name, root_ca.NAME) is not None
+        return serviceaccount.Observed(found, account, has_root_ca, parts.clock.now())
 
     loop = parts.controller(
         "serviceaccount",

@@ -1,7 +1,7 @@
 """The controllers of this package, by name."""
 
-from ..parts import Loops
+from ..parts import ControllerFactories
 from .accounts import service_accounts
 from .deletion import namespace_deletions
 
-LOOPS: Loops = {"namespace": namespace_deletions, "serviceaccount": service_accounts}
+LOOPS: ControllerFactories = {"namespace": namespace_deletions, "serviceaccount": service_accounts}

@@ -8,19 +8,19 @@ from pybernetes.machinery.resource import Json, Resource
 from ...config import Config
 from ...core.namespaces import namespace
 from ...perform import ContentsRemain
-from ..parts import Loop, Parts
-from .extension_servers import kept_in
+from ..parts import ControllerContext, Loop
+from .extension_servers import list_extension_objects
 
-SETTLE_S = 0.1
+DEBOUNCE_S = 0.1
 """The debounce delay between a deletion in a terminating namespace and its reconcile."""
 
-READING = 5
+LIVE_READ_COST = 5
 """The cost of an object listed from the API server, relative to a cached one."""
 
-_NEEDED = frozenset({"list", "deletecollection"})
+_REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
 
-def namespace_deletions(parts: Parts, _: Config) -> Loop:
+def namespace_deletions(parts: ControllerContext, _: Config) -> Loop:
     """Delete the content of terminating namespaces, then finalize them."""
     caches = parts.caches
 
@@ -29,12 +29,16 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
         if found is None or found.metadata.deletion_timestamp is None:
             return None
         contents, failures = await _contents(parts.client, name)
-        before = loop.queue.failure(name)
-        if isinstance(before, ContentsRemain):
-            failures += before.failures
-        kept = await kept_in(parts.client, name)
-        contents |= {which: _remains(which, left) for which, left in kept.objects.items()}
-        return namespace.Observed(found, contents, parts.clock.now(), failures, kept.undiscovered)
+        last_error = loop.queue.failure(name)
+        if isinstance(last_error, ContentsRemain):
+            failures += last_error.failures
+        aggregated = await list_extension_objects(parts.client, name)
+        contents |= {
+            key: _summarize(key, remaining) for key, remaining in aggregated.objects.items()
+        }
+        return namespace.Observed(
+            found, contents, parts.clock.now(), failures, aggregated.undiscovered
+        )
 
     loop = parts.controller(
         "namespace",
@@ -42,10 +46,12 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
         reconcile=namespace.reconcile,
         keys=lambda: [found.metadata.name for found in caches.namespaces.list()],
         needs=(caches.namespaces,),
-        size=lambda seen: READING * sum(left.count for left in seen.contents.values()),
+        size=lambda seen: (
+            LIVE_READ_COST * sum(remaining.count for remaining in seen.contents.values())
+        ),
     )
 
-    def is_closing(name: str) -> bool:
+    def is_terminating(name: str) -> bool:
         found = caches.namespaces.get("", name)
         return found is not None and found.metadata.deletion_timestamp is not None
 
@@ -54,8 +60,8 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
             loop.queue.add(new.metadata.name)
 
     def removed(name: str) -> None:
-        if name and is_closing(name):
-            loop.queue.add_after(name, SETTLE_S)
+        if name and is_terminating(name):
+            loop.queue.add_after(name, DEBOUNCE_S)
 
     caches.namespaces.add_handler(namespace_changed)
     parts.removal_handlers.append(removed)
@@ -71,16 +77,16 @@ async def _contents(
     """
     contents = {}
     failures: list[str] = []
-    known: set[tuple[str, str]] = set()
+    visited: set[tuple[str, str]] = set()
     for resource, verbs in await client.discover():
-        which = (resource.group, resource.plural)
-        if not resource.namespaced or "/" in resource.plural or not _NEEDED.issubset(verbs):
+        key = (resource.group, resource.plural)
+        if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
             continue
-        if which in known:
+        if key in visited:
             continue  # another version of the same objects
-        known.add(which)
+        visited.add(key)
         try:
-            left = await client.list_raw(resource, name)
+            remaining = await client.list_raw(resource, name)
         except errors.NotFound:  # the resource was just removed
             continue
         except (errors.Unavailable, errors.Timeout):
@@ -88,18 +94,18 @@ async def _contents(
         except errors.ApiError as error:
             failures.append(error.message)
             continue
-        if left:
-            contents[resource] = _remains(resource, left)
+        if remaining:
+            contents[resource] = _summarize(resource, remaining)
     return contents, tuple(failures)
 
 
-def _remains(resource: Resource, left: list[Json]) -> namespace.RemainingObjects:
-    metas = [tree["metadata"] for tree in left]
+def _summarize(resource: Resource, remaining: list[Json]) -> namespace.RemainingObjects:
+    metas = [tree["metadata"] for tree in remaining]
     return namespace.RemainingObjects(
-        len(left),
+        len(remaining),
         finalizers=tuple(found for meta in metas for found in meta.get("finalizers") or ()),
         is_terminating=all("deletionTimestamp" in meta for meta in metas),
-        grace_s=max(map(_grace_s, left)) if resource.kind == "Pod" else 0,
+        grace_s=max(map(_grace_s, remaining)) if resource.kind == "Pod" else 0,
     )
 
 

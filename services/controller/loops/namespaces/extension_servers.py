@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json, Resource
 _API_SERVICES = Resource(
     "apiregistration.k8s.io", "v1", "APIService", "apiservices", namespaced=False
 )
-_NEEDED = frozenset({"list", "deletecollection"})
+_REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,33 +23,37 @@ class ExtensionObjects:
     """Group versions, such as `example.com/v1`, whose server is unreachable."""
 
 
-async def kept_in(client: ObjectsClient, namespace: str) -> ExtensionObjects:
+async def list_extension_objects(client: ObjectsClient, namespace: str) -> ExtensionObjects:
     """List a namespace's objects on the server of each APIService."""
     objects: dict[Resource, list[Json]] = {}
-    silent = []
-    for registered in await client.list_raw(_API_SERVICES):
-        spec = registered["spec"]
+    undiscovered = []
+    for api_service in await client.list_raw(_API_SERVICES):
+        spec = api_service["spec"]
         if "service" not in spec:
             continue
-        place = f"{spec['group']}/{spec['version']}"
+        group_version = f"{spec['group']}/{spec['version']}"
         try:
-            if not _is_available(registered):
-                raise errors.Unavailable(place)
-            listed = await client.ask(f"/apis/{place}")
+            if not _is_available(api_service):
+                raise errors.Unavailable(group_version)
+            listed = await client.ask(f"/apis/{group_version}")
             for each in listed.get("resources") or ():
-                if not each.get("namespaced") or not _NEEDED.issubset(each.get("verbs") or ()):
+                if not each.get("namespaced") or not _REQUIRED_VERBS.issubset(
+                    each.get("verbs") or ()
+                ):
                     continue
                 resource = Resource(
                     spec["group"], spec["version"], each["kind"], each["name"], namespaced=True
                 )
-                found = await client.ask(f"/apis/{place}/namespaces/{namespace}/{each['name']}")
+                found = await client.ask(
+                    f"/apis/{group_version}/namespaces/{namespace}/{each['name']}"
+                )
                 if found.get("items"):
                     objects[resource] = found["items"]
         except errors.ApiError:
-            silent.append(place)
-    return ExtensionObjects(objects, tuple(silent))
+            undiscovered.append(group_version)
+    return ExtensionObjects(objects, tuple(undiscovered))
 
 
-def _is_available(registered: Json) -> bool:
-    conditions: Any = registered.get("status", {}).get("conditions", ())
+def _is_available(api_service: Json) -> bool:
+    conditions: Any = api_service.get("status", {}).get("conditions", ())
     return any(each["type"] == "Available" and each["status"] == "True" for each in conditions)

@@ -4,10 +4,10 @@ from pybernetes.api.networking_v1 import IPAddress, ServiceCIDR
 
 from ...config import Config
 from ...core.networking import servicecidr
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def service_cidrs(parts: Parts, _: Config) -> Loop:
+def service_cidrs(parts: ControllerContext, _: Config) -> Loop:
     """Mark ServiceCIDRs ready, and block the deletion of those in use."""
     caches = parts.caches
 
@@ -27,7 +27,7 @@ def service_cidrs(parts: Parts, _: Config) -> Loop:
         needs=(caches.cidrs, caches.addresses),
     )
 
-    def look_at_those_that_go() -> None:
+    def enqueue_terminating() -> None:
         for found in caches.cidrs.list():
             if found.metadata.deletion_timestamp is not None:
                 loop.queue.add(found.metadata.name)
@@ -35,11 +35,11 @@ def service_cidrs(parts: Parts, _: Config) -> Loop:
     def cidr_changed(old: ServiceCIDR | None, new: ServiceCIDR | None) -> None:
         if new is not None:
             loop.queue.add(new.metadata.name)
-        look_at_those_that_go()
+        enqueue_terminating()
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
         if new is None:
-            look_at_those_that_go()
+            enqueue_terminating()
 
     caches.cidrs.add_handler(cidr_changed)
     caches.addresses.add_handler(address_changed)

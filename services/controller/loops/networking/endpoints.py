@@ -13,14 +13,14 @@ from ...caches import Caches, key_for, label_keys
 from ...config import Config
 from ...core import pods
 from ...core.networking import endpoints, endpointslice, hints
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 AUTOMATIC = "automatic-hints"
-WHOLE = 5
+ENDPOINTS_COST = 5
 """The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
 
-def endpoint_slices(parts: Parts, _: Config) -> Loop:
+def endpoint_slices(parts: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in EndpointSlices."""
     caches = parts.caches
     caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
@@ -67,41 +67,41 @@ def endpoint_slices(parts: Parts, _: Config) -> Loop:
                 for service in _services_of(caches, pod):
                     loop.queue.add(key_of(service))
 
-    _follow(caches, loop.queue)
+    _add_handlers(caches, loop.queue)
     caches.slices.add_handler(slice_changed)
     caches.nodes.add_handler(node_changed)
     return loop
 
 
-def endpoint_objects(parts: Parts, _: Config) -> Loop:
+def endpoint_objects(parts: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in one Endpoints object."""
     caches = parts.caches
-    bereft: set[Key] = set()
+    deleted_services: set[Key] = set()
     """The keys of deleted Services whose Endpoints may still exist."""
 
     async def observe(key: Key) -> endpoints.Observed | None:
         service = caches.services.get(*key)
-        present = caches.endpoints.get(*key)
-        if service is not None or present is None:
-            bereft.discard(key)
+        existing = caches.endpoints.get(*key)
+        if service is not None or existing is None:
+            deleted_services.discard(key)
         if service is None:
-            return None if present is None else _without_service(present, key in bereft)
-        return endpoints.Observed(service, present, _candidates(caches, service))
+            return None if existing is None else _without_service(existing, key in deleted_services)
+        return endpoints.Observed(service, existing, _candidates(caches, service))
 
-    def begin() -> Iterator[Key]:
+    def initial_keys() -> Iterator[Key]:
         """Yield the keys at the start of a term, including Services deleted before it."""
-        bereft.update(
+        deleted_services.update(
             key for key in map(key_of, caches.endpoints.list()) if caches.services.get(*key) is None
         )
-        yield from {*map(key_of, caches.services.list()), *bereft}
+        yield from {*map(key_of, caches.services.list()), *deleted_services}
 
     loop = parts.controller(
         "endpoint",
         observe=observe,
         reconcile=endpoints.reconcile,
-        keys=begin,
+        keys=initial_keys,
         needs=(caches.services, caches.pods, caches.endpoints),
-        size=lambda seen: WHOLE * len(seen.pods),
+        size=lambda seen: ENDPOINTS_COST * len(seen.pods),
     )
 
     def endpoints_changed(old: Endpoints | None, new: Endpoints | None) -> None:
@@ -109,21 +109,21 @@ def endpoint_objects(parts: Parts, _: Config) -> Loop:
             if found is not None:
                 loop.queue.add(key_of(found))
 
-    def service_gone(old: Service | None, new: Service | None) -> None:
+    def service_deleted(old: Service | None, new: Service | None) -> None:
         if old is not None and new is None:
-            bereft.add(key_of(old))
+            deleted_services.add(key_of(old))
 
-    caches.services.add_handler(service_gone)
-    _follow(caches, loop.queue)
+    caches.services.add_handler(service_deleted)
+    _add_handlers(caches, loop.queue)
     caches.endpoints.add_handler(endpoints_changed)
     return loop
 
 
-def _without_service(present: Endpoints, is_left_over: bool) -> endpoints.Observed:
-    return endpoints.Observed(None, present, (), is_left_over)
+def _without_service(existing: Endpoints, was_service_deleted: bool) -> endpoints.Observed:
+    return endpoints.Observed(None, existing, (), was_service_deleted)
 
 
-def _follow(caches: Caches, queue: WorkQueue[Key]) -> None:
+def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
     """Enqueue a Service when it or one of its pods changes."""
 
     def service_changed(old: Service | None, new: Service | None) -> None:

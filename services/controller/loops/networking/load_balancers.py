@@ -10,7 +10,7 @@ from pybernetes.client.kinds import Key, key_of
 from ...config import Config
 from ...core.networking import load_balancer
 from ...core.networking.load_balancer import is_in, is_ours, owner_of
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 INDEX = "load-balancer"
 PENDING = "pending"
@@ -18,7 +18,7 @@ REMOVALS_MAX = 3
 """Of a Service's address by somebody else. Then we stop until the Service's spec changes."""
 
 
-def load_balancers(parts: Parts, config: Config) -> Loop:
+def load_balancers(parts: ControllerContext, config: Config) -> Loop:
     """Give Services of type LoadBalancer their addresses."""
     services, addresses = parts.caches.services, parts.caches.addresses
     pool = IPv4Network(config.load_balancer_cidr) if config.load_balancer_cidr else None

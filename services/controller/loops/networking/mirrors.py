@@ -6,12 +6,12 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.networking import endpointslice, mirroring
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 INDEX = "mirrored"
 
 
-def endpoint_mirrors(parts: Parts, _: Config) -> Loop:
+def endpoint_mirrors(parts: ControllerContext, _: Config) -> Loop:
     """Mirror user-managed Endpoints to EndpointSlices."""
     caches = parts.caches
     caches.slices.add_index(INDEX, _endpoints_of)

@@ -1,12 +1,12 @@
 """The controllers of this package, by name."""
 
-from ..parts import Loops
+from ..parts import ControllerFactories
 from .lifecycle import node_lifecycle_loop
 from .pod_garbage import pod_garbage
 from .taint_eviction import taint_evictions
 from .ttl import node_ttls
 
-LOOPS: Loops = {
+LOOPS: ControllerFactories = {
     "node-lifecycle": node_lifecycle_loop,
     "taint-eviction": taint_evictions,
     "pod-garbage-collector": pod_garbage,

@@ -10,7 +10,7 @@ from pybernetes.machinery import errors
 from ...caches import NODE_LEASES
 from ...config import Config
 from ...core.nodes import node_lifecycle
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .reachability import ProbingLoop, Reachability
 
 NODE_WORKERS = 32
@@ -20,7 +20,7 @@ STARTUP_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
 
 
-def node_lifecycle_loop(parts: Parts, config: Config) -> Loop:
+def node_lifecycle_loop(parts: ControllerContext, config: Config) -> Loop:
     """Monitor node Leases, and taint the nodes that are not ready."""
     monitor = _Monitor(parts, config)
     return ProbingLoop(monitor.loop, monitor.reachability)
@@ -29,11 +29,11 @@ def node_lifecycle_loop(parts: Parts, config: Config) -> Loop:
 class _Monitor:
     """Tracks each node's last heartbeat, and whether any node is ready."""
 
-    def __init__(self, parts: Parts, config: Config) -> None:
+    def __init__(self, parts: ControllerContext, config: Config) -> None:
         self._parts = parts
         self._grace_s = config.node_monitor_grace_s
-        self._heard: dict[str, datetime] = {}
-        self._known: set[str] = set()
+        self._heartbeats: dict[str, datetime] = {}
+        self._registered: set[str] = set()
         self._ready: set[str] = set()
         self._not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
@@ -56,17 +56,17 @@ class _Monitor:
         caches, now = self._parts.caches, self._parts.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
-            self._heard.pop(name, None)
-            self._known.discard(name)
+            self._heartbeats.pop(name, None)
+            self._registered.discard(name)
             return None
-        is_new = name not in self._known
-        self._known.add(name)
+        is_new = name not in self._registered
+        self._registered.add(name)
         lease = caches.leases.get(NODE_LEASES, name)
-        on_it = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
+        node_pods = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
         seen = node_lifecycle.Observed(
             node=node,
-            heartbeat_at=max(self._heard.setdefault(name, now), self.reachability.since()),
-            pods=tuple(on_it),
+            heartbeat_at=max(self._heartbeats.setdefault(name, now), self.reachability.since()),
+            pods=tuple(node_pods),
             grace_s=max(self._grace_s, _lease_s(lease)),
             now=now,
             is_new=is_new,
@@ -75,7 +75,7 @@ class _Monitor:
         )
         is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_heartbeat_expired(seen)
         if is_suspect and await self._may_be_alive(name, lease):
-            self._heard[name] = now
+            self._heartbeats[name] = now
             return replace(seen, heartbeat_at=now)
         return seen
 
@@ -95,7 +95,7 @@ class _Monitor:
             return
         name = new.metadata.name
         if old is None or old.spec.renew_time != new.spec.renew_time:
-            self._heard[name] = self._parts.clock.now()
+            self._heartbeats[name] = self._parts.clock.now()
         if _lease_s(old) != _lease_s(new) or name in self._not_ready:
             self.loop.queue.add(name)
 
@@ -105,7 +105,9 @@ class _Monitor:
             return
         name, had_ready = found.metadata.name, bool(self._ready)
         if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
-            self._heard[name] = self._parts.clock.now()  # a node writes its status before its Lease
+            self._heartbeats[name] = (
+                self._parts.clock.now()
+            )  # a node writes its status before its Lease
         self._ready.discard(name)
         self._not_ready.discard(name)
         if new is not None:

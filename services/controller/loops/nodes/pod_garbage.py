@@ -10,7 +10,7 @@ from ...config import Config
 from ...core import pods
 from ...core.nodes import pod_gc
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 SWEEP_AFTER_S = 20.0
 """The delay between a pod's termination and the next sweep. Source: gcCheckPeriod."""
@@ -20,11 +20,11 @@ SWEEP: Key = ("", "")
 """The queue key for the sweep of all terminated pods."""
 
 
-def pod_garbage(parts: Parts, _: Config) -> Loop:
+def pod_garbage(parts: ControllerContext, _: Config) -> Loop:
     """Delete the pods of deleted nodes, and the oldest terminated pods above the threshold."""
     caches = parts.caches
     clock = parts.clock
-    gone: dict[str, datetime] = {}
+    missing_nodes: dict[str, datetime] = {}
 
     async def observe(key: Key) -> pod_gc.Observation | None:
         if key == SWEEP:
@@ -38,15 +38,15 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
 
     async def missing_since(node: str) -> datetime | None:
         if not node or caches.nodes.get("", node) is not None:
-            gone.pop(node, None)
+            missing_nodes.pop(node, None)
             return None
-        since = gone.setdefault(node, clock.now())
+        since = missing_nodes.setdefault(node, clock.now())
         if clock.now() - since >= pod_gc.QUARANTINE - timedelta(seconds=1):
             try:
                 await parts.client.get(Node, node)
             except errors.NotFound:
                 return since
-            del gone[node]
+            del missing_nodes[node]
             return None
         return since
 
@@ -54,21 +54,21 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
         "pod-garbage-collector",
         observe=observe,
         reconcile=pod_gc.reconcile,
-        keys=lambda: [SWEEP, *(key_of(pod) for pod in caches.pods.list() if needs_look(pod))],
+        keys=lambda: [SWEEP, *(key_of(pod) for pod in caches.pods.list() if needs_reconcile(pod))],
         needs=(caches.pods, caches.nodes),
     )
 
-    def needs_look(pod: Pod) -> bool:
-        is_going = pod.metadata.deletion_timestamp is not None
+    def needs_reconcile(pod: Pod) -> bool:
+        is_terminating = pod.metadata.deletion_timestamp is not None
         if not pod.spec.node_name:
-            return is_going
+            return is_terminating
         node = caches.nodes.get("", pod.spec.node_name)
-        return node is None or (is_going and pod_gc.is_out_of_service(node))
+        return node is None or (is_terminating and pod_gc.is_out_of_service(node))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is None:
             return
-        if needs_look(new):
+        if needs_reconcile(new):
             loop.queue.add(key_of(new))
         if pods.is_terminal(new) and (old is None or not pods.is_terminal(old)):
             loop.queue.recheck_after(SWEEP, SWEEP_AFTER_S)
@@ -76,7 +76,7 @@ def pod_garbage(parts: Parts, _: Config) -> Loop:
     def node_changed(old: Node | None, new: Node | None) -> None:
         if old is not None and (new is None or pod_gc.is_out_of_service(new)):
             for pod in caches.pods.by_index("node", old.metadata.name):
-                if needs_look(pod):
+                if needs_reconcile(pod):
                     loop.queue.add(key_of(pod))
 
     caches.pods.add_handler(pod_changed)

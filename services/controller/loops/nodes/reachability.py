@@ -9,7 +9,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 
 from ...config import Config
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 LATE_S = 1.0
 """A probe that is later than this means that the API server, the store or this process stalled."""
@@ -20,7 +20,7 @@ log = get_logger("node-lifecycle")
 class Reachability:
     """Probes the API server to learn since when it has been responding without a gap."""
 
-    def __init__(self, parts: Parts, config: Config) -> None:
+    def __init__(self, parts: ControllerContext, config: Config) -> None:
         self._client = parts.client
         self._clock = parts.clock
         self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)

@@ -7,31 +7,31 @@ from pybernetes.api.core_v1 import Node, Pod
 from ...config import Config
 from ...core.nodes import taint_eviction
 from ...core.nodes.taint_eviction import TaintKey, no_execute_taints, taint_key
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .reachability import ProbingLoop, Reachability
 
 
-def taint_evictions(parts: Parts, config: Config) -> Loop:
+def taint_evictions(parts: ControllerContext, config: Config) -> Loop:
     """Evict pods that do not, or no longer, tolerate their node's NoExecute taints."""
     caches, clock = parts.caches, parts.clock
     first_seen: dict[str, dict[TaintKey, datetime]] = {}
-    awaited: dict[str, frozenset[str]] = {}
+    pending_evictions: dict[str, frozenset[str]] = {}
     reachability = Reachability(parts, config)
 
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
         taints = no_execute_taints(node) if node is not None else []
-        before, waiting = first_seen.pop(name, {}), awaited.pop(name, frozenset())
-        if node is None or not (taints or waiting):
+        before, pending = first_seen.pop(name, {}), pending_evictions.pop(name, frozenset())
+        if node is None or not (taints or pending):
             return None
         now = clock.now()
         since = {taint_key(taint): before.get(taint_key(taint), now) for taint in taints}
-        on_it = tuple(caches.pods.by_index("node", name))
+        node_pods = tuple(caches.pods.by_index("node", name))
         seen = taint_eviction.Observed(
             node,
-            on_it,
+            node_pods,
             since,
-            waiting,
+            pending,
             now,
             config.default_toleration_s,
             controlled_toleration_s=config.controlled_pod_toleration_s,
@@ -39,7 +39,7 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
         )
         if taints:
             first_seen[name] = since
-            awaited[name] = frozenset(
+            pending_evictions[name] = frozenset(
                 uid for uid, end in taint_eviction.deadlines(seen).items() if end > now
             )
         return seen

@@ -4,7 +4,7 @@ from pybernetes.api.core_v1 import Node
 
 from ...config import Config
 from ...core.nodes import ttl
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .lifecycle import NODE_WORKERS
 
 GROWING_S = 1.0
@@ -14,23 +14,23 @@ ALL = "*"
 """The queue key that enqueues all nodes with an outdated annotation."""
 
 
-def node_ttls(parts: Parts, _: Config) -> Loop:
+def node_ttls(parts: ControllerContext, _: Config) -> Loop:
     """Annotate every node with the TTL for the cluster's size."""
     nodes, clock = parts.caches.nodes, parts.clock
     count = step = 0
-    grew_s = clock.monotonic_s()
+    last_join_s = clock.monotonic_s()
 
     async def observe(name: str) -> ttl.Observed | None:
         if name == ALL:
-            tell_all()
+            enqueue_outdated()
             return None
         node = nodes.get("", name)
         return None if node is None else ttl.Observed(node, ttl.ttl_s(step))
 
     def is_growing() -> bool:
-        return step > 0 and clock.monotonic_s() - grew_s < GROWING_S
+        return step > 0 and clock.monotonic_s() - last_join_s < GROWING_S
 
-    def tell_all() -> None:
+    def enqueue_outdated() -> None:
         if is_growing():
             loop.queue.add_after(ALL, GROWING_S)
             return
@@ -48,15 +48,15 @@ def node_ttls(parts: Parts, _: Config) -> Loop:
     )
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        nonlocal count, step, grew_s
+        nonlocal count, step, last_join_s
         count += (new is not None) - (old is not None)
         if old is None:
-            grew_s = clock.monotonic_s()
+            last_join_s = clock.monotonic_s()
         before, step = step, ttl.next_step(step, count)
-        is_wrong = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
-        if step != before or (is_wrong and is_growing()):
+        is_outdated = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
+        if step != before or (is_outdated and is_growing()):
             loop.queue.add_after(ALL, GROWING_S if step else 0)
-        elif new is not None and is_wrong:
+        elif new is not None and is_outdated:
             loop.queue.add(new.metadata.name)
 
     nodes.add_handler(node_changed)

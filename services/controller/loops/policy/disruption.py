@@ -15,113 +15,116 @@ from ...core import pods
 from ...core.ownership import controller_of
 from ...core.policy import disruption
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .scales import Scales
 
-What: TypeAlias = tuple[str, str, str]
+ObjectKey: TypeAlias = tuple[str, str, str]
 """Plural, namespace and name."""
 
 PODS = Pod.resource.plural
-BUDGETS = PodDisruptionBudget.resource.plural
+PDBS = PodDisruptionBudget.resource.plural
 
 
-def disruption_budgets(parts: Parts, _: Config) -> Loop:
+def disruption_budgets(parts: ControllerContext, _: Config) -> Loop:
     """Update each PDB's allowed disruptions, and reset stale DisruptionTarget conditions."""
     caches, clock = parts.caches, parts.clock
-    budgets = caches.of(PodDisruptionBudget)
-    budgets.add_index("selector", _selector_keys)
+    pdbs = caches.of(PodDisruptionBudget)
+    pdbs.add_index("selector", _selector_keys)
     scales = Scales(parts)
 
-    async def observe(what: What) -> disruption.Observation | None:
-        plural, *key = what
+    async def observe(object_key: ObjectKey) -> disruption.Observation | None:
+        plural, *key = object_key
         if plural == PODS:
             pod = caches.pods.get(*key)
             return None if pod is None else disruption.DisruptedPod(pod, clock.now())
-        budget = budgets.get(*key)
-        if budget is None:
+        pdb = pdbs.get(*key)
+        if pdb is None:
             return None
-        found = _selected(caches.pods, budget)
-        known: dict[str, int | str] = {}
-        if disruption.needs_scales(budget):
+        found = _selected(caches.pods, pdb)
+        replicas: dict[str, int | str] = {}
+        if disruption.needs_scales(pdb):
             refs = {ref.uid: ref for pod in found if (ref := controller_of(pod.metadata))}
             for uid, ref in refs.items():
-                known[uid] = await scales.of(ref, budget.metadata.namespace)
-        return disruption.Observed(budget, found, known, clock.now())
+                replicas[uid] = await scales.of(ref, pdb.metadata.namespace)
+        return disruption.Observed(pdb, found, replicas, clock.now())
 
-    loop: Controller[What, disruption.Observation] = parts.controller(
+    loop: Controller[ObjectKey, disruption.Observation] = parts.controller(
         "disruption",
         observe=observe,
         reconcile=disruption.reconcile,
         keys=lambda: (
-            *(_what(budget) for budget in budgets.list()),
-            *(_what(pod) for pod in caches.pods.list() if disruption.stale_at(pod)),
+            *(_object_key(pdb) for pdb in pdbs.list()),
+            *(_object_key(pod) for pod in caches.pods.list() if disruption.stale_at(pod)),
         ),
-        needs=(budgets, caches.pods, caches.replicasets, caches.deployments),
+        needs=(pdbs, caches.pods, caches.replicasets, caches.deployments),
         size=lambda seen: len(seen.pods) if isinstance(seen, disruption.Observed) else 0,
     )
 
-    def look_at_budgets_of(described: Pod | PodTemplateSpec, namespace: str) -> None:
-        for budget in _covering(budgets, described, namespace):
-            loop.queue.add(_what(budget))
+    def enqueue_pdbs_of(pod_or_template: Pod | PodTemplateSpec, namespace: str) -> None:
+        for pdb in _matching_pdbs(pdbs, pod_or_template, namespace):
+            loop.queue.add(_object_key(pdb))
 
-    def budget_changed(old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
+    def pdb_changed(old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
         if new is not None:
-            loop.queue.add(_what(new))
+            loop.queue.add(_object_key(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is not None and disruption.stale_at(new):
-            loop.queue.add(_what(new))
-        if old is not None and new is not None and _counts_same(old, new):
+            loop.queue.add(_object_key(new))
+        if old is not None and new is not None and _is_irrelevant_update(old, new):
             return
         for pod in (old, new):
             if pod is not None:
-                look_at_budgets_of(pod, pod.metadata.namespace)
+                enqueue_pdbs_of(pod, pod.metadata.namespace)
 
     def owner_changed(
         old: Deployment | ReplicaSet | None, new: Deployment | ReplicaSet | None
     ) -> None:
         if new is not None and (old is None or old.spec.replicas != new.spec.replicas):
-            look_at_budgets_of(new.spec.template, new.metadata.namespace)
+            enqueue_pdbs_of(new.spec.template, new.metadata.namespace)
 
-    budgets.add_handler(budget_changed)
+    pdbs.add_handler(pdb_changed)
     caches.pods.add_handler(pod_changed)
     caches.deployments.add_handler(owner_changed)
     caches.replicasets.add_handler(owner_changed)
     return loop
 
 
-def _what(obj: Pod | PodDisruptionBudget) -> What:
+def _object_key(obj: Pod | PodDisruptionBudget) -> ObjectKey:
     return (obj.resource.plural, obj.metadata.namespace, obj.metadata.name)
 
 
-def _selector_keys(budget: PodDisruptionBudget) -> tuple[str, ...]:
+def _selector_keys(pdb: PodDisruptionBudget) -> tuple[str, ...]:
     """Index function: the label key of a PDB's selector; a PDB without one matches no pods."""
-    if budget.spec.selector is None:
+    if pdb.spec.selector is None:
         return ()
-    return (selector_key(budget, budget.spec.selector),)
+    return (selector_key(pdb, pdb.spec.selector),)
 
 
-def _selected(running: Informer[Pod], budget: PodDisruptionBudget) -> tuple[Pod, ...]:
-    selector = budget.spec.selector
+def _selected(pod_cache: Informer[Pod], pdb: PodDisruptionBudget) -> tuple[Pod, ...]:
+    selector = pdb.spec.selector
     if selector is None:
         return ()
     matching = labels.from_label_selector(selector)
-    near = running.by_index("label", selector_key(budget, selector))
-    return tuple(pod for pod in near if matching.matches(pod.metadata.labels))
+    candidates = pod_cache.by_index("label", selector_key(pdb, selector))
+    return tuple(pod for pod in candidates if matching.matches(pod.metadata.labels))
 
 
-def _covering(
-    budgets: Informer[PodDisruptionBudget], described: Pod | PodTemplateSpec, namespace: str
+def _matching_pdbs(
+    pdbs: Informer[PodDisruptionBudget], pod_or_template: Pod | PodTemplateSpec, namespace: str
 ) -> Iterator[PodDisruptionBudget]:
-    held = described.metadata.labels
-    keys = {key_for(namespace, {}), *(key_for(namespace, {key: held[key]}) for key in held)}
+    pod_labels = pod_or_template.metadata.labels
+    keys = {
+        key_for(namespace, {}),
+        *(key_for(namespace, {key: pod_labels[key]}) for key in pod_labels),
+    }
     for key in sorted(keys):
-        for budget in budgets.by_index("selector", key):
-            if labels.from_label_selector(budget.spec.selector).matches(held):
-                yield budget
+        for pdb in pdbs.by_index("selector", key):
+            if labels.from_label_selector(pdb.spec.selector).matches(pod_labels):
+                yield pdb
 
 
-def _counts_same(old: Pod, new: Pod) -> bool:
+def _is_irrelevant_update(old: Pod, new: Pod) -> bool:
     """Whether a pod update leaves all PDB counts unchanged."""
     return (
         pods.is_ready(old) == pods.is_ready(new)

@@ -12,24 +12,24 @@ from pybernetes.machinery import errors, quota
 
 from ...config import Config
 from ...core.policy import resourcequota
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .usages import Usages
 
-PATIENCE = 3
+RETRIES_BEFORE_PROGRESS_REQUEST = 3
 """Retries while waiting for a new object's watch event, which may never come; then a bookmark is
 requested.
 """
 
 
-def resource_quotas(parts: Parts, _: Config) -> Loop:
+def resource_quotas(parts: ControllerContext, _: Config) -> Loop:
     """Recompute the usage of each ResourceQuota."""
     clock = parts.clock
     quotas = parts.caches.of(ResourceQuota)
     charges = resourcequota.Charges()
 
-    def objects_changed(which: quota.GroupResource, namespace: str) -> None:
+    def objects_changed(resource: quota.GroupResource, namespace: str) -> None:
         for found in quotas.list(namespace):
-            if which in resourcequota.tracked(found):
+            if resource in resourcequota.tracked(found):
                 loop.queue.add(key_of(found))
 
     usages = Usages(parts, objects_changed)
@@ -38,33 +38,37 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
         found = quotas.get(*key)
         if found is None:
             return None
-        followed = {which: await usages.follow(which) for which in resourcequota.tracked(found)}
-        known = {which: cache for which, cache in followed.items() if cache is not None}
+        informers = {
+            resource: await usages.follow(resource) for resource in resourcequota.tracked(found)
+        }
+        served = {resource: cache for resource, cache in informers.items() if cache is not None}
         found = quotas.get(*key)  # the quota may have been charged while an informer synced
         if found is None:
             return None
-        await check_seen(key, found, known)
+        await check_caches_current(key, found, served)
         now, namespace = clock.now(), found.metadata.namespace
         spec = msgspec.to_builtins(found.spec)
-        counted = {which: [*usages.of(which, namespace, spec, now)] for which in known}
-        recheck_at = usages.next_end(namespace, now) if quota.PODS in known else None
+        counted = {resource: [*usages.of(resource, namespace, spec, now)] for resource in served}
+        recheck_at = usages.next_expiry(namespace, now) if quota.PODS in served else None
         return resourcequota.Observed(found, counted, recheck_at)
 
-    async def check_seen(
-        key: Key, found: ResourceQuota, known: dict[quota.GroupResource, Informer[Any]]
+    async def check_caches_current(
+        key: Key, found: ResourceQuota, served: dict[quota.GroupResource, Informer[Any]]
     ) -> None:
         """Raise Conflict unless the caches include every object that the quota was charged for."""
-        late = [
+        stale = [
             cache.name
-            for which, cache in known.items()
-            if cache.revision < charges.last(found, which)
+            for resource, cache in served.items()
+            if cache.revision < charges.last(found, resource)
         ]
-        if late:
-            if loop.queue.retries(key) >= PATIENCE:
+        if stale:
+            if loop.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
                 await parts.client.request_progress()
-            raise errors.Conflict(f"caches are older than the last quota update: {', '.join(late)}")
+            raise errors.Conflict(
+                f"caches are older than the last quota update: {', '.join(stale)}"
+            )
 
-    def begin() -> Iterator[Key]:
+    def initial_keys() -> Iterator[Key]:
         """Yield the keys at the start of a term; the previous leader's caches may have been
         newer.
         """
@@ -76,7 +80,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
         "resourcequota",
         observe=observe,
         reconcile=resourcequota.reconcile,
-        keys=begin,
+        keys=initial_keys,
         needs=(quotas,),
         size=lambda seen: sum(map(len, seen.usages.values())),
     )

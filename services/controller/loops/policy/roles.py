@@ -4,10 +4,10 @@ from pybernetes.api.rbac_v1 import ClusterRole
 
 from ...config import Config
 from ...core.policy import clusterroles
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def aggregated_roles(parts: Parts, _: Config) -> Loop:
+def aggregated_roles(parts: ControllerContext, _: Config) -> Loop:
     """Sync aggregated ClusterRoles; there are few, so each reconcile scans every ClusterRole."""
     roles = parts.caches.of(ClusterRole)
     roles.add_index("aggregated", lambda role: ("",) if role.aggregation_rule else ())

@@ -8,16 +8,16 @@ from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.machinery import errors
 
 from ...core.ownership import controller_of
-from ..parts import Parts
+from ..parts import ControllerContext
 
 
 class Scales:
     """Looks up a controller's replicas in the caches, or else through its scale subresource."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ControllerContext) -> None:
         self._client = parts.client
         self._caches = parts.caches
-        self._offered = parts.offered
+        self._discovery = parts.discovery
 
     async def of(self, ref: OwnerReference, namespace: str) -> int | str:
         """Return the controller's desired replicas, or an error message."""
@@ -28,22 +28,22 @@ class Scales:
             found = self._of_replicaset(ref, namespace)
             if found is not None:
                 return found
-        return await self._ask(ref, namespace)
+        return await self._from_scale_subresource(ref, namespace)
 
     def _of_replicaset(self, ref: OwnerReference, namespace: str) -> int | None:
         """Return the replicas of the owning Deployment, which may be mid-rollout, else its own."""
         rs = self._caches.replicasets.get(namespace, ref.name)
         if rs is None or rs.metadata.uid != ref.uid:
             return None
-        above = controller_of(rs.metadata)
-        if above is not None and above.kind == Deployment.resource.kind:
-            owner = self._caches.deployments.get(namespace, above.name)
-            if owner is not None and owner.metadata.uid == above.uid:
+        parent = controller_of(rs.metadata)
+        if parent is not None and parent.kind == Deployment.resource.kind:
+            owner = self._caches.deployments.get(namespace, parent.name)
+            if owner is not None and owner.metadata.uid == parent.uid:
                 return _replicas(owner.spec.replicas)
         return _replicas(rs.spec.replicas)
 
-    async def _ask(self, ref: OwnerReference, namespace: str) -> int | str:
-        resource = await self._offered.of_version(ref.api_version, ref.kind)
+    async def _from_scale_subresource(self, ref: OwnerReference, namespace: str) -> int | str:
+        resource = await self._discovery.of_version(ref.api_version, ref.kind)
         if resource is None:
             return f'no matches for kind "{ref.kind}" in version "{ref.api_version}"'
         try:
@@ -59,5 +59,5 @@ class Scales:
         return int(scale.get("spec", {}).get("replicas", 0))
 
 
-def _replicas(said: int | None) -> int:
-    return 1 if said is None else said
+def _replicas(replicas: int | None) -> int:
+    return 1 if replicas is None else replicas

@@ -16,11 +16,11 @@ from pybernetes.machinery.resource import Json
 
 from ...core import pods
 from ...core.actions import Object
-from ..parts import Parts
+from ..parts import ControllerContext
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedUsage:
     version: str
     usage: quota.Amounts
     scoped: Json
@@ -29,22 +29,24 @@ class _Known:
 class Usages:
     """Watches every resource that a ResourceQuota counts."""
 
-    def __init__(self, parts: Parts, changed: Callable[[quota.GroupResource, str], None]) -> None:
+    def __init__(
+        self, parts: ControllerContext, changed: Callable[[quota.GroupResource, str], None]
+    ) -> None:
         """`changed` is called with each namespace whose usage changed; "" means all."""
         self._parts = parts
         self._changed = changed
-        self._read: dict[quota.GroupResource, Informer[Any]] = {
+        self._typed_informers: dict[quota.GroupResource, Informer[Any]] = {
             quota.PODS: parts.caches.pods,
             quota.SERVICES: parts.caches.services,
             quota.CLAIMS: parts.caches.of(PersistentVolumeClaim),
             quota.DEVICE_CLAIMS: parts.caches.of(ResourceClaim),
         }
         """Resources whose usage depends on the objects' content, not only on their number."""
-        self._followed: dict[quota.GroupResource, Informer[Any]] = {}
-        self._known: dict[str, _Known] = {}
+        self._informers: dict[quota.GroupResource, Informer[Any]] = {}
+        self._usage_cache: dict[str, _CachedUsage] = {}
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
-        parts.offered.add_handler(self._look_again)
+        parts.discovery.add_handler(self._retry_absent)
 
     @cached_property
     def _classes(self) -> Informer[DeviceClass]:
@@ -53,49 +55,53 @@ class Usages:
         classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
         return classes
 
-    async def follow(self, which: quota.GroupResource) -> Informer[Any] | None:
+    async def follow(self, resource: quota.GroupResource) -> Informer[Any] | None:
         """Return the synced informer of a resource; None if the API server does not serve it."""
-        informer = self._read.get(which)
+        informer = self._typed_informers.get(resource)
         if informer is None:
-            offer = (await self._parts.offered.all()).get(which)
-            if offer is None or not offer.resource.namespaced or "watch" not in offer.verbs:
-                self._absent[which] = None
+            discovered = (await self._parts.discovery.all()).get(resource)
+            if (
+                discovered is None
+                or not discovered.resource.namespaced
+                or "watch" not in discovered.verbs
+            ):
+                self._absent[resource] = None
                 return None
-            informer = self._parts.caches.of_resource(offer.resource)
+            informer = self._parts.caches.of_resource(discovered.resource)
         await informer.synced.wait()
-        if which == quota.DEVICE_CLAIMS:
+        if resource == quota.DEVICE_CLAIMS:
             await self._classes.synced.wait()
-        if self._followed.get(which) is not informer:  # the CRD may have been recreated
-            self._followed[which] = informer
-            informer.add_handler(lambda old, new: self._object_changed(which, old, new))
+        if self._informers.get(resource) is not informer:  # the CRD may have been recreated
+            self._informers[resource] = informer
+            informer.add_handler(lambda old, new: self._object_changed(resource, old, new))
         return informer
 
     def of(
-        self, which: quota.GroupResource, namespace: str, spec: Json, now: datetime
+        self, resource: quota.GroupResource, namespace: str, spec: Json, now: datetime
     ) -> Iterator[quota.Amounts]:
         """Yield the usage of each object in a namespace that is in a quota's scope."""
-        objects = self._followed[which].list(namespace)
-        if which not in self._read:
-            if quota.is_in_scope(spec, which, {}):
-                yield from [quota.usage(which, {}, now)] * len(objects)
+        objects = self._informers[resource].list(namespace)
+        if resource not in self._typed_informers:
+            if quota.is_in_scope(spec, resource, {}):
+                yield from [quota.usage(resource, {}, now)] * len(objects)
             return
-        if which == quota.DEVICE_CLAIMS:
-            if quota.is_in_scope(spec, which, {}):
+        if resource == quota.DEVICE_CLAIMS:
+            if quota.is_in_scope(spec, resource, {}):
                 yield from self._of_claims(objects, namespace, now)
             return
         for obj in objects:
-            known = self._of_object(which, obj, now)
-            if quota.is_in_scope(spec, which, known.scoped):
-                yield known.usage
+            cached = self._of_object(resource, obj, now)
+            if quota.is_in_scope(spec, resource, cached.scoped):
+                yield cached.usage
 
-    def next_end(self, namespace: str, now: datetime) -> datetime | None:
+    def next_expiry(self, namespace: str, now: datetime) -> datetime | None:
         """Return when the next terminating pod stops counting, even if it is stuck."""
-        ends = [
+        deadlines = [
             meta.deletion_timestamp + timedelta(seconds=meta.deletion_grace_period_seconds or 0)
             for pod in self._parts.caches.pods.list(namespace)
             if (meta := pod.metadata).deletion_timestamp is not None and not pods.is_terminal(pod)
         ]
-        return min((end for end in ends if end > now), default=None)
+        return min((end for end in deadlines if end > now), default=None)
 
     def _of_claims(
         self, claims: list[ResourceClaim], namespace: str, now: datetime
@@ -114,33 +120,35 @@ class Usages:
             own = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
             yield device_quota.with_extended(own, names, charged)
 
-    def _of_object(self, which: quota.GroupResource, obj: Object, now: datetime) -> _Known:
+    def _of_object(self, resource: quota.GroupResource, obj: Object, now: datetime) -> _CachedUsage:
         meta = obj.metadata
-        known = self._known.get(meta.uid)
-        if known is None or known.version != meta.resource_version or meta.deletion_timestamp:
+        cached = self._usage_cache.get(meta.uid)
+        if cached is None or cached.version != meta.resource_version or meta.deletion_timestamp:
             tree: Json = msgspec.to_builtins(obj, builtin_types=(datetime,))
-            usage, scoped = quota.usage(which, tree, now), quota.scope_part(tree)
-            known = self._known[meta.uid] = _Known(meta.resource_version, usage, scoped)
-        return known
+            usage, scoped = quota.usage(resource, tree, now), quota.scope_part(tree)
+            cached = self._usage_cache[meta.uid] = _CachedUsage(
+                meta.resource_version, usage, scoped
+            )
+        return cached
 
-    def _look_again(self) -> None:
+    def _retry_absent(self) -> None:
         """Enqueue the quotas whose resources may exist by now."""
         absent, self._absent = self._absent, {}
-        for which in absent:
-            self._changed(which, "")
+        for resource in absent:
+            self._changed(resource, "")
 
     def _object_changed(
-        self, which: quota.GroupResource, old: Object | None, new: Object | None
+        self, resource: quota.GroupResource, old: Object | None, new: Object | None
     ) -> None:
         if old is not None and new is None:
-            self._known.pop(old.metadata.uid, None)
-        if old is None or new is None or not _takes_same(old, new):
+            self._usage_cache.pop(old.metadata.uid, None)
+        if old is None or new is None or not _has_same_usage(old, new):
             for obj in (old, new):
                 if obj is not None:
-                    self._changed(which, obj.metadata.namespace)
+                    self._changed(resource, obj.metadata.namespace)
 
 
-def _takes_same(old: Object, new: Object) -> bool:
+def _has_same_usage(old: Object, new: Object) -> bool:
     """Cheaply check whether an update leaves an object's quota usage unchanged."""
     match old, new:
         case Pod(), Pod():
@@ -148,7 +156,7 @@ def _takes_same(old: Object, new: Object) -> bool:
                 old.spec == new.spec
                 and old.status.phase == new.status.phase
                 and old.metadata.deletion_timestamp == new.metadata.deletion_timestamp
-                and _sizes(old) == _sizes(new)
+                and _resource_status(old) == _resource_status(new)
             )
         case Service(), Service():
             return old.spec == new.spec
@@ -158,7 +166,7 @@ def _takes_same(old: Object, new: Object) -> bool:
             return True
 
 
-def _sizes(pod: Pod) -> object:
+def _resource_status(pod: Pod) -> object:
     """Return the resource-related status fields of a pod's containers."""
     running = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     found = [(each.name, each.resources, each.allocated_resources) for each in running]

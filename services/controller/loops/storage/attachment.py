@@ -7,10 +7,10 @@ from pybernetes.client.kinds import Key, key_of
 from ...config import Config
 from ...core import pods
 from ...core.storage import attachment, consumers
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def attacher(parts: Parts, _: Config) -> Loop:
+def attacher(parts: ControllerContext, _: Config) -> Loop:
     """Ask drivers to attach and detach, by VolumeAttachments."""
     caches = parts.caches
     claims, volumes = caches.of(PersistentVolumeClaim), caches.of(PersistentVolume)

@@ -15,11 +15,11 @@ from ...core import pods
 from ...core.actions import Action
 from ...core.storage import claims, consumers, reclaiming
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 from .observing import OF_NONE, Observer, Seen
 
 
-def binder(parts: Parts, _: Config) -> Loop:
+def binder(parts: ControllerContext, _: Config) -> Loop:
     """Keep both sides of every binding as they should be."""
     caches = parts.caches
     world = Observer(parts)

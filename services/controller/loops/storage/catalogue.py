@@ -1,13 +1,13 @@
 """The controllers of this package, by name."""
 
-from ..parts import Loops
+from ..parts import ControllerFactories
 from .attachment import attacher
 from .binder import binder
 from .ephemeral import ephemeral_volumes
 from .expansion import expander
 from .protection import attributes_protection, claim_protection, volume_protection
 
-LOOPS: Loops = {
+LOOPS: ControllerFactories = {
     "persistentvolume-binder": binder,
     "persistentvolume-attach-detach": attacher,
     "persistentvolume-expander": expander,

@@ -6,10 +6,10 @@ from pybernetes.machinery import volumes
 
 from ...config import Config
 from ...core.storage import ephemeral
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def ephemeral_volumes(parts: Parts, _: Config) -> Loop:
+def ephemeral_volumes(parts: ControllerContext, _: Config) -> Loop:
     """Make a claim for each of them."""
     caches = parts.caches
     claims = caches.of(PersistentVolumeClaim)

@@ -5,10 +5,10 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.storage import expansion
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def expander(parts: Parts, _: Config) -> Loop:
+def expander(parts: ControllerContext, _: Config) -> Loop:
     """Give bound claims the size that they ask for."""
     claims = parts.caches.of(PersistentVolumeClaim)
     volumes = parts.caches.of(PersistentVolume)

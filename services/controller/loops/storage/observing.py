@@ -9,7 +9,7 @@ from pybernetes.machinery import errors, local_volumes, volumes
 
 from ...core import pods
 from ...core.storage import claims, reclaiming
-from ..parts import Parts
+from ..parts import ControllerContext
 
 Seen = claims.Observed | reclaiming.Observed
 
@@ -20,7 +20,7 @@ OF_NONE = "/"
 class Observer:
     """The caches of claims, volumes and classes, indexed as the binder looks for them."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ControllerContext) -> None:
         self._client = parts.client
         self._caches = parts.caches
         self.claims = parts.caches.of(PersistentVolumeClaim)

@@ -9,10 +9,10 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.storage import consumers, protection
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def claim_protection(parts: Parts, _: Config) -> Loop:
+def claim_protection(parts: ControllerContext, _: Config) -> Loop:
     """Let deleted claims go when no pod uses them."""
     caches = parts.caches
     claims = caches.of(PersistentVolumeClaim)
@@ -59,7 +59,7 @@ def claim_protection(parts: Parts, _: Config) -> Loop:
     return loop
 
 
-def volume_protection(parts: Parts, _: Config) -> Loop:
+def volume_protection(parts: ControllerContext, _: Config) -> Loop:
     """Let deleted volumes go when no claim has them."""
     volumes = parts.caches.of(PersistentVolume)
 
@@ -86,7 +86,7 @@ def volume_protection(parts: Parts, _: Config) -> Loop:
     return loop
 
 
-def attributes_protection(parts: Parts, _: Config) -> Loop:
+def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
     """Let deleted classes of attributes go when no volume has them, and no claim wants them."""
     caches = parts.caches
     classes = caches.of(VolumeAttributesClass)

@@ -1,12 +1,12 @@
 """The controllers of this package, by name."""
 
-from ..parts import Loops
+from ..parts import ControllerFactories
 from .daemonsets import daemonsets
 from .deployments import deployments
 from .replicasets import replicasets, replicationcontrollers
 from .statefulsets import statefulsets
 
-LOOPS: Loops = {
+LOOPS: ControllerFactories = {
     "replicaset": replicasets,
     "deployment": deployments,
     "statefulset": statefulsets,

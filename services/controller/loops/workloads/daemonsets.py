@@ -14,13 +14,13 @@ from ...core.ownership import controller_of
 from ...core.workloads import daemonset, history
 from ...core.workloads.daemonset_failures import Failures
 from ...core.workloads.daemonset_nodes import Fit, NodeRequirements
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 _OWNER = "daemonset"
 """Index of revisions: the uid of the DaemonSet, or the labels of an orphan."""
 
 
-def daemonsets(parts: Parts, _: Config) -> Loop:
+def daemonsets(parts: ControllerContext, _: Config) -> Loop:
     """Keep a pod of each DaemonSet on every node that should have one."""
     caches, clock = parts.caches, parts.clock
     owners = caches.of(DaemonSet)

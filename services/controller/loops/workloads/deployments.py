@@ -8,10 +8,10 @@ from ...caches import candidates, owners_of
 from ...config import Config
 from ...core import pods
 from ...core.workloads import deployment, rollout
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 
-def deployments(parts: Parts, _: Config) -> Loop:
+def deployments(parts: ControllerContext, _: Config) -> Loop:
     """Roll each Deployment over to its template."""
     caches = parts.caches
 

@@ -13,25 +13,27 @@ from ...core import pods
 from ...core.ownership import controller_of
 from ...core.workloads import replicaset
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 O = TypeVar("O", ReplicaSet, ReplicationController)  # noqa: E741 (an owner)
 
 
-def replicasets(parts: Parts, _: Config) -> Loop:
+def replicasets(parts: ControllerContext, _: Config) -> Loop:
     """Keep as many pods as each ReplicaSet says."""
     caches = parts.caches
     return _keeping_replicas(parts, "replicaset", "replicaset-controller", caches.replicasets)
 
 
-def replicationcontrollers(parts: Parts, _: Config) -> Loop:
+def replicationcontrollers(parts: ControllerContext, _: Config) -> Loop:
     """Keep as many pods as each ReplicationController says."""
     owners = parts.caches.of(ReplicationController)
     owners.add_index("selector", lambda rc: (selector_key(rc, replicaset.selector_of(rc)),))
     return _keeping_replicas(parts, "replicationcontroller", "replication-controller", owners)
 
 
-def _keeping_replicas(parts: Parts, name: str, component: str, owners: Informer[O]) -> Loop:
+def _keeping_replicas(
+    parts: ControllerContext, name: str, component: str, owners: Informer[O]
+) -> Loop:
     caches = parts.caches
 
     async def observe(key: Key) -> replicaset.Observed | None:

@@ -11,13 +11,13 @@ from ...config import Config
 from ...core.ownership import controller_of
 from ...core.workloads import history, statefulset, statefulset_claims
 from ...core.workloads.statefulset_identity import desired_ordinals, ordinal_of, pod_name
-from ..parts import Loop, Parts
+from ..parts import ControllerContext, Loop
 
 _OWNER = "statefulset"
 """Index of revisions: the uid of the StatefulSet, or the labels of an orphan."""
 
 
-def statefulsets(parts: Parts, _: Config) -> Loop:
+def statefulsets(parts: ControllerContext, _: Config) -> Loop:
     """Keep the pods of each StatefulSet, one for each ordinal."""
     caches = parts.caches
     sets = caches.of(StatefulSet)
