@@ -1,4 +1,4 @@
-"""Plugins about ingresses, services and events; and which plugins act."""
+"""Admission plugins for Ingresses, Services, Events and namespaces, and plugin selection."""
 
 import re
 from pathlib import Path
@@ -169,7 +169,7 @@ async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() 
 
 
 def test_every_plugin_can_be_enabled() -> None:
-    """The chain silently drops a plugin whose name the selection does not know."""
+    """The chain silently drops a plugin whose name is missing from the selection."""
     sources = (path.read_text() for path in Path(selection.__file__).parent.glob("*.py"))
     names = {name for text in sources for name in re.findall(r'^    name = "(\w+)"', text, re.M)}
     assert "DeviceAdminAccess" in names

@@ -1,4 +1,4 @@
-"""What plugins give to pods, and what they refuse, in Kubernetes' words."""
+"""Admission plugins that mutate or reject pods, with Kubernetes' messages."""
 
 from typing import Any
 

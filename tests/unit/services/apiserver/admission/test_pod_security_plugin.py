@@ -1,4 +1,4 @@
-"""Namespaces say what their pods may do: refusals, warnings and notes for the audit log."""
+"""The PodSecurity admission plugin: enforce, warn and audit modes."""
 
 from typing import Any
 

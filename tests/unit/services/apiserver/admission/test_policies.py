@@ -1,4 +1,4 @@
-"""Both plugins of admission policies, behind the chain, on objects that a test puts there."""
+"""The ValidatingAdmissionPolicy and MutatingAdmissionPolicy plugins in the admission chain."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ NAMESPACE = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "defa
 
 
 def policy(kind: str, name: str, actions: tuple[str, ...] = (), **spec: Any) -> tuple[Json, Json]:
-    """Return a policy about ConfigMaps, and a binding that lets it hold everywhere."""
+    """Return a policy for ConfigMaps, and a cluster-wide binding for it."""
     constraints = {"resourceRules": [RULE]}
     metadata = {"name": name}
     bound = {"policyName": name, "validationActions": [*actions]}
@@ -58,7 +58,7 @@ def chain(*policies: tuple[Json, Json]) -> Chain:
 
 
 async def passed(through: Chain, **parts: Any) -> Json:
-    """Return a new ConfigMap as the chain lets it through."""
+    """Run a new ConfigMap through the chain and return the result."""
     attributes = admission_attributes("ConfigMap", **parts)
     stages = through.of("create", attributes.resource)
     await stages.admit(attributes)

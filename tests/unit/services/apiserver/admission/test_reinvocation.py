@@ -1,4 +1,4 @@
-"""Who is asked again about an object that others have changed."""
+"""Reinvocation of mutating admission after other plugins change the object."""
 
 from pybernetes.services.apiserver.admission.reinvocation import Rounds
 

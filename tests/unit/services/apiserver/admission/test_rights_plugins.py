@@ -1,4 +1,4 @@
-"""Plugins that ask whether somebody has the right to what a write means."""
+"""Admission plugins that make additional authorization checks."""
 
 from contextlib import nullcontext
 from dataclasses import replace
@@ -33,17 +33,15 @@ SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
 class Rules:
-    """Lets everybody do what some rules say."""
+    """An authorizer that applies the same RBAC rules to every user."""
 
     def __init__(self, *rules: Json) -> None:
         self._grants = tuple(grants.of_rules(rules))
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return whether a rule covers it."""
         return Verdict(grants.covers(self._grants, access))
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return the rules."""
         return Permissions(self._grants)
 
 

@@ -1,4 +1,4 @@
-"""New pods ask for what is recommended for their workload."""
+"""VPA admission sets the recommended requests on new pods."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def vpa(name: str = "web", mode: str = "Initial", **metadata: str) -> Json:
 
 
 def plugin(*autoscalers: Json) -> VerticalScaling:
-    """The plugin, where the ReplicaSet `web-1` belongs to the Deployment `web`."""
+    """Return the plugin, with a ReplicaSet `web-1` that the Deployment `web` owns."""
     replicaset = {"metadata": {"name": "web-1", "namespace": "ns", **owned("Deployment", "web")}}
     caches = {each.plural: WatchCache() for each in (AUTOSCALERS, SETS, RANGES)}
     for resource, trees in ((AUTOSCALERS, autoscalers), (SETS, (replicaset,))):

@@ -1,4 +1,4 @@
-"""The audit log is put aside when it has grown, and old files go."""
+"""Rotation and retention of the audit log."""
 
 import gzip
 from datetime import timedelta

@@ -1,4 +1,4 @@
-"""Expressions of an AuthenticationConfiguration see claims and users."""
+"""CEL expressions of an AuthenticationConfiguration, on claims and users."""
 
 from typing import Any
 

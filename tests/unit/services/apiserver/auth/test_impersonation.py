@@ -1,4 +1,4 @@
-"""Somebody else's name is for those who may."""
+"""Impersonation headers and their authorization."""
 
 import pytest
 

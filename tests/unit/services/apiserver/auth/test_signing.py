@@ -1,4 +1,4 @@
-"""Signatures: of our own key, and of no other."""
+"""Signing and verification of ServiceAccount tokens."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A token is looked into again after a while, and a bad one each time."""
+"""Valid tokens are cached for a short time; invalid ones are never cached."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,7 @@ from pybernetes.services.apiserver.auth.token_cache import TTL_S, TokenCache
 
 
 class Counting:
-    """Knows one token."""
+    """A fake authenticator that accepts one token and counts calls."""
 
     asked = 0
 

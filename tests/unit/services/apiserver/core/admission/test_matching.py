@@ -1,4 +1,4 @@
-"""Which requests a webhook or a policy is about."""
+"""Matching of requests against the rules of admission webhooks and policies."""
 
 from typing import Any
 
@@ -42,7 +42,7 @@ def webhook(*rules: Json, **parts: Any) -> Matcher:
 )
 def test_resources_and_their_subresources(resources: list[str], plain: bool, log: bool) -> None:
     found = webhook(rule(resources=resources))
-    # As in Kubernetes, `pods/*` means the pod itself, too, for its subresource is empty.
+    # As in Kubernetes, `pods/*` also matches the pod itself, whose subresource is empty.
     whole = plain or resources == ["pods/*"]
     assert (found.matched(RequestTarget("create", PODS), ()) is not None) == whole
     assert (found.matched(RequestTarget("create", PODS, "log"), ()) is not None) == log

@@ -1,4 +1,4 @@
-"""What each level minds about pods, since which version, and in which words."""
+"""The Pod Security Standards checks: levels, versions and messages."""
 
 from typing import Any
 

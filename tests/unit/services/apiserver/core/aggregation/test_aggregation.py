@@ -1,4 +1,4 @@
-"""APIServices: who is there, who is told of, and what is left over."""
+"""APIServices: availability, automatic registration, discovery and OpenAPI merging."""
 
 from datetime import UTC, datetime
 

@@ -1,4 +1,4 @@
-"""The first rule that fits says how much of a request is written down."""
+"""Audit policy: the first matching rule sets a request's audit level."""
 
 from typing import Any
 

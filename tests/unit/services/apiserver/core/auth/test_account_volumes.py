@@ -1,4 +1,4 @@
-"""What pods get of their service account."""
+"""The token volume and imagePullSecrets that a pod gets from its ServiceAccount."""
 
 from typing import Any
 

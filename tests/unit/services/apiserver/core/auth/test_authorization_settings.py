@@ -1,4 +1,4 @@
-"""An AuthorizationConfiguration is read, or refused in Kubernetes' words."""
+"""Parsing and validation of an AuthorizationConfiguration, with Kubernetes' messages."""
 
 from typing import Any
 

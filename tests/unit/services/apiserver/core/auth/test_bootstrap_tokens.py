@@ -1,4 +1,4 @@
-"""Machines that join are known by Secrets, and only by good ones."""
+"""Bootstrap token authentication against Secrets."""
 
 import base64
 from datetime import UTC, datetime

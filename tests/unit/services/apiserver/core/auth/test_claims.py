@@ -1,4 +1,4 @@
-"""Claims of tokens: what is written is read again, and nothing else is."""
+"""The JWT claims of ServiceAccount tokens."""
 
 from typing import Any
 

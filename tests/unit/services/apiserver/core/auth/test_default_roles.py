@@ -1,4 +1,4 @@
-"""The roles of every cluster, and how those that are there are brought up to date."""
+"""The default RBAC roles and bindings, and their reconciliation."""
 
 from collections import Counter
 from typing import Any

@@ -1,4 +1,4 @@
-"""Nobody gives away more than they have."""
+"""RBAC escalation prevention: a user can grant only permissions that they hold."""
 
 from typing import Any
 

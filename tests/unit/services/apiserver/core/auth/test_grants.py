@@ -1,4 +1,4 @@
-"""Grants cover what they name, and nothing beside it."""
+"""Matching of RBAC rules against requests."""
 
 import pytest
 

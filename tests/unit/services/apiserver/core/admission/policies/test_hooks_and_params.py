@@ -1,4 +1,4 @@
-"""Which policies are about a request, and with which parameters they judge it."""
+"""Matching of admission policies to requests, and resolution of their params."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""Policies change objects, by applying a part or by a JSON patch."""
+"""MutatingAdmissionPolicy: ApplyConfiguration and JSONPatch mutations."""
 
 import pytest
 
@@ -20,7 +20,7 @@ SPEC = "Object.spec.template.spec"
 
 
 def changed(expression: str) -> Json:
-    """Return the object after a policy of one mutation."""
+    """Return the object after a policy with this one mutation."""
     is_patch = expression.startswith("[")
     kind = "JSONPatch" if is_patch else "ApplyConfiguration"
     member = "jsonPatch" if is_patch else "applyConfiguration"

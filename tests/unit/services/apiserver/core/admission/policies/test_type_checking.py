@@ -1,4 +1,4 @@
-"""Policies are told what is odd about the types in their expressions."""
+"""Type checking of the expressions in a ValidatingAdmissionPolicy."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Policies judge requests, and say why in Kubernetes' words."""
+"""Evaluation of a ValidatingAdmissionPolicy, with Kubernetes' messages."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ MANY = "object.spec.replicas <= int(params.data.most)"
 
 
 def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
-    """Judge by a policy with parameters; what a spec lacks is empty."""
+    """Evaluate a policy with this spec and a ConfigMap paramKind."""
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
     return ValidatingPolicy({"spec": {"paramKind": kind, "failurePolicy": failure, **spec}}).judge(
         VALUES
