@@ -43,8 +43,8 @@ async def test_an_ingress_without_a_class_gets_the_newest_default() -> None:
     for name, day in (("old", 1), ("new", 2), ("also-new", 2)):
         objects.put(ingress_class(name, day))
     assert (await admitted(plugin, *INGRESS))["spec"] == {"ingressClassName": "also-new"}
-    named = {"annotations": {"kubernetes.io/ingress.class": "nginx"}}
-    assert (await admitted(plugin, *INGRESS, metadata=named))["spec"] == {}
+    annotated = {"annotations": {"kubernetes.io/ingress.class": "nginx"}}
+    assert (await admitted(plugin, *INGRESS, metadata=annotated))["spec"] == {}
 
 
 async def test_only_ingresses_of_the_built_in_controller_get_its_warnings() -> None:
@@ -72,7 +72,7 @@ async def test_an_update_does_not_give_an_ingress_the_default_class() -> None:
     assert (await admitted(plugin, *INGRESS, old={"spec": {}}))["spec"] == {}
 
 
-async def test_services_keep_the_external_addresses_that_they_have() -> None:
+async def test_existing_external_ips_are_allowed_and_new_ones_denied() -> None:
     plugin = DenyServiceExternalIPs()
     old = {"spec": {"externalIPs": ["1.1.1.1", "2.2.2.2"]}}
     assert not await rejection_message(
@@ -83,30 +83,30 @@ async def test_services_keep_the_external_addresses_that_they_have() -> None:
     )
 
 
-async def test_events_beyond_a_limit_have_to_wait() -> None:
+async def test_event_rate_limit_rejects_events_over_the_burst() -> None:
     clock = FakeClock()
     limits = [{"type": "Namespace", "qps": 1, "burst": 2}]
     plugin = EventRateLimit({"limits": limits}, clock)
-    said = [await rejection_message(plugin, "Event") for _ in range(3)]
-    assert said == ["", "", "limit reached on type Namespace for key default"]
+    messages = [await rejection_message(plugin, "Event") for _ in range(3)]
+    assert messages == ["", "", "limit reached on type Namespace for key default"]
     clock.advance(1.0)
     assert [bool(await rejection_message(plugin, "Event")) for _ in range(2)] == [False, True]
     with pytest.raises(ValueError, match=r"limits\[0\].burst: Invalid value: 0: must be positive"):
         EventRateLimit({"limits": [{"type": "User", "qps": 1}]}, clock)
 
 
-async def test_a_missing_namespace_is_an_error_or_made() -> None:
-    made = []
+async def test_missing_namespace_is_rejected_or_auto_provisioned() -> None:
+    created = []
 
-    async def make(name: str) -> None:
-        made.append(name)
+    async def create(name: str) -> None:
+        created.append(name)
 
     assert (
         await rejection_message(NamespaceExists(Objects()), "Pod")
         == 'namespaces "default" not found'
     )
-    await admitted(NamespaceAutoProvision(Objects(), make), "Pod")
-    assert made == ["default"]
+    await admitted(NamespaceAutoProvision(Objects(), create), "Pod")
+    assert created == ["default"]
 
 
 def test_plugins_are_enabled_and_disabled_by_name() -> None:
@@ -121,7 +121,7 @@ def test_plugins_are_enabled_and_disabled_by_name() -> None:
         enabled_plugins(("Priority",), ("Priority",))
 
 
-def test_a_file_says_more_about_plugins(tmp_path: Path) -> None:
+def test_admission_configuration_file_configures_plugins(tmp_path: Path) -> None:
     (tmp_path / "limits.yaml").write_text("limits: [{type: Server, qps: 1, burst: 1}]")
     path = tmp_path / "admission.yaml"
     path.write_text("""
@@ -140,13 +140,13 @@ plugins:
         read_configurations(path)
 
 
-async def test_devices_of_others_are_watched_only_from_namespaces_that_may() -> None:
+async def test_device_admin_access_requires_the_namespace_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
     plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
-    watch = {"deviceClassName": "gpu", "adminAccess": True}
-    spec = {"devices": {"requests": [{"name": "a", "exactly": watch}]}}
-    said = await rejection_message(plugin, *claim, spec=spec)
-    assert said.endswith(
+    admin_request = {"deviceClassName": "gpu", "adminAccess": True}
+    spec = {"devices": {"requests": [{"name": "a", "exactly": admin_request}]}}
+    message = await rejection_message(plugin, *claim, spec=spec)
+    assert message.endswith(
         "spec.devices.requests[0].adminAccess: Forbidden: admin access to devices requires the "
         "`resource.kubernetes.io/admin-access: true` label on the containing namespace"
     )
@@ -160,8 +160,8 @@ async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() 
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
     plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
     status = {"allocation": {"devices": {"results": [{"adminAccess": True}]}}}
-    said = await rejection_message(plugin, *claim, old={}, subresource="status", status=status)
-    assert "status.allocation.devices.results[0].adminAccess: Forbidden" in said
+    message = await rejection_message(plugin, *claim, old={}, subresource="status", status=status)
+    assert "status.allocation.devices.results[0].adminAccess: Forbidden" in message
     allocated = {"status": status}
     assert not await rejection_message(
         plugin, *claim, old=allocated, subresource="status", status=status

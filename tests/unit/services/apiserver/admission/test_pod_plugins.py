@@ -22,7 +22,7 @@ from pybernetes.services.apiserver.admission.tolerations import (
 )
 from tests.support.admission import Objects, admitted, rejection_message
 
-REFUSED = 'pods "web" is forbidden: '
+FORBIDDEN_PREFIX = 'pods "web" is forbidden: '
 ZONE = "topology.kubernetes.io/zone"
 
 
@@ -80,21 +80,23 @@ async def test_pods_have_the_priority_of_their_class_or_of_the_lowest_default() 
         ),
     ],
 )
-async def test_nobody_chooses_a_priority_beside_the_classes(spec: Json, why: str) -> None:
-    assert await rejection_message(Priority(Objects()), "Pod", spec=spec) == REFUSED + why
+async def test_unknown_priority_class_or_explicit_priority_is_rejected(
+    spec: Json, why: str
+) -> None:
+    assert await rejection_message(Priority(Objects()), "Pod", spec=spec) == FORBIDDEN_PREFIX + why
 
 
-async def test_there_is_one_default_class() -> None:
+async def test_second_default_priority_class_is_rejected() -> None:
     plugin = Priority(Objects(priority_class("usual", 5, globalDefault=True)))
-    place = ("PriorityClass", "scheduling.k8s.io/v1")
-    said = await rejection_message(plugin, *place, globalDefault=True, value=1)
-    assert said.endswith(
+    group_kind = ("PriorityClass", "scheduling.k8s.io/v1")
+    message = await rejection_message(plugin, *group_kind, globalDefault=True, value=1)
+    assert message.endswith(
         "PriorityClass usual is already marked as default. Only one default can exist"
     )
-    assert not await rejection_message(plugin, *place, value=1)
+    assert not await rejection_message(plugin, *group_kind, value=1)
 
 
-async def test_pods_leave_nodes_in_trouble_after_a_while_unless_they_say_when() -> None:
+async def test_default_tolerations_are_added_unless_already_tolerated() -> None:
     plugin = DefaultTolerationSeconds(300)
     found = (await admitted(plugin, "Pod", spec={}))["spec"]["tolerations"]
     assert [(each["key"], each["tolerationSeconds"]) for each in found] == [
@@ -127,9 +129,11 @@ async def test_pods_tolerate_the_taints_of_the_devices_that_they_request() -> No
     assert [each["key"] for each in found["tolerations"]] == ["example.com/b", "example.com/a"]
 
 
-async def test_a_namespace_says_what_its_pods_tolerate() -> None:
-    own = '[{"key": "team", "operator": "Exists"}]'
-    objects = Objects(namespace(defaultTolerations=own, tolerationsWhitelist=own))
+async def test_namespace_sets_default_and_allowed_tolerations() -> None:
+    team_toleration = '[{"key": "team", "operator": "Exists"}]'
+    objects = Objects(
+        namespace(defaultTolerations=team_toleration, tolerationsWhitelist=team_toleration)
+    )
     plugin = PodTolerationRestriction(objects, {})
     spec = (await admitted(plugin, "Pod", spec={}))["spec"]
     assert spec["tolerations"] == [{"key": "team", "operator": "Exists"}]
@@ -140,7 +144,7 @@ async def test_a_namespace_says_what_its_pods_tolerate() -> None:
     )
 
 
-async def test_pods_get_the_overhead_and_the_nodes_of_their_runtime_class() -> None:
+async def test_runtime_class_adds_overhead_node_selector_and_tolerations() -> None:
     tolerations = [{"key": "vm", "operator": "Exists"}]
     scheduling = {"nodeSelector": {"vm": "yes"}, "tolerations": tolerations}
     found = runtime_class(overhead={"podFixed": {"cpu": "250m"}}, scheduling=scheduling)
@@ -154,7 +158,7 @@ async def test_pods_get_the_overhead_and_the_nodes_of_their_runtime_class() -> N
     }
     spec = {"runtimeClassName": "vm", "nodeSelector": {"vm": "no"}}
     assert await rejection_message(plugin, "Pod", spec=spec) == (
-        f"{REFUSED}conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; "
+        f"{FORBIDDEN_PREFIX}conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; "
         "pod.spec.nodeSelector[vm] = no"
     )
 
@@ -173,19 +177,22 @@ async def test_pods_get_the_overhead_and_the_nodes_of_their_runtime_class() -> N
         ),
     ],
 )
-async def test_overhead_is_the_classes_own_business(spec: Json, why: str) -> None:
+async def test_pod_overhead_must_match_its_runtime_class(spec: Json, why: str) -> None:
     plugin = RuntimeClass(Objects(runtime_class(overhead={"podFixed": {"cpu": "250m"}})))
-    assert await rejection_message(plugin, "Pod", spec=spec) == f"{REFUSED}pod rejected: {why}"
+    assert (
+        await rejection_message(plugin, "Pod", spec=spec)
+        == f"{FORBIDDEN_PREFIX}pod rejected: {why}"
+    )
 
 
-async def test_a_new_node_is_not_ready() -> None:
+async def test_new_node_gets_the_not_ready_taint() -> None:
     taint = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
     for spec in ({}, {"taints": [taint]}):
         found = await admitted(TaintNodesByCondition(), "Node", spec=spec)
         assert found["spec"]["taints"] == [taint]
 
 
-async def test_pods_know_the_zone_of_their_node() -> None:
+async def test_pod_gets_the_zone_label_of_its_node() -> None:
     plugin = PodTopologyLabels(Objects(node(**{ZONE: "a", "other": "b"})))
     bound = {"target": {"kind": "Node", "name": "one"}, "subresource": "binding"}
     for parts in (bound, {"spec": {"nodeName": "one"}}):
@@ -194,7 +201,7 @@ async def test_pods_know_the_zone_of_their_node() -> None:
     assert "labels" not in (await admitted(plugin, "Pod", spec={}))["metadata"]
 
 
-async def test_a_namespace_says_on_which_nodes_its_pods_run() -> None:
+async def test_namespace_sets_default_and_allowed_node_selectors() -> None:
     configuration = {"podNodeSelectorPluginConfig": {"default": "disk=ssd,team=a"}}
     objects = Objects(namespace(**{"node-selector": "team=a"}))
     plugin = PodNodeSelector(objects, configuration)
@@ -205,18 +212,18 @@ async def test_a_namespace_says_on_which_nodes_its_pods_run() -> None:
         ({"team": "b"}, "conflicts with its namespace node label selector"),
         ({"disk": "hdd"}, "labels conflict with its namespace whitelist"),
     ):
-        said = await rejection_message(plugin, "Pod", spec={"nodeSelector": selector})
-        assert said == f"{REFUSED}pod node label selector {why}"
+        message = await rejection_message(plugin, "Pod", spec={"nodeSelector": selector})
+        assert message == f"{FORBIDDEN_PREFIX}pod node label selector {why}"
 
 
-async def test_pods_keep_others_from_their_node_only() -> None:
+async def test_hard_anti_affinity_is_limited_to_the_hostname_topology() -> None:
     key = "requiredDuringSchedulingIgnoredDuringExecution"
     affinity = {"podAntiAffinity": {key: [{"topologyKey": ZONE}]}}
-    said = await rejection_message(
+    message = await rejection_message(
         LimitPodHardAntiAffinityTopology(), "Pod", spec={"affinity": affinity}
     )
-    assert said == (
-        f"{REFUSED}affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {ZONE} "
+    assert message == (
+        f"{FORBIDDEN_PREFIX}affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {ZONE} "
         "but only key kubernetes.io/hostname is allowed"
     )
 
@@ -231,7 +238,7 @@ async def test_new_images_are_always_pulled() -> None:
         assert found["spec"]["containers"][0]["imagePullPolicy"] == policy
 
 
-async def test_a_pod_grows_no_larger_than_its_node() -> None:
+async def test_resize_beyond_node_allocatable_is_rejected() -> None:
     plugin = PodResizeValidator(Objects(node()))
 
     def sized(cpu: str, generation: int) -> Json:
@@ -246,6 +253,6 @@ async def test_a_pod_grows_no_larger_than_its_node() -> None:
     assert await rejection_message(
         plugin, "Pod", old=old, subresource="resize", **sized("3", 2)
     ) == (
-        f"{REFUSED}node didn't have enough allocatable resources: "
+        f"{FORBIDDEN_PREFIX}node didn't have enough allocatable resources: "
         "cpu, requested: 3000, allocatable: 2000"
     )

@@ -11,8 +11,8 @@ from pybernetes.services.apiserver.admission.pod_security import PodSecurity
 from tests.support.admission import Objects, admission_attributes, rejection_message
 
 PREFIX = "pod-security.kubernetes.io/"
-BAD: Json = {"hostPID": True, "containers": [{"name": "a", "image": "x"}]}
-MINDED = "host namespaces (hostPID=true)"
+HOST_PID_SPEC: Json = {"hostPID": True, "containers": [{"name": "a", "image": "x"}]}
+VIOLATION = "host namespaces (hostPID=true)"
 
 
 def namespace(**labels: str) -> Json:
@@ -27,7 +27,12 @@ def namespace(**labels: str) -> Json:
 def pod(name: str, owner: str = "", **spec: Any) -> Json:
     references = [{"uid": owner, "controller": True}] if owner else []
     metadata = {"name": name, "namespace": "default", "ownerReferences": references}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {**BAD, **spec}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": metadata,
+        "spec": {**HOST_PID_SPEC, **spec},
+    }
 
 
 def plugin(*trees: Json, **configuration: Any) -> PodSecurity:
@@ -35,92 +40,99 @@ def plugin(*trees: Json, **configuration: Any) -> PodSecurity:
 
 
 async def test_everything_is_allowed_by_default() -> None:
-    assert not await rejection_message(plugin(namespace()), "Pod", spec=BAD)
+    assert not await rejection_message(plugin(namespace()), "Pod", spec=HOST_PID_SPEC)
 
 
-def test_pods_like_another_are_noted_where_they_may_do_everything() -> None:
-    said = request_notes.begin()
-    assert plugin(namespace(warn="baseline")).basis(admission_attributes("Pod", spec=BAD)) is None
-    assert plugin(namespace()).basis(admission_attributes("Deployment", "apps/v1")) == ""
-    assert said.annotations == {}
-    assert plugin(namespace()).basis(admission_attributes("Pod", spec=BAD)) == ""
-    assert said.annotations == {f"{PREFIX}enforce-policy": "privileged:latest"}
-
-
-async def test_a_pod_is_refused_warned_of_and_noted() -> None:
-    said = request_notes.begin()
-    enforcing = plugin(namespace(enforce="baseline", audit="baseline"))
-    assert await rejection_message(enforcing, "Pod", spec=BAD) == (
-        f'pods "web" is forbidden: violates PodSecurity "baseline:latest": {MINDED}'
+def test_cached_admission_is_annotated_in_a_privileged_namespace() -> None:
+    notes = request_notes.begin()
+    assert (
+        plugin(namespace(warn="baseline")).basis(admission_attributes("Pod", spec=HOST_PID_SPEC))
+        is None
     )
-    would = f'would violate PodSecurity "baseline:latest": {MINDED}'
-    assert said.warnings == []
-    assert said.annotations == {
+    assert plugin(namespace()).basis(admission_attributes("Deployment", "apps/v1")) == ""
+    assert notes.annotations == {}
+    assert plugin(namespace()).basis(admission_attributes("Pod", spec=HOST_PID_SPEC)) == ""
+    assert notes.annotations == {f"{PREFIX}enforce-policy": "privileged:latest"}
+
+
+async def test_violating_pod_is_rejected_warned_about_or_audited() -> None:
+    notes = request_notes.begin()
+    enforcing = plugin(namespace(enforce="baseline", audit="baseline"))
+    assert await rejection_message(enforcing, "Pod", spec=HOST_PID_SPEC) == (
+        f'pods "web" is forbidden: violates PodSecurity "baseline:latest": {VIOLATION}'
+    )
+    warning = f'would violate PodSecurity "baseline:latest": {VIOLATION}'
+    assert notes.warnings == []
+    assert notes.annotations == {
         f"{PREFIX}enforce-policy": "baseline:latest",
-        f"{PREFIX}audit-violations": would,
+        f"{PREFIX}audit-violations": warning,
     }
-    assert not await rejection_message(plugin(namespace(warn="baseline")), "Pod", spec=BAD)
-    assert said.warnings == [would]
+    assert not await rejection_message(
+        plugin(namespace(warn="baseline")), "Pod", spec=HOST_PID_SPEC
+    )
+    assert notes.warnings == [warning]
 
 
-async def test_workloads_are_warned_of_what_their_pods_will_meet() -> None:
-    said = request_notes.begin()
+async def test_workload_with_a_violating_template_gets_a_warning() -> None:
+    notes = request_notes.begin()
     strict = plugin(namespace(enforce="baseline", enforce_version="v1.30"))
-    spec = {"template": {"spec": BAD}}
+    spec = {"template": {"spec": HOST_PID_SPEC}}
     assert not await rejection_message(strict, "Deployment", "apps/v1", spec=spec)
-    assert said.warnings == [f'would violate PodSecurity "baseline:v1.30": {MINDED}']
+    assert notes.warnings == [f'would violate PodSecurity "baseline:v1.30": {VIOLATION}']
 
 
-async def test_a_pod_that_is_there_is_judged_again_only_for_another_image() -> None:
+async def test_pod_update_is_checked_only_if_an_image_changes() -> None:
     strict = plugin(namespace(enforce="baseline"))
-    assert not await rejection_message(strict, "Pod", old={"spec": BAD}, spec=BAD)
-    old = {"spec": {**BAD, "containers": [{"name": "a", "image": "y"}]}}
-    assert await rejection_message(strict, "Pod", old=old, spec=BAD)
+    assert not await rejection_message(
+        strict, "Pod", old={"spec": HOST_PID_SPEC}, spec=HOST_PID_SPEC
+    )
+    old = {"spec": {**HOST_PID_SPEC, "containers": [{"name": "a", "image": "y"}]}}
+    assert await rejection_message(strict, "Pod", old=old, spec=HOST_PID_SPEC)
 
 
 @pytest.mark.parametrize(
     ("exemptions", "spec"),
     [({"namespaces": ["default"]}, {}), ({"runtimeClasses": ["vm"]}, {"runtimeClassName": "vm"})],
 )
-async def test_some_are_exempt(exemptions: Json, spec: Json) -> None:
-    lax = plugin(namespace(enforce="restricted"), exemptions=exemptions)
-    assert not await rejection_message(lax, "Pod", spec={**BAD, **spec})
+async def test_exempt_namespace_or_runtime_class_is_allowed(exemptions: Json, spec: Json) -> None:
+    exempting = plugin(namespace(enforce="restricted"), exemptions=exemptions)
+    assert not await rejection_message(exempting, "Pod", spec={**HOST_PID_SPEC, **spec})
 
 
-async def test_the_default_is_a_matter_of_configuration() -> None:
+async def test_default_level_is_configurable() -> None:
     strict = plugin(namespace(), defaults={"enforce": "baseline", "enforce-version": "v1.20"})
     assert 'violates PodSecurity "baseline:v1.20"' in await rejection_message(
-        strict, "Pod", spec=BAD
+        strict, "Pod", spec=HOST_PID_SPEC
     )
     with pytest.raises(ValueError, match="must be one of privileged, baseline, restricted"):
         plugin(defaults={"warn": "strict"})
 
 
-async def test_labels_without_sense_are_refused_and_enforce_everything() -> None:
-    wrong = namespace(enforce="strict", warn_version="1.30")
-    del wrong["apiVersion"], wrong["kind"]
-    assert await rejection_message(plugin(), "Namespace", **wrong) == (
+async def test_invalid_labels_are_rejected_and_enforce_restricted() -> None:
+    invalid = namespace(enforce="strict", warn_version="1.30")
+    del invalid["apiVersion"], invalid["kind"]
+    assert await rejection_message(plugin(), "Namespace", **invalid) == (
         f'Namespace "default" is invalid: [metadata.labels[{PREFIX}enforce]: Invalid value: '
         f'"strict": must be one of privileged, baseline, restricted, metadata.labels[{PREFIX}'
         'warn-version]: Invalid value: "1.30": must be "latest" or "v1.x"]'
     )
-    assert not await rejection_message(plugin(), "Namespace", old=wrong, **wrong)
+    assert not await rejection_message(plugin(), "Namespace", old=invalid, **invalid)
     assert 'violates PodSecurity "restricted:latest"' in await rejection_message(
-        plugin(namespace(enforce="strict")), "Pod", spec=BAD
+        plugin(namespace(enforce="strict")), "Pod", spec=HOST_PID_SPEC
     )
 
 
-async def test_a_stricter_namespace_warns_of_the_pods_that_it_has() -> None:
+async def test_stricter_level_warns_about_existing_pods() -> None:
     pods = [pod("b", "set"), pod("a", "set"), pod("c"), pod("d", hostPID=False, hostIPC=True)]
-    said = request_notes.begin()
+    notes = request_notes.begin()
     strict = namespace(enforce="baseline")
     parts = {"metadata": strict["metadata"]}
     assert not await rejection_message(plugin(*pods), "Namespace", old=namespace(), **parts)
-    assert said.warnings == [
+    assert notes.warnings == [
         'existing pods in namespace "default" violate the new PodSecurity enforce level '
         '"baseline:latest"',
         "a (and 3 other pods): host namespaces",
     ]
-    said = request_notes.begin()
+    notes = request_notes.begin()
     assert not await rejection_message(plugin(*pods), "Namespace", old=strict, **parts)
-    assert said.warnings == []
+    assert notes.warnings == []

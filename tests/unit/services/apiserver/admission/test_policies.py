@@ -57,10 +57,10 @@ def chain(*policies: tuple[Json, Json]) -> Chain:
     return Chain((MutatingAdmissionPolicy(settings),), (ValidatingAdmissionPolicy(settings),))
 
 
-async def passed(through: Chain, **parts: Any) -> Json:
+async def admit(admission_chain: Chain, **parts: Any) -> Json:
     """Run a new ConfigMap through the chain and return the result."""
     attributes = admission_attributes("ConfigMap", **parts)
-    stages = through.of("create", attributes.resource)
+    stages = admission_chain.of("create", attributes.resource)
     await stages.admit(attributes)
     await stages.validate(attributes)
     assert attributes.new is not None
@@ -68,32 +68,34 @@ async def passed(through: Chain, **parts: Any) -> Json:
 
 
 @pytest.mark.parametrize(("reinvocation", "seen"), [("Never", "0"), ("IfNeeded", "1")])
-async def test_a_policy_may_look_again_at_what_others_changed(reinvocation: str, seen: str) -> None:
+async def test_policy_is_reinvoked_after_other_mutations_if_needed(
+    reinvocation: str, seen: str
+) -> None:
     first = labels("a", "{'seen': has(object.metadata.labels) ? '1' : '0'}", reinvocation)
-    found = await passed(chain(first, labels("b", "{'b': 'yes'}")))
+    found = await admit(chain(first, labels("b", "{'b': 'yes'}")))
     assert found["metadata"]["labels"] == {"seen": seen, "b": "yes"}
 
 
-async def test_what_a_policy_minds_is_denied_warned_of_or_noted() -> None:
+async def test_failed_validation_is_denied_warned_or_audited() -> None:
     validation = {"expression": "has(object.data)", "message": "it is empty"}
-    through = chain(
+    admission_chain = chain(
         *(
             policy("ValidatingAdmissionPolicy", name, (name,), validations=[validation])
             for name in ("Audit", "Warn")
         )
     )
-    said = request_notes.begin()
-    await passed(through)
-    assert said.warnings == [
+    notes = request_notes.begin()
+    await admit(admission_chain)
+    assert notes.warnings == [
         "Validation failed for ValidatingAdmissionPolicy 'Warn' with binding 'Warn': it is empty"
     ]
-    assert said.annotations == {
+    assert notes.annotations == {
         "validation.policy.admission.k8s.io/validation_failure": '[{"message":"it is empty",'
         '"policy":"Audit","binding":"Audit","expressionIndex":0,"validationActions":["Audit"]}]'
     }
     denying = policy("ValidatingAdmissionPolicy", "p", ("Deny",), validations=[validation])
     with pytest.raises(ApiError) as caught:
-        await passed(chain(denying))
+        await admit(chain(denying))
     status = caught.value.to_status()
     message = "ValidatingAdmissionPolicy 'p' with binding 'p' denied request: it is empty"
     assert (status["code"], status["reason"]) == (422, "Invalid")
@@ -101,16 +103,16 @@ async def test_what_a_policy_minds_is_denied_warned_of_or_noted() -> None:
     assert status["details"]["causes"] == [{"message": message}]
 
 
-async def test_expressions_may_ask_who_may_do_what() -> None:
+async def test_expressions_can_use_the_authorizer() -> None:
     text = "authorizer.serviceAccount('a', 'b').group('').resource('pods').check('get').allowed()"
     validations = [{"expression": text}, {"expression": f"!{text}"}]
-    asking = policy("ValidatingAdmissionPolicy", "p", ("Deny",), validations=validations)
+    authorizer_policy = policy("ValidatingAdmissionPolicy", "p", ("Deny",), validations=validations)
     with pytest.raises(ApiError, match="failed expression: authorizer.serviceAccount"):
-        await passed(chain(asking))
+        await admit(chain(authorizer_policy))
 
 
-def test_other_requests_concern_nobody() -> None:
-    through = chain(labels("a", "{'a': 'b'}"))
-    assert through.of("create", admission_attributes("ConfigMap").resource)
-    assert not through.of("create", admission_attributes("Secret").resource)
+def test_unmatched_requests_skip_the_policy_plugins() -> None:
+    admission_chain = chain(labels("a", "{'a': 'b'}"))
+    assert admission_chain.of("create", admission_attributes("ConfigMap").resource)
+    assert not admission_chain.of("create", admission_attributes("Secret").resource)
     assert not chain().of("create", admission_attributes("ConfigMap").resource)

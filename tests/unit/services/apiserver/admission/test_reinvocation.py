@@ -3,7 +3,7 @@
 from pybernetes.services.apiserver.admission.reinvocation import Rounds
 
 
-def test_those_asked_before_a_change_are_asked_again_if_they_want_it() -> None:
+def test_earlier_hook_is_reinvoked_after_a_change_if_it_opts_in() -> None:
     part = Rounds().of("webhooks")
     part.begin({"a": 1}, is_second=False)
     part.record_invocation("first", is_reinvocable=True, has_changed=False)
@@ -14,7 +14,7 @@ def test_those_asked_before_a_change_are_asked_again_if_they_want_it() -> None:
     assert [part.is_due(name) for name in ("first", "careless", "changes")] == [True, False, False]
 
 
-def test_what_other_plugins_change_between_the_rounds_counts() -> None:
+def test_change_by_another_plugin_between_rounds_causes_reinvocation() -> None:
     part = Rounds().of("webhooks")
     part.begin({}, is_second=False)
     part.record_invocation("last", is_reinvocable=True, has_changed=True)

@@ -54,7 +54,7 @@ def rule(verb: str, group: str, resource: str, *names: str) -> Json:
     }
 
 
-async def refusal(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
+async def rejection_for_bob(plugin: Any, kind: str, api_version: str = "v1", **parts: Any) -> str:
     attributes = replace(admission_attributes(kind, api_version, **parts), user=BOB)
     assert plugin.handles(attributes.verb, attributes.resource, attributes.subresource)
     try:
@@ -64,12 +64,12 @@ async def refusal(plugin: Any, kind: str, api_version: str = "v1", **parts: Any)
     return ""
 
 
-async def test_certificates_are_approved_by_those_who_may_for_the_signer() -> None:
+async def test_csr_approval_needs_approve_permission_on_the_signer() -> None:
     change: Json = {"old": request_tree("carol"), "subresource": "approval"}
     for names, is_allowed in (((SIGNER,), True), (("kubernetes.io/*",), True), (("x/y",), False)):
         allowed = Authorizers((Rules(rule("approve", "certificates.k8s.io", "signers", *names)),))
-        said = await refusal(CertificateApproval(allowed), *REQUEST, **change)
-        assert said == (
+        message = await rejection_for_bob(CertificateApproval(allowed), *REQUEST, **change)
+        assert message == (
             ""
             if is_allowed
             else 'certificatesigningrequests.certificates.k8s.io "web" is forbidden: user not '
@@ -77,22 +77,24 @@ async def test_certificates_are_approved_by_those_who_may_for_the_signer() -> No
         )
 
 
-async def test_only_a_certificate_or_a_condition_needs_the_right_to_sign() -> None:
+async def test_csr_status_needs_sign_permission_only_to_issue() -> None:
     plugin = CertificateSigning(Authorizers((Rules(),)))
     change: Json = {"old": request_tree("carol"), "subresource": "status"}
-    assert not await refusal(plugin, *REQUEST, **change, status={})
-    said = await refusal(plugin, *REQUEST, **change, status={"certificate": "AAAA"})
-    assert said.endswith(f'user not permitted to sign requests with signerName "{SIGNER}"')
+    assert not await rejection_for_bob(plugin, *REQUEST, **change, status={})
+    message = await rejection_for_bob(plugin, *REQUEST, **change, status={"certificate": "AAAA"})
+    assert message.endswith(f'user not permitted to sign requests with signerName "{SIGNER}"')
 
 
-async def test_nobody_asks_to_be_a_master() -> None:
+async def test_csr_for_system_masters_is_rejected() -> None:
     plugin = CertificateSubjectRestriction()
-    assert not await refusal(plugin, *REQUEST, spec=request_tree("carol", "dev")["spec"])
-    said = await refusal(plugin, *REQUEST, spec=request_tree("carol", "system:masters")["spec"])
-    assert said.endswith(f"use of {SIGNER} signer with system:masters group is not allowed")
+    assert not await rejection_for_bob(plugin, *REQUEST, spec=request_tree("carol", "dev")["spec"])
+    message = await rejection_for_bob(
+        plugin, *REQUEST, spec=request_tree("carol", "system:masters")["spec"]
+    )
+    assert message.endswith(f"use of {SIGNER} signer with system:masters group is not allowed")
 
 
-async def test_who_names_an_owner_needs_the_right_to_what_follows() -> None:
+async def test_owner_references_need_delete_and_finalizer_permissions() -> None:
     def plugin(*rules: Json) -> OwnerReferencesPermissionEnforcement:
         resources = ServedResources(schemes.load())
         return OwnerReferencesPermissionEnforcement(Authorizers((Rules(*rules),)), resources)
@@ -100,16 +102,18 @@ async def test_who_names_an_owner_needs_the_right_to_what_follows() -> None:
     owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "1"}
     owned = {"ownerReferences": [owner]}
     old: Json = {"metadata": {"name": "web"}}
-    assert not await refusal(plugin(), "ConfigMap", metadata=owned)
-    assert (await refusal(plugin(), "ConfigMap", metadata=owned, old=old)).startswith(
+    assert not await rejection_for_bob(plugin(), "ConfigMap", metadata=owned)
+    assert (await rejection_for_bob(plugin(), "ConfigMap", metadata=owned, old=old)).startswith(
         'configmaps "web" is forbidden: cannot set an ownerRef on a resource you can\'t delete'
     )
     delete = rule("delete", "", "configmaps")
-    assert not await refusal(plugin(delete), "ConfigMap", metadata=owned, old=old)
+    assert not await rejection_for_bob(plugin(delete), "ConfigMap", metadata=owned, old=old)
     blocking = {"ownerReferences": [{**owner, "blockOwnerDeletion": True}]}
-    assert "you can't set finalizers on" in await refusal(plugin(), "ConfigMap", metadata=blocking)
+    assert "you can't set finalizers on" in await rejection_for_bob(
+        plugin(), "ConfigMap", metadata=blocking
+    )
     finalize = rule("update", "apps", "deployments/finalizers")
-    assert not await refusal(plugin(finalize), "ConfigMap", metadata=blocking)
+    assert not await rejection_for_bob(plugin(finalize), "ConfigMap", metadata=blocking)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +124,7 @@ async def test_who_names_an_owner_needs_the_right_to_what_follows() -> None:
         ("bob", "node-1", False),
     ],
 )
-async def test_a_driver_on_a_node_reports_on_the_devices_of_that_node_only(
+async def test_node_driver_can_update_device_status_only_for_its_node(
     name: str, node: str, is_allowed: bool
 ) -> None:
     allowed = rule("associated-node:update", "resource.k8s.io", "resourceclaims/driver", "gpu")

@@ -27,14 +27,14 @@ def owned(kind: str, name: str) -> Json:
 
 
 def vpa(name: str = "web", mode: str = "Initial", **metadata: str) -> Json:
-    best = {"containerName": "main", "target": TARGET}
+    recommendation = {"containerName": "main", "target": TARGET}
     return {
         "metadata": {"name": name, "namespace": "ns", **metadata},
         "spec": {
             "targetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
             "updatePolicy": {"updateMode": mode},
         },
-        "status": {"recommendation": {"containerRecommendations": [best]}},
+        "status": {"recommendation": {"containerRecommendations": [recommendation]}},
     }
 
 
@@ -50,21 +50,21 @@ def plugin(*autoscalers: Json) -> VerticalScaling:
     return VerticalScaling(lambda resource: caches[resource.plural])
 
 
-async def admitted(of: VerticalScaling, metadata: Any) -> Json:
+async def admitted(vpa_plugin: VerticalScaling, metadata: Any) -> Json:
     pod = {"metadata": metadata, "spec": {"containers": [{"name": "main"}, {"name": "side"}]}}
     attributes = Attributes(user=None, verb="create", resource=PODS, namespace="ns", new=pod)
-    await of.admit(attributes)
+    await vpa_plugin.admit(attributes)
     return pod
 
 
-async def test_a_pod_gets_what_is_recommended_for_its_deployment() -> None:
+async def test_pod_gets_the_recommendation_for_its_deployment() -> None:
     pod = await admitted(plugin(vpa()), owned("ReplicaSet", "web-1"))
     assert pod["spec"]["containers"] == [
         {"name": "main", "resources": {"requests": TARGET}},
         {"name": "side"},
     ]
-    told = "Pod resources updated by web: container 0: cpu request, memory request"
-    assert pod["metadata"]["annotations"] == {"vpaUpdates": told}
+    annotation = "Pod resources updated by web: container 0: cpu request, memory request"
+    assert pod["metadata"]["annotations"] == {"vpaUpdates": annotation}
 
 
 @pytest.mark.parametrize(
@@ -81,14 +81,14 @@ async def test_other_pods_are_left_alone(autoscalers: list[Json], metadata: Json
     assert pod["spec"]["containers"] == [{"name": "main"}, {"name": "side"}]
 
 
-async def test_of_two_autoscalers_the_older_counts() -> None:
+async def test_oldest_of_two_vpas_applies() -> None:
     first = vpa("b", creationTimestamp="2026-01-01T00:00:00Z")
     second = vpa("a", creationTimestamp="2026-01-02T00:00:00Z")
     pod = await admitted(plugin(second, first), owned("ReplicaSet", "web-1"))
     assert pod["metadata"]["annotations"]["vpaUpdates"].startswith("Pod resources updated by b:")
 
 
-def test_only_where_there_are_autoscalers_is_every_pod_looked_at() -> None:
+def test_admission_is_cacheable_only_without_vpas() -> None:
     attributes = Attributes(user=None, verb="create", resource=PODS, namespace="ns")
     assert plugin().basis(attributes) is not None
     assert plugin(vpa()).basis(attributes) is None

@@ -8,7 +8,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.services.apiserver.audit.log_file import LogFile
 
 
-def made(tmp_path: Path, clock: FakeClock, **changes: int) -> LogFile:
+def log_file(tmp_path: Path, clock: FakeClock, **changes: int) -> LogFile:
     return LogFile(
         str(tmp_path / "logs" / "audit.log"),
         clock,
@@ -23,9 +23,9 @@ def files(tmp_path: Path) -> list[str]:
     return sorted(each.name for each in (tmp_path / "logs").iterdir())
 
 
-async def test_a_file_that_is_full_is_put_aside(tmp_path: Path) -> None:
+async def test_full_log_file_is_rotated(tmp_path: Path) -> None:
     clock = FakeClock()
-    log = made(tmp_path, clock, backups_max=1)
+    log = log_file(tmp_path, clock, backups_max=1)
     for number in range(3):
         log.write([{"event": number}])
         clock.advance(1)
@@ -34,9 +34,9 @@ async def test_a_file_that_is_full_is_put_aside(tmp_path: Path) -> None:
     assert (tmp_path / "logs" / "audit.log").read_text() == '{"event":2}\n'
 
 
-async def test_old_files_are_compressed_and_go_with_time(tmp_path: Path) -> None:
+async def test_rotated_files_are_compressed_and_expire(tmp_path: Path) -> None:
     clock = FakeClock()
-    log = made(tmp_path, clock, days_max=1, compresses=1)
+    log = log_file(tmp_path, clock, days_max=1, compresses=1)
     log.write([{"event": 0}, {"event": 1}])
     log.write([{"event": 2}])
     [old, _] = files(tmp_path)
@@ -47,9 +47,9 @@ async def test_old_files_are_compressed_and_go_with_time(tmp_path: Path) -> None
     assert old not in files(tmp_path)
 
 
-async def test_a_log_goes_on_where_it_ended(tmp_path: Path) -> None:
+async def test_reopened_log_is_appended_to(tmp_path: Path) -> None:
     for _ in range(2):
-        log = made(tmp_path, FakeClock(), bytes_max=0)
+        log = log_file(tmp_path, FakeClock(), bytes_max=0)
         log.write([{"event": 0}])
         await log.close()
     assert (tmp_path / "logs" / "audit.log").read_text().count("\n") == 2

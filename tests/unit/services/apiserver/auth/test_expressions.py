@@ -22,7 +22,7 @@ def test_claims_are_read(text: str, value: Any) -> None:
     assert compiled(text, "claims", False).value(claims) == value
 
 
-def test_users_are_judged() -> None:
+def test_user_validation_rule_is_evaluated() -> None:
     rule = compiled("!user.groups.exists(g, g.startsWith('system:'))", "user", True)
     user = {"username": "jane", "uid": "", "groups": ["dev"], "extra": {}}
     assert rule.value(user) is True
@@ -30,15 +30,15 @@ def test_users_are_judged() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("claims.", "compilation failed: ERROR: <input>:1:8: Syntax error"),
         ("claims.admin", "must evaluate to bool"),
         ("user.name == 'a'", "undeclared reference to 'user'"),
     ],
 )
-def test_what_cannot_decide_is_refused(text: str, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_or_non_boolean_rule_is_rejected(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         compiled(text, "claims", True)
 
 
@@ -50,7 +50,7 @@ def test_a_missing_claim_is_an_error() -> None:
 @pytest.mark.parametrize(
     "text", ["[claims.email]", "claims.?email.orValue('')", "has(claims.email)"]
 )
-def test_it_is_known_which_claims_count(text: str) -> None:
+def test_expression_reports_the_claims_that_it_references(text: str) -> None:
     expression = compiled(text, "claims", False)
     assert expression.mentions("claims", "email")
     assert not expression.mentions("claims", "email_verified")

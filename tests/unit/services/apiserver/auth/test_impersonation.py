@@ -13,17 +13,17 @@ ADMIN, BOB = User("admin", (MASTERS, AUTHENTICATED)), User("bob", (AUTHENTICATED
 LIST = Access(verb="list", resource="pods", namespace="a")
 
 
-async def become(user: User, *pairs: tuple[str, str]) -> User:
+async def impersonate(user: User, *pairs: tuple[str, str]) -> User:
     return (await impersonated(user, LIST, pairs, Authorizers(())))[0]
 
 
-def test_only_headers_of_that_purpose_count() -> None:
+def test_only_impersonate_headers_request_impersonation() -> None:
     assert is_requested({b"accept": b"*/*", b"impersonate-user": b"bob"})
     assert not is_requested({b"accept": b"*/*"})
 
 
-async def test_everything_about_somebody_is_taken_over() -> None:
-    found = await become(
+async def test_user_groups_uid_and_extra_are_impersonated() -> None:
+    found = await impersonate(
         ADMIN,
         ("accept", "*/*"),
         ("impersonate-user", "jane"),
@@ -39,28 +39,28 @@ async def test_everything_about_somebody_is_taken_over() -> None:
 
 
 async def test_a_service_account_brings_its_groups() -> None:
-    found = await become(ADMIN, ("impersonate-user", "system:serviceaccount:a:b"))
+    found = await impersonate(ADMIN, ("impersonate-user", "system:serviceaccount:a:b"))
     assert found.groups == ("system:serviceaccounts", "system:serviceaccounts:a", AUTHENTICATED)
 
 
-async def test_the_anonymous_stay_unknown() -> None:
-    found = await become(ADMIN, ("impersonate-user", "system:anonymous"))
+async def test_anonymous_user_gets_the_unauthenticated_group() -> None:
+    found = await impersonate(ADMIN, ("impersonate-user", "system:anonymous"))
     assert found.groups == (UNAUTHENTICATED,)
 
 
-async def test_who_has_no_right_to_it_stays_who_they_are() -> None:
-    with pytest.raises(Forbidden) as refused:
-        await become(BOB, ("impersonate-user", "jane"))
-    assert refused.value.message == (
+async def test_impersonation_without_permission_is_forbidden() -> None:
+    with pytest.raises(Forbidden) as raised:
+        await impersonate(BOB, ("impersonate-user", "jane"))
+    assert raised.value.message == (
         'pods is forbidden: User "bob" cannot impersonate-on:user-info:list resource "pods" '
         'in API group "" in the namespace "a"'
     )
 
 
-async def test_groups_alone_are_nobody() -> None:
-    with pytest.raises(BadRequest) as refused:
-        await become(ADMIN, ("impersonate-group", "dev"))
-    assert refused.value.message == (
+async def test_groups_without_a_user_are_a_bad_request() -> None:
+    with pytest.raises(BadRequest) as raised:
+        await impersonate(ADMIN, ("impersonate-group", "dev"))
+    assert raised.value.message == (
         'requested &user.DefaultInfo{Name:"", UID:"", Groups:[]string{"dev"}, '
         "Extra:map[string][]string(nil)} without impersonating a user name"
     )

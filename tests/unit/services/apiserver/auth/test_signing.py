@@ -10,7 +10,7 @@ from pybernetes.cluster.pki.issuer import make_signing_key
 from pybernetes.services.apiserver.auth.signing import Signer
 
 
-def test_a_kept_key_stays_the_same(tmp_path: Path) -> None:
+def test_existing_signing_key_is_not_replaced(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     make_signing_key(file)
     first = Signer(file)
@@ -22,7 +22,7 @@ def test_a_kept_key_stays_the_same(tmp_path: Path) -> None:
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_somebody_elses_signature_is_refused() -> None:
+def test_signature_of_another_key_is_rejected() -> None:
     with pytest.raises(ValueError, match="ignature"):
         Signer().verify(Signer().sign({"sub": "x"}))
 
@@ -35,7 +35,7 @@ def test_rsa_keys_sign_too(tmp_path: Path) -> None:
     assert signer.public_keys()["keys"][0]["alg"] == "RS256"
 
 
-def test_tokens_outlive_a_change_of_keys(tmp_path: Path) -> None:
+def test_tokens_stay_valid_across_key_rotation(tmp_path: Path) -> None:
     before, after = (_pem(ec.generate_private_key(ec.SECP256R1())) for _ in range(2))
     file, new = tmp_path / "sa.key", tmp_path / "new.key"
     file.write_bytes(before)
@@ -70,7 +70,7 @@ def test_an_unusable_key_file_is_found_before_the_first_token(tmp_path: Path) ->
             Signer(file).check()
 
 
-def test_a_key_of_another_kind_is_refused(tmp_path: Path) -> None:
+def test_unsupported_curve_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     file.write_bytes(_pem(ec.generate_private_key(ec.SECP384R1())))
     with pytest.raises(ValueError, match="P-256"):

@@ -7,27 +7,27 @@ from pybernetes.services.apiserver.auth.authn import Identified, User
 from pybernetes.services.apiserver.auth.token_cache import TTL_S, TokenCache
 
 
-class Counting:
+class CountingAuthenticator:
     """A fake authenticator that accepts one token and counts calls."""
 
-    asked = 0
+    calls = 0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        self.asked += 1
+        self.calls += 1
         return Identified(User(token, ()), tuple(audiences)) if token == "good" else None
 
 
-async def test_a_token_is_remembered_for_a_moment() -> None:
-    inner, clock = Counting(), FakeClock()
+async def test_valid_token_is_cached_until_its_ttl() -> None:
+    inner, clock = CountingAuthenticator(), FakeClock()
     tokens = TokenCache(inner, clock)
     first = await tokens.identify("good", ["a"])
     assert await tokens.identify("good", ["a"]) is first
-    assert inner.asked == 1
+    assert inner.calls == 1
     await tokens.identify("good", ["b"])
-    assert inner.asked == 2
+    assert inner.calls == 2
     clock.advance(TTL_S)
     await tokens.identify("good", ["a"])
-    assert inner.asked == 3
+    assert inner.calls == 3
     for _ in range(2):
         assert await tokens.identify("bad", ["a"]) is None
-    assert inner.asked == 5
+    assert inner.calls == 5

@@ -14,14 +14,14 @@ from pybernetes.services.apiserver.core.admission.matching import (
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 NODES = Resource("", "v1", "Node", "nodes", namespaced=False)
-SPACES = Resource("", "v1", "Namespace", "namespaces", namespaced=False)
-NEW = Resource("autoscaling", "v2", "HorizontalPodAutoscaler", "hpas", namespaced=True)
-OLD = Resource("autoscaling", "v1", "HorizontalPodAutoscaler", "hpas", namespaced=True)
+NAMESPACES = Resource("", "v1", "Namespace", "namespaces", namespaced=False)
+HPA_V2 = Resource("autoscaling", "v2", "HorizontalPodAutoscaler", "hpas", namespaced=True)
+HPA_V1 = Resource("autoscaling", "v1", "HorizontalPodAutoscaler", "hpas", namespaced=True)
 
 
 def rule(**parts: Any) -> Json:
-    every: Json = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"]}
-    return {**every, "resources": ["*"], **parts}
+    wildcards: Json = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"]}
+    return {**wildcards, "resources": ["*"], **parts}
 
 
 def webhook(*rules: Json, **parts: Any) -> Matcher:
@@ -40,7 +40,9 @@ def webhook(*rules: Json, **parts: Any) -> Matcher:
         (["pods", "nodes/*"], True, False),
     ],
 )
-def test_resources_and_their_subresources(resources: list[str], plain: bool, log: bool) -> None:
+def test_rule_matches_resources_and_subresources(
+    resources: list[str], plain: bool, log: bool
+) -> None:
     found = webhook(rule(resources=resources))
     # As in Kubernetes, `pods/*` also matches the pod itself, whose subresource is empty.
     whole = plain or resources == ["pods/*"]
@@ -49,7 +51,7 @@ def test_resources_and_their_subresources(resources: list[str], plain: bool, log
 
 
 @pytest.mark.parametrize(
-    ("parts", "place", "is_meant"),
+    ("parts", "target", "matches"),
     [
         ({"operations": ["CREATE", "CONNECT"]}, RequestTarget("connect", PODS, "exec"), False),
         ({"operations": ["CREATE"]}, RequestTarget("update", PODS), False),
@@ -58,53 +60,55 @@ def test_resources_and_their_subresources(resources: list[str], plain: bool, log
         ({"apiVersions": ["v2"]}, RequestTarget("create", PODS), False),
         ({"scope": "Cluster"}, RequestTarget("create", PODS), False),
         ({"scope": "Cluster"}, RequestTarget("create", NODES), True),
-        ({"scope": "Cluster"}, RequestTarget("create", SPACES), True),
-        ({"scope": "Namespaced"}, RequestTarget("create", SPACES), False),
+        ({"scope": "Cluster"}, RequestTarget("create", NAMESPACES), True),
+        ({"scope": "Namespaced"}, RequestTarget("create", NAMESPACES), False),
     ],
 )
-def test_every_part_of_a_rule_must_fit(parts: Json, place: RequestTarget, is_meant: bool) -> None:
-    assert (webhook(rule(**parts)).matched(place, ()) is not None) == is_meant
+def test_every_field_of_a_rule_must_match(
+    parts: Json, target: RequestTarget, matches: bool
+) -> None:
+    assert (webhook(rule(**parts)).matched(target, ()) is not None) == matches
 
 
-def test_other_versions_of_the_same_objects_are_meant_unless_the_policy_is_exact() -> None:
+def test_equivalent_versions_match_unless_match_policy_is_exact() -> None:
     old = rule(apiGroups=["autoscaling"], apiVersions=["v1"])
-    place = RequestTarget("create", NEW)
-    assert webhook(old).matched(place, [OLD]) == OLD
-    assert webhook(old, matchPolicy="Exact").matched(place, [OLD]) is None
-    assert webhook(old, rule(apiVersions=["v2"])).matched(place, [OLD]) == NEW
+    target = RequestTarget("create", HPA_V2)
+    assert webhook(old).matched(target, [HPA_V1]) == HPA_V1
+    assert webhook(old, matchPolicy="Exact").matched(target, [HPA_V1]) is None
+    assert webhook(old, rule(apiVersions=["v2"])).matched(target, [HPA_V1]) == HPA_V2
 
 
-def test_no_rule_means_nothing_to_a_webhook_and_everything_to_a_policy() -> None:
-    place = RequestTarget("create", PODS)
-    assert webhook().matched(place, ()) is None
-    assert Matcher({}).matched(place, ()) == PODS
+def test_empty_rules_match_nothing_for_webhooks_and_all_for_policies() -> None:
+    target = RequestTarget("create", PODS)
+    assert webhook().matched(target, ()) is None
+    assert Matcher({}).matched(target, ()) == PODS
 
 
-def test_names_and_exceptions_of_policies() -> None:
-    place = RequestTarget("create", PODS)
+def test_policies_match_resource_names_and_exclude_rules() -> None:
+    target = RequestTarget("create", PODS)
     named = Matcher({"resourceRules": [rule(resourceNames=["a"])]})
-    assert [named.matched(place, (), name) for name in ("a", "b", None)] == [PODS, None, PODS]
-    excepted = Matcher({"excludeResourceRules": [rule(resourceNames=["a"])]})
-    assert [excepted.matched(place, (), name) for name in ("a", "b", None)] == [None, PODS, PODS]
-    assert Matcher({"excludeResourceRules": [rule()]}).matched(place, ()) is None
+    assert [named.matched(target, (), name) for name in ("a", "b", None)] == [PODS, None, PODS]
+    excluding = Matcher({"excludeResourceRules": [rule(resourceNames=["a"])]})
+    assert [excluding.matched(target, (), name) for name in ("a", "b", None)] == [None, PODS, PODS]
+    assert Matcher({"excludeResourceRules": [rule()]}).matched(target, ()) is None
 
 
-def test_selectors_look_at_the_old_object_too() -> None:
+def test_object_selector_matches_the_old_or_new_object() -> None:
     found = webhook(rule(), objectSelector={"matchLabels": {"a": "b"}})
-    marked, plain = {"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}
-    assert found.selects(plain, marked)
-    assert found.selects(marked, None)
+    labelled, plain = {"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}
+    assert found.selects(plain, labelled)
+    assert found.selects(labelled, None)
     assert not found.selects(plain, None)
 
 
-def test_a_namespace_that_is_written_has_the_labels_that_it_will_have() -> None:
+def test_namespace_write_is_matched_by_its_new_labels() -> None:
     new, old = {"metadata": {"labels": {"a": "new"}}}, {"metadata": {"labels": {"a": "old"}}}
-    assert namespace_labels(RequestTarget("update", SPACES), new, old) == {"a": "new"}
-    assert namespace_labels(RequestTarget("delete", SPACES), None, old) == {"a": "old"}
+    assert namespace_labels(RequestTarget("update", NAMESPACES), new, old) == {"a": "new"}
+    assert namespace_labels(RequestTarget("delete", NAMESPACES), None, old) == {"a": "old"}
     assert namespace_labels(RequestTarget("update", PODS), new, old) == {"a": "old"}
 
 
-def test_configurations_of_admission_are_nobodys_concern() -> None:
+def test_admission_configurations_are_exempt() -> None:
     group = "admissionregistration.k8s.io"
     kind = "ValidatingWebhookConfiguration"
     assert is_exempt(Resource(group, "v1", kind, f"{kind.lower()}s", namespaced=False))

@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.admission.pod_security import evaluate
 from pybernetes.services.apiserver.core.admission.pod_security.levels import Level
 
-GOOD: Json = {
+RESTRICTED_CONTEXT: Json = {
     "allowPrivilegeEscalation": False,
     "capabilities": {"drop": ["ALL"]},
     "runAsNonRoot": True,
@@ -17,10 +17,10 @@ GOOD: Json = {
 
 
 def container(name: str = "a", **context: Any) -> Json:
-    return {"name": name, "securityContext": {**GOOD, **context}}
+    return {"name": name, "securityContext": {**RESTRICTED_CONTEXT, **context}}
 
 
-def minded(
+def violations(
     spec: Json, level: str = "baseline", version: str = "latest", **annotations: str
 ) -> list[str]:
     spec = {"containers": [container()], **spec}
@@ -28,12 +28,12 @@ def minded(
     return [str(each) for each in found]
 
 
-def test_a_careful_pod_is_fine_everywhere_and_a_usual_one_where_little_is_asked() -> None:
-    assert minded({}, "restricted") == []
-    usual = {"containers": [{"name": "a"}, {"name": "b"}]}
-    assert minded(usual) == []
-    assert minded({**usual, "hostPID": True}, "privileged") == []
-    assert minded(usual, "restricted") == [
+def test_default_pod_passes_baseline_but_not_restricted() -> None:
+    assert violations({}, "restricted") == []
+    default_spec = {"containers": [{"name": "a"}, {"name": "b"}]}
+    assert violations(default_spec) == []
+    assert violations({**default_spec, "hostPID": True}, "privileged") == []
+    assert violations(default_spec, "restricted") == [
         'allowPrivilegeEscalation != false (containers "a", "b" must set '
         "securityContext.allowPrivilegeEscalation=false)",
         'unrestricted capabilities (containers "a", "b" must set '
@@ -46,7 +46,7 @@ def test_a_careful_pod_is_fine_everywhere_and_a_usual_one_where_little_is_asked(
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "message"),
     [
         (
             {"containers": [container(capabilities={"add": ["SYS_ADMIN", "CHOWN"]})]},
@@ -104,21 +104,21 @@ def test_a_careful_pod_is_fine_everywhere_and_a_usual_one_where_little_is_asked(
         ),
     ],
 )
-def test_the_baseline_keeps_pods_from_their_node(spec: Json, said: str) -> None:
-    assert minded(spec) == [said]
+def test_baseline_violations_have_kubernetes_messages(spec: Json, message: str) -> None:
+    assert violations(spec) == [message]
 
 
-def test_a_restricted_pod_has_its_own_volumes_and_is_not_root() -> None:
+def test_restricted_forbids_host_path_volumes_and_root() -> None:
     spec = {
         "volumes": [{"name": "v", "hostPath": {}}, {"name": "w", "emptyDir": {}}],
         "containers": [container(runAsNonRoot=False, runAsUser=0)],
     }
-    assert minded(spec, "restricted") == [
+    assert violations(spec, "restricted") == [
         'restricted volume types (volume "v" uses restricted volume type "hostPath")',
         'runAsNonRoot != true (container "a" must not set securityContext.runAsNonRoot=false)',
         'runAsUser=0 (container "a" must not set runAsUser=0)',
     ]
-    assert len(minded({**spec, "hostUsers": False}, "restricted")) == 1
+    assert len(violations({**spec, "hostUsers": False}, "restricted")) == 1
 
 
 @pytest.mark.parametrize(
@@ -130,18 +130,22 @@ def test_a_restricted_pod_has_its_own_volumes_and_is_not_root() -> None:
         ({"hostUsers": False, "containers": [container(procMount="Unmasked")]}, 0, 34),
     ],
 )
-def test_checks_have_versions(spec: Json, since: int, until: int) -> None:
-    minding = [minor for minor in range(100) if minded(spec, version=f"v1.{minor}")]
-    assert (minding[0], minding[-1], len(minding)) == (since, until, until - since + 1)
+def test_checks_apply_only_in_their_policy_versions(spec: Json, since: int, until: int) -> None:
+    violating_minors = [minor for minor in range(100) if violations(spec, version=f"v1.{minor}")]
+    assert (violating_minors[0], violating_minors[-1], len(violating_minors)) == (
+        since,
+        until,
+        until - since + 1,
+    )
 
 
-def test_profiles_were_annotations_once() -> None:
+def test_legacy_apparmor_and_seccomp_annotations_are_checked() -> None:
     key = "container.apparmor.security.beta.kubernetes.io/a"
-    assert minded({}, **{key: "unconfined"}) == [
+    assert violations({}, **{key: "unconfined"}) == [
         "forbidden AppArmor profile (annotation must not set AppArmor profile type to "
         f'"{key}="unconfined"")'
     ]
     old = {"seccomp.security.alpha.kubernetes.io/pod": "unconfined"}
-    said = 'forbidden annotation seccomp.security.alpha.kubernetes.io/pod="unconfined"'
-    assert minded({}, version="v1.18", **old) == [f"seccompProfile ({said})"]
-    assert minded({}, version="v1.19", **old) == []
+    message = 'forbidden annotation seccomp.security.alpha.kubernetes.io/pod="unconfined"'
+    assert violations({}, version="v1.18", **old) == [f"seccompProfile ({message})"]
+    assert violations({}, version="v1.19", **old) == []

@@ -17,7 +17,7 @@ REFERENCE = {"namespace": "far", "name": "toys"}
 SERVICE: Json = {"spec": {"ports": [{"port": 443, "name": "https"}]}}
 
 
-def piece(name: str = "https", *, is_ready: bool = True) -> Json:
+def endpoint_slice(name: str = "https", *, is_ready: bool = True) -> Json:
     endpoint = {"addresses": ["10.0.0.1"], "conditions": {"ready": is_ready}}
     return {"ports": [{"name": name, "port": 8443}], "endpoints": [endpoint]}
 
@@ -40,13 +40,13 @@ def piece(name: str = "https", *, is_ready: bool = True) -> Json:
         ),
         (
             SERVICE,
-            [piece("http"), piece(is_ready=False)],
+            [endpoint_slice("http"), endpoint_slice(is_ready=False)],
             "MissingEndpoints",
             'endpointslices for service/toys in "far" have no addresses with port name "https"',
         ),
     ],
 )
-def test_what_keeps_a_server_from_being_asked(
+def test_unavailable_service_has_a_reason_and_message(
     service: Json | None, slices: list[Json], reason: str, message: str
 ) -> None:
     found = conditions.check_service(REFERENCE, service, slices)
@@ -54,10 +54,10 @@ def test_what_keeps_a_server_from_being_asked(
     assert (found.reason, found.message) == (reason, message)
 
 
-def test_a_server_behind_a_ready_endpoint_can_be_asked() -> None:
-    assert conditions.check_service(REFERENCE, SERVICE, [piece()]) is None
-    outside = {"spec": {"type": "ExternalName", "externalName": "example.com"}}
-    assert conditions.check_service(REFERENCE, outside, []) is None
+def test_ready_endpoint_or_external_name_is_available() -> None:
+    assert conditions.check_service(REFERENCE, SERVICE, [endpoint_slice()]) is None
+    external_name = {"spec": {"type": "ExternalName", "externalName": "example.com"}}
+    assert conditions.check_service(REFERENCE, external_name, []) is None
 
 
 def test_a_condition_is_written_only_when_it_changes_and_keeps_its_time() -> None:
@@ -77,14 +77,14 @@ def test_a_condition_is_written_only_when_it_changes_and_keeps_its_time() -> Non
     assert not conditions.is_available(failed)
 
 
-def test_our_own_groups_are_registered_and_those_of_gone_definitions_are_not() -> None:
+def test_local_groups_are_registered_and_deleted_crds_unregistered() -> None:
     served = [("", "v1"), ("apps", "v1"), ("metrics.k8s.io", "v1beta1")]
     found = registration.changes(served, [("toys.example.com", "v1")], {}, NOW)
-    made = {each["metadata"]["name"]: each for each in found.missing}
-    assert list(made) == ["v1.", "v1.apps", "v1.toys.example.com"]
-    assert made["v1."]["spec"]["groupPriorityMinimum"] == 18_000
-    assert made["v1.toys.example.com"]["metadata"]["labels"] == {registration.MANAGED: "true"}
-    again = registration.changes(served, [], made, NOW)
+    registered = {each["metadata"]["name"]: each for each in found.missing}
+    assert list(registered) == ["v1.", "v1.apps", "v1.toys.example.com"]
+    assert registered["v1."]["spec"]["groupPriorityMinimum"] == 18_000
+    assert registered["v1.toys.example.com"]["metadata"]["labels"] == {registration.MANAGED: "true"}
+    again = registration.changes(served, [], registered, NOW)
     assert (again.missing, again.obsolete, again.status_updates) == (
         (),
         ("v1.toys.example.com",),
@@ -92,7 +92,7 @@ def test_our_own_groups_are_registered_and_those_of_gone_definitions_are_not() -
     )
 
 
-def test_servers_that_know_only_the_elder_discovery_are_described_too() -> None:
+def test_legacy_discovery_is_converted_to_aggregated() -> None:
     listed = {
         "resources": [
             {"name": "toys/status", "kind": "Toy", "verbs": ["get"], "namespaced": True},
@@ -105,7 +105,7 @@ def test_servers_that_know_only_the_elder_discovery_are_described_too() -> None:
     assert [part["subresource"] for part in toys["subresources"]] == ["status"]
 
 
-def test_discovery_tells_of_other_servers_by_their_priority_and_forgets_them() -> None:
+def test_discovery_orders_api_services_by_priority_and_removes_them() -> None:
     discovery = Discovery(())
     first = GroupVersionDiscovery(
         "a.example.com", "v1", 100, 10, ({"resource": "toys"},), is_current=True
@@ -127,20 +127,20 @@ def test_discovery_tells_of_other_servers_by_their_priority_and_forgets_them() -
     assert discovery.group("a.example.com") is None
 
 
-def test_schemas_of_others_join_ours_under_names_of_their_own() -> None:
+def test_conflicting_openapi_definitions_are_renamed_on_merge() -> None:
     def document(path: str, status: str, **definitions: Json) -> Json:
         item = {"get": {"schema": {"$ref": "#/definitions/Toy"}}}
         definitions["Toy"] = {"properties": {"status": {"$ref": "#/definitions/Status"}}}
         definitions["Status"] = {"type": status}
         return {"paths": {path: item}, "definitions": definitions}
 
-    ours = document("/apis/apps/v1/toys", "string")
-    theirs = document("/apis/a.example.com/v1/toys", "integer", Unused={})
-    theirs["paths"]["/apis/apps/v1/stolen"] = {}
-    whole = merged(ours, {"apis/a.example.com/v1": theirs})
-    assert list(whole["paths"]) == ["/apis/apps/v1/toys", "/apis/a.example.com/v1/toys"]
-    assert whole["definitions"] == {
-        **ours["definitions"],
+    local = document("/apis/apps/v1/toys", "string")
+    remote = document("/apis/a.example.com/v1/toys", "integer", Unused={})
+    remote["paths"]["/apis/apps/v1/stolen"] = {}
+    combined = merged(local, {"apis/a.example.com/v1": remote})
+    assert list(combined["paths"]) == ["/apis/apps/v1/toys", "/apis/a.example.com/v1/toys"]
+    assert combined["definitions"] == {
+        **local["definitions"],
         "Status_v2": {"type": "integer"},
         "Toy_v2": {"properties": {"status": {"$ref": "#/definitions/Status_v2"}}},
     }

@@ -33,14 +33,14 @@ HEALTH = Access(verb="get", path="/healthz/ping")
         ({"nonResourceURLs": ["/healthz"]}, []),
     ],
 )
-def test_a_rule_covers_what_all_its_fields_allow(
+def test_rule_matches_only_if_all_its_fields_match(
     rule: dict[str, Any], covered: list[Access]
 ) -> None:
     policy = Policy({"rules": [{"level": "Metadata", **rule}]})
     assert [each for each in (SECRET, SCALE, HEALTH) if policy.detail(BOB, each).level] == covered
 
 
-def test_what_rules_leave_out_adds_up_and_the_first_decides() -> None:
+def test_omit_stages_are_combined_and_the_first_rule_wins() -> None:
     policy = Policy(
         {
             "omitStages": ["RequestReceived"],
@@ -58,17 +58,17 @@ def test_what_rules_leave_out_adds_up_and_the_first_decides() -> None:
     assert not policy.detail(BOB, SCALE).omits_managed_fields
 
 
-def test_a_policy_that_makes_no_sense_is_refused() -> None:
-    def complaints(*rules: dict[str, Any], **rest: Any) -> list[str]:
+def test_invalid_audit_policy_is_rejected() -> None:
+    def errors(*rules: dict[str, Any], **rest: Any) -> list[str]:
         return [f"{each.field}: {each.message}" for each in check({"rules": list(rules), **rest})]
 
-    assert complaints() == ["rules: Required value: loaded illegal policy with 0 rules"]
-    assert complaints({}) == ["rules[0].level: Required value"]
-    [said] = complaints({"level": "All"})
-    assert said.startswith('rules[0].level: Unsupported value: "All": supported values: "None"')
-    [said] = complaints({"level": "None", "nonResourceURLs": ["/a*b"]})
-    assert "wildcards '*' must be the final character" in said
-    [said] = complaints({"level": "None", "nonResourceURLs": ["/a"], "namespaces": ["a"]})
-    assert "rules cannot apply to both regular resources and non-resource URLs" in said
-    [said] = complaints({"level": "None"}, omitStages=["Late"])
-    assert said.startswith('omitStages[0]: Invalid value: "Late": allowed stages are')
+    assert errors() == ["rules: Required value: loaded illegal policy with 0 rules"]
+    assert errors({}) == ["rules[0].level: Required value"]
+    [message] = errors({"level": "All"})
+    assert message.startswith('rules[0].level: Unsupported value: "All": supported values: "None"')
+    [message] = errors({"level": "None", "nonResourceURLs": ["/a*b"]})
+    assert "wildcards '*' must be the final character" in message
+    [message] = errors({"level": "None", "nonResourceURLs": ["/a"], "namespaces": ["a"]})
+    assert "rules cannot apply to both regular resources and non-resource URLs" in message
+    [message] = errors({"level": "None"}, omitStages=["Late"])
+    assert message.startswith('omitStages[0]: Invalid value: "Late": allowed stages are')

@@ -13,37 +13,37 @@ def pod(**spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": "x"}, "spec": {"containers": [{"name": "main"}], **spec}}
 
 
-def test_every_container_sees_the_token() -> None:
-    made = pod(initContainers=[{"name": "first"}], volumes=[{"name": "own", "emptyDir": {}}])
-    complete(made, ACCOUNT)
-    spec = made["spec"]
+def test_every_container_mounts_the_token() -> None:
+    new_pod = pod(initContainers=[{"name": "first"}], volumes=[{"name": "own", "emptyDir": {}}])
+    complete(new_pod, ACCOUNT)
+    spec = new_pod["spec"]
     own, added = spec["volumes"]
     assert own == {"name": "own", "emptyDir": {}}
     assert added["name"].startswith(PREFIX)
     mount = {"name": added["name"], "readOnly": True, "mountPath": MOUNT_PATH}
     assert spec["containers"][0]["volumeMounts"] == [mount]
     assert spec["initContainers"][0]["volumeMounts"] == [mount]
-    token, authority, namespace = added["projected"]["sources"]
+    token, ca, namespace = added["projected"]["sources"]
     assert token == {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}}
-    assert authority["configMap"]["name"] == "kube-root-ca.crt"
+    assert ca["configMap"]["name"] == "kube-root-ca.crt"
     assert namespace["downwardAPI"]["items"][0]["path"] == "namespace"
     assert added["projected"]["defaultMode"] == 0o644
 
 
-def test_what_is_mounted_there_already_stays() -> None:
+def test_existing_mount_at_the_token_path_is_kept() -> None:
     mount = {"name": "own", "mountPath": MOUNT_PATH}
     containers = [{"name": "main", "volumeMounts": [mount]}]
-    made = pod(containers=containers, volumes=[{"name": "own", "emptyDir": {}}])
-    complete(made, ACCOUNT)
-    assert made["spec"]["containers"] == [{"name": "main", "volumeMounts": [mount]}]
-    assert [volume["name"] for volume in made["spec"]["volumes"]] == ["own"]
+    new_pod = pod(containers=containers, volumes=[{"name": "own", "emptyDir": {}}])
+    complete(new_pod, ACCOUNT)
+    assert new_pod["spec"]["containers"] == [{"name": "main", "volumeMounts": [mount]}]
+    assert [volume["name"] for volume in new_pod["spec"]["volumes"]] == ["own"]
 
 
-def test_a_volume_that_came_along_is_used_again() -> None:
-    made = pod(volumes=[{"name": "kube-api-access-abcde", "projected": {"sources": []}}])
-    complete(made, ACCOUNT)
-    assert len(made["spec"]["volumes"]) == 1
-    assert made["spec"]["containers"][0]["volumeMounts"][0]["name"] == "kube-api-access-abcde"
+def test_existing_token_volume_is_reused() -> None:
+    new_pod = pod(volumes=[{"name": "kube-api-access-abcde", "projected": {"sources": []}}])
+    complete(new_pod, ACCOUNT)
+    assert len(new_pod["spec"]["volumes"]) == 1
+    assert new_pod["spec"]["containers"][0]["volumeMounts"][0]["name"] == "kube-api-access-abcde"
 
 
 @pytest.mark.parametrize(
@@ -56,25 +56,25 @@ def test_a_volume_that_came_along_is_used_again() -> None:
         (True, False, True),
     ],
 )
-def test_the_pod_decides_then_the_account(
+def test_pod_automount_setting_overrides_the_service_account(
     of_pod: bool | None, of_account: bool | None, mounts: bool
 ) -> None:
-    made = pod() if of_pod is None else pod(automountServiceAccountToken=of_pod)
-    wish = {} if of_account is None else {"automountServiceAccountToken": of_account}
-    complete(made, ACCOUNT | wish)
-    assert ("volumes" in made["spec"]) is mounts
+    new_pod = pod() if of_pod is None else pod(automountServiceAccountToken=of_pod)
+    automount = {} if of_account is None else {"automountServiceAccountToken": of_account}
+    complete(new_pod, ACCOUNT | automount)
+    assert ("volumes" in new_pod["spec"]) is mounts
 
 
-def test_secrets_for_images_come_with_the_account_unless_the_pod_has_its_own() -> None:
+def test_image_pull_secrets_are_inherited_unless_the_pod_has_its_own() -> None:
     account = ACCOUNT | {"imagePullSecrets": [{"name": "hub"}]}
-    made, own = pod(), pod(imagePullSecrets=[{"name": "mine"}])
-    complete(made, account)
+    new_pod, own = pod(), pod(imagePullSecrets=[{"name": "mine"}])
+    complete(new_pod, account)
     complete(own, account)
-    assert made["spec"]["imagePullSecrets"] == [{"name": "hub"}]
+    assert new_pod["spec"]["imagePullSecrets"] == [{"name": "hub"}]
     assert own["spec"]["imagePullSecrets"] == [{"name": "mine"}]
 
 
-def test_pods_of_an_account_stay_equal() -> None:
+def test_pods_of_one_service_account_get_identical_volumes() -> None:
     first, second = pod(), pod()
     complete(first, ACCOUNT)
     complete(second, ACCOUNT)

@@ -13,13 +13,13 @@ TOKEN = "abcdef.0123456789abcdef"
 
 
 def secret(**data: str) -> dict[str, Any]:
-    whole = {
+    values = {
         "token-id": "abcdef",
         "token-secret": "0123456789abcdef",
         "usage-bootstrap-authentication": "true",
         **{key.replace("_", "-"): value for key, value in data.items()},
     }
-    encoded = {key: base64.b64encode(value.encode()).decode() for key, value in whole.items()}
+    encoded = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
     return {"metadata": {}, "type": "bootstrap.kubernetes.io/token", "data": encoded}
 
 
@@ -29,7 +29,7 @@ def test_a_token_names_its_secret() -> None:
     assert secret_of("ABCDEF.0123456789abcdef") == ""
 
 
-def test_a_good_token_names_a_machine_and_its_groups() -> None:
+def test_valid_token_yields_the_bootstrap_user_and_groups() -> None:
     extra = "system:bootstrappers:workers"
     found = verify(TOKEN, secret(auth_extra_groups=extra, expiration="2026-01-01T00:00:01Z"), NOW)
     assert found == Bootstrapper("system:bootstrap:abcdef", ("system:bootstrappers", extra))
@@ -48,7 +48,7 @@ def test_a_good_token_names_a_machine_and_its_groups() -> None:
         (secret() | {"metadata": {"deletionTimestamp": "x"}}, "is deleted"),
     ],
 )
-def test_a_secret_that_does_not_fit_vouches_for_nobody(found: dict[str, Any], why: str) -> None:
-    said = verify(TOKEN, found, NOW)
-    assert isinstance(said, str)
-    assert said.startswith(why)
+def test_invalid_secret_does_not_authenticate(found: dict[str, Any], why: str) -> None:
+    result = verify(TOKEN, found, NOW)
+    assert isinstance(result, str)
+    assert result.startswith(why)

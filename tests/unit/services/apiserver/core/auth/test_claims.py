@@ -27,12 +27,12 @@ _CLAIMS = st.builds(
 
 
 @given(_CLAIMS)
-def test_what_is_written_is_read_again(claims: Claims) -> None:
+def test_claims_round_trip(claims: Claims) -> None:
     assert tokens.read(tokens.to_payload(claims)) == claims
 
 
 @given(_CLAIMS, st.sampled_from(["aud", "exp", "iss", "kubernetes.io", "nbf", "sub"]))
-def test_nothing_may_be_missing(claims: Claims, key: str) -> None:
+def test_missing_claim_is_rejected(claims: Claims, key: str) -> None:
     payload = tokens.to_payload(claims)
     del payload[key]
     with pytest.raises(ValueError, match="account"):
@@ -40,13 +40,13 @@ def test_nothing_may_be_missing(claims: Claims, key: str) -> None:
 
 
 @pytest.mark.parametrize("private", [None, [], "x", {"namespace": "a", "serviceaccount": "b"}])
-def test_foreign_claims_are_refused(private: Any) -> None:
+def test_malformed_kubernetes_claims_are_rejected(private: Any) -> None:
     payload = {"iss": "x", "aud": "y", "nbf": 1, "exp": 2, "sub": "z", "kubernetes.io": private}
     with pytest.raises(ValueError, match="claims"):
         tokens.read(payload)
 
 
-def test_a_pods_token_tells_of_the_pod_and_its_node() -> None:
+def test_pod_bound_token_has_pod_and_node_extras() -> None:
     claims = Claims(
         issuer="i",
         audiences=("a",),

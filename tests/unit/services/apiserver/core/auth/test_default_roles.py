@@ -30,7 +30,7 @@ def test_every_default_object_is_valid_and_canonical() -> None:
         assert completed == {**kind, **tree}
 
 
-def test_every_binding_names_a_role_that_there_is() -> None:
+def test_every_binding_references_an_existing_role() -> None:
     for (plural, namespace, name), tree in WANTED.items():
         if plural.endswith("bindings"):
             kind = f"{tree['roleRef']['kind'].lower()}s"
@@ -45,7 +45,7 @@ def test_only_the_control_plane_proxy_may_read_secrets() -> None:
     assert not any("secrets" in rule["resources"] for rule in for_joined_machines)
 
 
-def test_aggregated_roles_hold_their_parts() -> None:
+def test_aggregated_roles_contain_the_aggregated_rules() -> None:
     edit, admin = (WANTED["clusterroles", "", name]["rules"] for name in ("edit", "admin"))
     pods = {"apiGroups": [""], "resources": ["pods/eviction"], "verbs": ["create"]}
     assert pods in edit
@@ -53,24 +53,24 @@ def test_aggregated_roles_hold_their_parts() -> None:
     assert len(admin) > len(edit)
 
 
-def test_what_is_as_it_should_be_stays() -> None:
+def test_up_to_date_object_is_not_changed() -> None:
     for plural, namespace, name in WANTED:
-        there = stored(plural, name, namespace)
-        assert reconciled(there, WANTED[plural, namespace, name]) is None
+        existing = stored(plural, name, namespace)
+        assert reconciled(existing, WANTED[plural, namespace, name]) is None
 
 
-def test_what_was_added_stays_and_what_was_taken_comes_back() -> None:
+def test_reconcile_keeps_additions_and_restores_removals() -> None:
     plural, name = "clusterroles", "system:basic-user"
     wanted = WANTED[plural, "", name]
-    more = {"apiGroups": ["x"], "resources": ["y"], "verbs": ["get"]}
-    found = reconciled(stored(plural, name, rules=[more, wanted["rules"][0]]), wanted)
+    extra_rule = {"apiGroups": ["x"], "resources": ["y"], "verbs": ["get"]}
+    found = reconciled(stored(plural, name, rules=[extra_rule, wanted["rules"][0]]), wanted)
     assert found is not None
-    lacking = {
+    missing_rule = {
         "apiGroups": ["authentication.k8s.io"],
         "resources": ["selfsubjectreviews"],
         "verbs": ["create"],
     }
-    assert found["rules"] == [more, wanted["rules"][0], lacking]
+    assert found["rules"] == [extra_rule, wanted["rules"][0], missing_rule]
 
     plural, name = "clusterrolebindings", "system:discovery"
     other = {"apiGroup": GROUP, "kind": "User", "name": "bob"}
@@ -89,7 +89,7 @@ def test_a_binding_of_another_role_is_replaced() -> None:
     )
 
 
-def test_what_is_to_be_left_alone_is() -> None:
+def test_autoupdate_false_disables_reconciliation() -> None:
     name = "system:basic-user"
     role = stored("clusterroles", name, rules=[])
     role["metadata"]["annotations"] = {default_roles.AUTOUPDATE: "false"}

@@ -17,27 +17,27 @@ def paths(*urls: str) -> list[Grant]:
 
 
 def test_several_grants_cover_one_together() -> None:
-    have = [*grants("get list", "core", "pods"), *grants("*", "core apps", "deployments */log")]
-    assert not list(escalation.uncovered(have, grants("get", "core", "pods deployments pods/log")))
-    assert not list(escalation.uncovered(grants("*", "*", "*"), have))
-    assert list(escalation.uncovered(have, grants("get", "*", "pods")))
-    assert list(escalation.uncovered(have, grants("*", "core", "pods")))
+    held = [*grants("get list", "core", "pods"), *grants("*", "core apps", "deployments */log")]
+    assert not list(escalation.uncovered(held, grants("get", "core", "pods deployments pods/log")))
+    assert not list(escalation.uncovered(grants("*", "*", "*"), held))
+    assert list(escalation.uncovered(held, grants("get", "*", "pods")))
+    assert list(escalation.uncovered(held, grants("*", "core", "pods")))
 
 
-def test_a_right_to_one_name_is_none_to_all() -> None:
+def test_permission_on_one_name_does_not_cover_all_names() -> None:
     one = grants("get", "core", "secrets", "x")
     assert list(escalation.uncovered(one, grants("get", "core", "secrets")))
     assert list(escalation.uncovered(one, grants("get", "core", "secrets", "x", "y")))
     assert not list(escalation.uncovered(grants("get", "core", "secrets"), one))
 
 
-def test_paths_are_covered_by_what_they_begin_with() -> None:
+def test_non_resource_urls_are_covered_by_prefix() -> None:
     assert not list(escalation.uncovered(paths("/logs/*"), paths("/logs/a", "/logs/a/*")))
     assert list(escalation.uncovered(paths("/logs/*"), paths("/logs")))
     assert list(escalation.uncovered(grants("*", "*", "*"), paths("/logs")))
 
 
-def test_the_refusal_names_what_is_missing_as_kubernetes_does() -> None:
+def test_error_lists_missing_permissions_as_kubernetes_does() -> None:
     wanted = [*grants("get list", "core", "pods nodes", "x"), *paths("/logs")]
     missing = escalation.uncovered(grants("list", "core", "pods"), wanted)
     assert escalation.refusal("bob", ["dev"], missing) == (

@@ -24,7 +24,7 @@ def test_a_subresource_is_granted_on_its_own(
     assert grant.covers(Access(verb="get", resource=resource, subresource=subresource)) is covered
 
 
-def test_names_narrow_a_grant() -> None:
+def test_resource_names_restrict_a_grant() -> None:
     grant = ResourceGrant(("get",), (ALL,), ("secrets",), ("mine",))
     assert grant.covers(Access(verb="get", resource="secrets", name="mine"))
     assert not grant.covers(Access(verb="get", resource="secrets", name="yours"))
@@ -38,7 +38,7 @@ def test_a_group_and_a_verb_must_both_be_granted() -> None:
     assert not grant.covers(Access(verb="list", group="batch", resource="jobs"))
 
 
-def test_a_path_is_granted_whole_or_by_its_beginning() -> None:
+def test_path_matches_exactly_or_by_wildcard_prefix() -> None:
     grant = PathGrant(("get",), ("/api", "/openapi/*"))
     assert grant.covers(Access(verb="get", path="/api"))
     assert grant.covers(Access(verb="get", path="/openapi/v3"))

@@ -22,18 +22,18 @@ def policy(name: str, *resources: str) -> Json:
     return {"metadata": {"name": name}, "spec": {"matchConstraints": constraints}}
 
 
-def concerned(resource: Resource, *bound: str) -> list[str]:
+def matching_policies(resource: Resource, *bound: str) -> list[str]:
     policies = [policy("all", "*"), policy("maps", "configmaps"), policy("pods", "pods")]
     bindings = [{"spec": {"policyName": name}} for name in bound]
     hooks = Hooks(policies, bindings, lambda tree: tree)
-    place = RequestTarget("create", resource)
-    return [found.hook.name for found in hooks.invocations(place, lambda _: ())]
+    target = RequestTarget("create", resource)
+    return [found.hook.name for found in hooks.invocations(target, lambda _: ())]
 
 
-def test_only_bound_policies_are_asked_and_none_about_policies() -> None:
-    assert concerned(PODS, "pods", "maps", "all") == ["all", "pods"]
-    assert concerned(PODS, "maps") == []
-    assert concerned(POLICIES, "all") == []
+def test_only_bound_policies_match_and_policy_resources_are_exempt() -> None:
+    assert matching_policies(PODS, "pods", "maps", "all") == ["all", "pods"]
+    assert matching_policies(PODS, "maps") == []
+    assert matching_policies(POLICIES, "all") == []
 
 
 def find(resource: Resource, namespace: str, name: str) -> Iterator[Json]:
@@ -56,8 +56,8 @@ def find(resource: Resource, namespace: str, name: str) -> Iterator[Json]:
 )
 def test_parameters_are_found_by_name_or_selector(reference: Json | None, found: list[Any]) -> None:
     params = params_of(MAPS, reference, "shop", find)
-    places = [each and (each["metadata"]["namespace"], each["metadata"]["name"]) for each in params]
-    assert places == found
+    keys = [each and (each["metadata"]["namespace"], each["metadata"]["name"]) for each in params]
+    assert keys == found
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_parameters_are_found_by_name_or_selector(reference: Json | None, found:
         ),
     ],
 )
-def test_parameters_that_cannot_be_had_are_a_fault(
+def test_unresolvable_param_ref_is_an_error(
     kind: Resource, reference: Json, namespace: str, why: str
 ) -> None:
     with pytest.raises(ParamFault, match=why):

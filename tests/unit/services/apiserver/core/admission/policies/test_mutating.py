@@ -19,7 +19,7 @@ OBJECT: Json = {
 SPEC = "Object.spec.template.spec"
 
 
-def changed(expression: str) -> Json:
+def mutate(expression: str) -> Json:
     """Return the object after a policy with this one mutation."""
     is_patch = expression.startswith("[")
     kind = "JSONPatch" if is_patch else "ApplyConfiguration"
@@ -31,8 +31,8 @@ def changed(expression: str) -> Json:
     return policy.changed(policy.mutations[0], {"object": OBJECT}, served.type)
 
 
-def test_a_part_is_merged_as_its_schema_says() -> None:
-    found = changed(
+def test_apply_configuration_is_merged_by_schema() -> None:
+    found = mutate(
         "Object{metadata: Object.metadata{labels: {'a': object.metadata.name}}, spec: "
         f"Object.spec{{template: Object.spec.template{{spec: {SPEC}{{containers: ["
         f"{SPEC}.containers{{name: 'web', image: 'new'}}, "
@@ -50,10 +50,10 @@ def test_a_patch_may_hold_objects_and_keys_with_slashes() -> None:
     labels = "JSONPatch{op: 'add', path: '/metadata/labels', value: {}}"
     key = "'/metadata/labels/' + jsonpatch.escapeKey('a/b')"
     image = f"{SPEC}.containers{{name: 'x', image: 'y'}}"
-    place = "'/spec/template/spec/containers/0'"
-    found = changed(
+    path = "'/spec/template/spec/containers/0'"
+    found = mutate(
         f"[{labels}, JSONPatch{{op: 'add', path: {key}, value: 'c'}}, "
-        f"JSONPatch{{op: 'replace', path: {place}, value: {image}}}]"
+        f"JSONPatch{{op: 'replace', path: {path}, value: {image}}}]"
     )
     assert found["metadata"]["labels"] == {"a/b": "c"}
     assert found["spec"]["template"]["spec"]["containers"] == [{"name": "x", "image": "y"}]
@@ -61,7 +61,7 @@ def test_a_patch_may_hold_objects_and_keys_with_slashes() -> None:
 
 def test_a_patch_whose_test_fails_changes_nothing() -> None:
     test = "JSONPatch{op: 'test', path: '/spec/replicas', value: 2}"
-    assert changed(f"[{test}, JSONPatch{{op: 'remove', path: '/spec'}}]") is OBJECT
+    assert mutate(f"[{test}, JSONPatch{{op: 'remove', path: '/spec'}}]") is OBJECT
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_a_patch_whose_test_fails_changes_nothing() -> None:
         ),
     ],
 )
-def test_a_change_that_cannot_be_says_why(expression: str, why: str) -> None:
+def test_invalid_mutation_has_an_error_message(expression: str, why: str) -> None:
     with pytest.raises(Fault) as caught:
-        changed(expression)
+        mutate(expression)
     assert str(caught.value) == why

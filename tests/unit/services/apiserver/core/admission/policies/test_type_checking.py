@@ -20,15 +20,15 @@ def find(group: str, version: str, plural: str) -> Resource | None:
     return served.resource if served is not None else None
 
 
-def named(tree: Json) -> list[str]:
+def kind_names(tree: Json) -> list[str]:
     return [each.kind for each in type_checking.named_kinds(tree, find)]
 
 
 def test_only_kinds_that_rules_name_are_checked() -> None:
-    places = ["statefulsets", "deployments/scale", "deployments", "none"]
-    assert named(policy(resources=places)) == ["Deployment", "StatefulSet"]
-    assert named(policy(resources=["*"])) == []
-    assert named(policy(apiGroups=["*"])) == []
+    resources = ["statefulsets", "deployments/scale", "deployments", "none"]
+    assert kind_names(policy(resources=resources)) == ["Deployment", "StatefulSet"]
+    assert kind_names(policy(resources=["*"])) == []
+    assert kind_names(policy(apiGroups=["*"])) == []
 
 
 def test_warnings_name_the_kind_and_the_field() -> None:

@@ -18,10 +18,10 @@ VALUES: Json = {
     "namespaceObject": {"metadata": {"name": "shop", "labels": {"tier": "gold"}}},
     "params": {"data": {"most": "3"}},
 }
-MANY = "object.spec.replicas <= int(params.data.most)"
+MAX_REPLICAS_RULE = "object.spec.replicas <= int(params.data.most)"
 
 
-def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
+def evaluate(failure: str = "Fail", **spec: Any) -> PolicyResult:
     """Evaluate a policy with this spec and a ConfigMap paramKind."""
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
     return ValidatingPolicy({"spec": {"paramKind": kind, "failurePolicy": failure, **spec}}).judge(
@@ -33,11 +33,14 @@ def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
     ("validation", "denial"),
     [
         ({"expression": "object.spec.replicas > 1"}, None),
-        ({"expression": f" {MANY} "}, Denial(f"failed expression: {MANY}")),
-        ({"expression": MANY, "message": " too many "}, Denial("too many")),
+        (
+            {"expression": f" {MAX_REPLICAS_RULE} "},
+            Denial(f"failed expression: {MAX_REPLICAS_RULE}"),
+        ),
+        ({"expression": MAX_REPLICAS_RULE, "message": " too many "}, Denial("too many")),
         (
             {
-                "expression": MANY,
+                "expression": MAX_REPLICAS_RULE,
                 "message": "too many",
                 "messageExpression": "'at most ' + params.data.most",
                 "reason": "Forbidden",
@@ -45,11 +48,19 @@ def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
             Denial("at most 3", "Forbidden"),
         ),
         (
-            {"expression": MANY, "message": "too many", "messageExpression": "object.none"},
+            {
+                "expression": MAX_REPLICAS_RULE,
+                "message": "too many",
+                "messageExpression": "object.none",
+            },
             Denial("too many"),
         ),
         (
-            {"expression": MANY, "message": "too many", "messageExpression": "'a\\nb'"},
+            {
+                "expression": MAX_REPLICAS_RULE,
+                "message": "too many",
+                "messageExpression": "'a\\nb'",
+            },
             Denial("too many"),
         ),
         (
@@ -62,34 +73,38 @@ def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
         ),
     ],
 )
-def test_what_is_denied_is_explained(validation: Json, denial: Denial | None) -> None:
-    assert judged(validations=[validation]).denials == ([] if denial is None else [denial])
+def test_denial_has_the_message_and_reason_of_its_validation(
+    validation: Json, denial: Denial | None
+) -> None:
+    assert evaluate(validations=[validation]).denials == ([] if denial is None else [denial])
 
 
-def test_faults_deny_only_where_they_matter() -> None:
-    wrong = [{"expression": "object.spec.none == 1"}, {"expression": MANY}]
-    assert [found.index for found in judged(validations=wrong).denials] == [0, 1]
-    assert [found.index for found in judged("Ignore", validations=wrong).denials] == [1]
+def test_evaluation_error_denies_unless_failure_policy_is_ignore() -> None:
+    validations = [{"expression": "object.spec.none == 1"}, {"expression": MAX_REPLICAS_RULE}]
+    assert [found.index for found in evaluate(validations=validations).denials] == [0, 1]
+    assert [found.index for found in evaluate("Ignore", validations=validations).denials] == [1]
 
 
 @pytest.mark.parametrize(
-    ("conditions", "said"),
+    ("conditions", "messages"),
     [
         (["request.operation == 'UPDATE'", "object.none == 1"], []),
-        (["request.namespace == 'shop'"], [f"failed expression: {MANY}"]),
+        (["request.namespace == 'shop'"], [f"failed expression: {MAX_REPLICAS_RULE}"]),
         (
             ["true", "object.none == 1"],
             ["expression 'object.none == 1' resulted in error: no such key: none"],
         ),
     ],
 )
-def test_conditions_come_first(conditions: list[str], said: list[str]) -> None:
+def test_match_conditions_are_evaluated_before_validations(
+    conditions: list[str], messages: list[str]
+) -> None:
     named = [{"name": str(at), "expression": text} for at, text in enumerate(conditions)]
-    found = judged(matchConditions=named, validations=[{"expression": MANY}])
-    assert [denial.message for denial in found.denials] == said
+    found = evaluate(matchConditions=named, validations=[{"expression": MAX_REPLICAS_RULE}])
+    assert [denial.message for denial in found.denials] == messages
 
 
-def test_variables_are_evaluated_when_somebody_reads_them() -> None:
+def test_variables_are_evaluated_lazily() -> None:
     variables = [
         {"name": "most", "expression": "int(params.data.most)"},
         {"name": "twice", "expression": "variables.most * 2"},
@@ -97,15 +112,15 @@ def test_variables_are_evaluated_when_somebody_reads_them() -> None:
     ]
     expressions = ["variables.twice == 6", "true || variables.broken", "variables.broken == 1"]
     validations = [{"expression": text} for text in expressions]
-    (denial,) = judged(variables=variables, validations=validations).denials
+    (denial,) = evaluate(variables=variables, validations=validations).denials
     assert denial.message == (
         "expression 'variables.broken == 1' resulted in error: composited variable \"broken\" "
         "fails to evaluate: no such key: none"
     )
 
 
-def test_annotations_are_texts_or_nothing() -> None:
-    found = judged(
+def test_empty_or_null_audit_annotations_are_omitted() -> None:
+    found = evaluate(
         auditAnnotations=[
             {"key": "tier", "valueExpression": "namespaceObject.metadata.labels.tier"},
             {"key": "empty", "valueExpression": "' '"},
@@ -119,10 +134,10 @@ def test_annotations_are_texts_or_nothing() -> None:
     ]
 
 
-def test_a_policy_has_a_budget() -> None:
+def test_policy_evaluation_has_a_cost_limit() -> None:
     loop = "[1,2,3,4,5,6,7,8,9,10]"
     inner = f"{loop}.all(d, {loop}.all(e, {loop}.all(f, a+b+c+d+e+f > 0)))"
-    (denial,) = judged(
+    (denial,) = evaluate(
         validations=[
             {"expression": f"{loop}.all(a, {loop}.all(b, {loop}.all(c, {inner})))"},
         ]
