@@ -1,14 +1,12 @@
-"""A simulated in-memory disk with the failures of a real one.
+"""A simulated in-memory disk with the failure modes of a real one.
 
-Every reader sees what was written. A crash leaves what was synced; of the rest each sector is
-kept or lost, as the generator says, and what is lost in the middle of a longer file reads as
-zeros. Names that were given, changed or taken away since their directory was synced stay, the
-oldest first, up to some moment: as file systems with a journal do it.
+Reads see all earlier writes. A crash preserves synced data; each unsynced sector is kept or lost at
+random, and a lost sector inside a longer file reads as zeros. Creates, renames and unlinks since
+the last directory sync survive in order up to a random point, as on a journaling file system. A
+write interrupted by a process kill leaves whole sectors.
 
-Of a write amid which its process is killed, whole sectors are there.
-
-A process reaches its disk through a `SimDisk`, which dies with it: what an old process still
-wants to do then fails.
+A process accesses its disk through a `SimDisk`, which dies with the process: later operations of
+that process fail.
 """
 
 import asyncio
@@ -25,25 +23,25 @@ from pybernetes.machinery.dataclass import dataclass
 T = TypeVar("T")
 
 SECTOR_BYTES = 512
-"""What is kept or lost as one."""
+"""The unit of atomic writes."""
 
 DELAY_S = 0.000_4
-"""What a disk takes on average for one piece of work, when it is well."""
+"""The mean latency of an operation on a healthy disk."""
 
 HICCUP_SHARE = 0.01
 HICCUP_S = 0.03
-"""A few take much longer."""
+"""The mean latency of the occasional slow operation."""
 
 DELAY_MAX_S = 3.0
-"""However slow the disk is."""
+"""The latency cap, regardless of `slowness`."""
 
 
 class PowerLost(Exception):
-    """The process is gone, or will be at once: its disk takes nothing more."""
+    """The process has been killed, and its disk accepts no more operations."""
 
 
 class _Inode:
-    """The content of one file: as it reads, and as a crash leaves it at least."""
+    """A file's content: the current data, and the durable data that survives a crash."""
 
     def __init__(self) -> None:
         self.data = bytearray()
@@ -57,13 +55,13 @@ class _Inode:
         self._dirty.update(dict.fromkeys(range(at // SECTOR_BYTES, last + 1)))
 
     def cut(self) -> None:
-        """Begin anew; what was there may come back."""
+        """Truncate to zero without syncing; a crash may restore the old content."""
         self.data.clear()
         self._dirty.clear()
         self._is_cut = True
 
     def resize(self, size: int) -> None:
-        """Cut what follows, durably."""
+        """Truncate or extend the file durably."""
         self.sync()
         del self.data[size:]
         self.data += bytes(size - len(self.data))
@@ -78,7 +76,7 @@ class _Inode:
         self._is_cut = False
 
     def crash(self, rng: random.Random) -> None:
-        """Keep some of what was not synced."""
+        """Keep a random part of the unsynced data."""
         mode = rng.choices(("none", "all", "first", "some"), (4, 2, 2, 2))[0]
         if self._is_cut and mode != "none":
             self.durable.clear()
@@ -106,7 +104,7 @@ class _Inode:
 
 @dataclass(slots=True)
 class _Change:
-    """Names of one directory that change at once."""
+    """An atomic change to the entries of one directory."""
 
     directory: Path
     names: tuple[tuple[Path, _Inode | None], ...]
@@ -114,7 +112,7 @@ class _Change:
 
 @dataclass(slots=True)
 class Medium:
-    """What is left when the power is gone, and what ails it."""
+    """The storage that outlives processes, and its injected faults."""
 
     rng: random.Random
     slowness: float = 1.0
@@ -126,7 +124,7 @@ class Medium:
 
     @property
     def mounted(self) -> "SimDisk | None":
-        """The disk of the process that lives, or lived last."""
+        """The disk of the current or most recent process."""
         return self._mounted
 
     def mount(self) -> "SimDisk":
@@ -136,12 +134,12 @@ class Medium:
         return self._mounted
 
     def kill(self) -> None:
-        """End the process: what it had written stays, and its last work is done in part."""
+        """Kill the process: completed writes stay, and its current operation is partly done."""
         if self._mounted is not None and self._mounted.is_on:
             self._mounted.stop(self.rng.randint(0, 8))
 
     def crash(self) -> None:
-        """End the process and lose the power: what was not synced is kept or lost."""
+        """Kill the process and lose power: unsynced data is randomly kept or lost."""
         self.kill()
         for change in self._changes[: self.rng.randint(0, len(self._changes))]:
             self._settle(change)
@@ -151,7 +149,7 @@ class Medium:
         self._names = dict(self._durable_names)
 
     def worst(self) -> "Medium":
-        """Return a copy as it would be if the power went now, and nothing not synced were left."""
+        """Return a copy in the state after a power loss that drops all unsynced data."""
         copy = Medium(random.Random(0))
         for path, inode in self._durable_names.items():
             left = copy._names[path] = copy._durable_names[path] = _Inode()
@@ -159,18 +157,18 @@ class Medium:
         return copy
 
     def damage(self, path: Path, at: int) -> None:
-        """Change a byte of a file, as a bad disk or a person would."""
+        """Flip a bit in a file to simulate corruption."""
         inode = self._names[path]
         for data in (inode.data, inode.durable):
             if at < len(data):
                 data[at] ^= 0x10
 
     def paths(self) -> list[Path]:
-        """Return all files, by name."""
+        """Return the paths of all files, sorted."""
         return sorted(self._names)
 
     def draw_delay_s(self) -> float:
-        """Say how long a piece of work takes."""
+        """Return a random latency for one operation."""
         mean_s = HICCUP_S if self.rng.random() < HICCUP_SHARE else DELAY_S
         return min(DELAY_MAX_S, self.rng.expovariate(1 / mean_s) * self.slowness)
 
@@ -184,10 +182,10 @@ class Medium:
             else:
                 self._durable_names[path] = inode
 
-    # For the mounted disk.
+    # Used by the mounted disk.
 
     def rename(self, *names: tuple[Path, _Inode | None]) -> None:
-        """Change names; not durable yet."""
+        """Change directory entries, without making the change durable."""
         for path, inode in names:
             if inode is None:
                 del self._names[path]
@@ -196,36 +194,36 @@ class Medium:
         self._changes.append(_Change(names[0][0].parent, names))
 
     def sync_names(self, directory: Path) -> None:
-        """Make changes of names durable."""
+        """Make the pending changes of a directory durable."""
         for change in self._changes:
             if change.directory == directory:
                 self._settle(change)
         self._changes = [change for change in self._changes if change.directory != directory]
 
     def get(self, path: Path) -> _Inode | None:
-        """Return the content of a file, if there is one."""
+        """Return the inode of a file, or None."""
         return self._names.get(path)
 
     def find(self, path: Path) -> _Inode:
-        """Return the content of a file."""
+        """Return the inode of a file. Raises FileNotFoundError."""
         inode = self.get(path)
         if inode is None:
             raise FileNotFoundError(errno.ENOENT, "No such file or directory", str(path))
         return inode
 
     def room_bytes(self) -> int | None:
-        """Return how much may still be written; None: any amount."""
+        """Return the free space, or None if it is unlimited."""
         if self.capacity_bytes is None:
             return None
         return max(0, self.capacity_bytes - self.used_bytes())
 
     def used_bytes(self) -> int:
-        """Return how much all files hold."""
+        """Return the total size of all files."""
         return sum(len(inode.data) for inode in self._names.values())
 
 
 class SimFile:
-    """A file that is being written."""
+    """A file open for writing."""
 
     def __init__(self, disk: "SimDisk", inode: _Inode) -> None:
         self._disk = disk
@@ -233,7 +231,7 @@ class SimFile:
         self._end = len(inode.data)
 
     def write(self, data: bytes) -> None:
-        """Add all of this at the end."""
+        """Append all of `data`."""
         medium = self._disk.medium
         fits = self._fitting(data)
         try:
@@ -250,33 +248,32 @@ class SimFile:
             raise OSError(errno.ENOSPC, "No space left on device")
 
     def _fitting(self, data: bytes) -> bytes:
-        """Return what there is room for."""
+        """Return the prefix of `data` that fits on the disk."""
         room = self._disk.medium.room_bytes()
         return data if room is None else data[: room + len(self._inode.data) - self._end]
 
     def reserve(self, size: int) -> None:
-        """Put so many zeros after the end, which will be written over; fewer on a full disk."""
+        """Preallocate `size` zero bytes after the write position; fewer if the disk is full."""
         self._disk.begin()
         self._inode.write(self._end, self._fitting(bytes(size)))
 
     def cut(self, size: int) -> None:
-        """Go on after so many bytes; what followed is durably gone."""
+        """Durably truncate to `size`, and continue writing there."""
         self._disk.begin()
         if len(self._inode.data) != size:
             self._inode.resize(size)
         self._end = size
 
     def sync(self) -> None:
-        """Make what was written durable."""
         self._disk.begin()
         self._inode.sync()
 
     def close(self) -> None:
-        """Let go of it; not durable for that."""
+        """Close the file without syncing it."""
 
 
 class SimThread:
-    """Work beside the loop takes as long as the disk says, one piece after the other."""
+    """A simulated I/O thread: jobs run in order, each with a random disk latency."""
 
     def __init__(self, disk: "SimDisk", name: str) -> None:
         self.name = name
@@ -285,11 +282,11 @@ class SimThread:
 
     @property
     def is_idle(self) -> bool:
-        """There is nothing to do."""
+        """Whether no job is queued."""
         return not self._jobs
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do it beside the loop."""
+        """Queue a job and return its future."""
         done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._jobs.append(_Job(work, args, done))
         if len(self._jobs) == 1:
@@ -297,26 +294,26 @@ class SimThread:
         return done
 
     def wait(self, work: Callable[..., T], *args: object) -> T:
-        """Do it after what is under way, while the loop waits."""
+        """Run a job after the queued ones, blocking the event loop."""
         for job in self._jobs:
             job.do()
         return work(*args)
 
     is_fast = False
-    """Nothing is done on the loop: what runs beside it is where faults hit."""
+    """Never run I/O inline: faults are injected into jobs on the thread."""
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
-        """Do it now, on the loop."""
+        """Run a job immediately, on the event loop."""
         return work(*args)
 
     def close(self) -> None:
-        """Finish what is under way."""
+        """Finish the queued jobs."""
         if self._disk.is_on:
             for job in self._jobs:
                 job.do()
 
     def stop(self) -> None:
-        """The process is killed: the work under way may be done in part."""
+        """Handle a process kill: the current job may be partly done."""
         if self._jobs:
             self._jobs[0].do()
 
@@ -334,7 +331,7 @@ class SimThread:
 
 
 class _Job:
-    """A piece of work; it happens when it ends, unless somebody waits for it before."""
+    """A queued job, which executes when its latency has passed or a blocking call forces it."""
 
     def __init__(
         self, work: Callable[..., Any], args: tuple[object, ...], done: asyncio.Future[Any]
@@ -364,7 +361,7 @@ class _Job:
 
 
 class SimDisk:
-    """The disk of one process; its paths are only names."""
+    """One process's view of the medium; paths are plain keys."""
 
     def __init__(self, medium: Medium) -> None:
         self.medium = medium
@@ -374,11 +371,11 @@ class SimDisk:
         self._threads: list[SimThread] = []
 
     def lose_power_after(self, operations: int | None) -> None:
-        """Let the process die amid one of its next writes or syncs; `on_power_lost` is told."""
+        """Kill the process after `operations` more disk operations, and call `on_power_lost`."""
         self._operations_left = operations
 
     def stop(self, operations: int) -> None:
-        """End the process: what is under way comes so far, at most."""
+        """Kill the process, letting current jobs perform at most `operations` more operations."""
         self.lose_power_after(operations)
         self.on_power_lost = lambda: None
         for thread in self._threads:
@@ -386,7 +383,7 @@ class SimDisk:
         self.is_on = False
 
     def begin(self) -> None:
-        """Count an operation; PowerLost when the process is gone."""
+        """Count an operation. Raises PowerLost if the process is dead."""
         if not self.is_on:
             raise PowerLost
         if self._operations_left is None:
@@ -398,10 +395,10 @@ class SimDisk:
             raise PowerLost
 
     def make_directory(self, path: Path) -> None:
-        """Directories are always there."""
+        """Do nothing: directories always exist."""
 
     def files(self, directory: Path, suffix: str) -> list[Path]:
-        """Return the files whose names end so, in order of their names."""
+        """Return the sorted files of a directory that have the suffix."""
         return [
             path
             for path in self.medium.paths()
@@ -409,16 +406,15 @@ class SimDisk:
         ]
 
     def read(self, path: Path, offset: int = 0, size: int = -1) -> bytes:
-        """Return what a file holds, or a piece of it."""
+        """Return a file's content, or a range of it."""
         data = self.medium.find(path).data
         return bytes(data[offset:] if size < 0 else data[offset : offset + size])
 
     def size(self, path: Path) -> int:
-        """Return how many bytes a file holds."""
         return len(self.medium.find(path).data)
 
     def create(self, path: Path) -> SimFile:
-        """Begin a file anew, empty."""
+        """Create or truncate a file."""
         self.begin()
         inode = self.medium.get(path)
         if inode is not None:
@@ -429,7 +425,7 @@ class SimDisk:
         return SimFile(self, inode)
 
     def extend(self, path: Path, size: int) -> SimFile:
-        """Go on after so many bytes of a file; what followed is durably gone."""
+        """Open a file for appending, durably truncated to `size`."""
         self.begin()
         inode = self.medium.get(path)
         if inode is None:
@@ -440,33 +436,32 @@ class SimDisk:
         return file
 
     def sync(self, path: Path) -> None:
-        """Make durable what a file holds."""
+        """Make a file's content durable."""
         self.begin()
         self.medium.find(path).sync()
 
     def replace(self, path: Path, final: Path) -> None:
-        """Give a file another name, at which there may be one."""
+        """Rename, replacing the target."""
         self.begin()
         inode = self.medium.find(path)
         self.medium.rename((path, None), (final, inode))
 
     def unlink(self, path: Path) -> None:
-        """Take a file away."""
         self.begin()
         self.medium.find(path)
         self.medium.rename((path, None))
 
     def sync_directory(self, directory: Path) -> None:
-        """Make names that were given, changed or taken away durable."""
+        """Make the creates, renames and unlinks in a directory durable."""
         self.begin()
         self.medium.sync_names(directory)
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do what takes long in any thread, in any order."""
+        """Run a job on a new thread, unordered with other jobs."""
         return self.thread("").run(work, *args)
 
     def thread(self, name: str) -> SimThread:
-        """Return a thread of one's own."""
+        """Return a dedicated thread."""
         self._threads = [one for one in self._threads if one.name or not one.is_idle]
         thread = SimThread(self, name)
         self._threads.append(thread)

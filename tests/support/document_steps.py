@@ -9,15 +9,15 @@ PROMPT = re.compile(r"(?:\$|([a-z]+)#) (.*)")
 
 @dataclasses.dataclass
 class Step:
-    """One command, and the lines that it is said to print; `...` in them stands for anything."""
+    """One command and its documented output, in which `...` matches any text."""
 
     command: str
     wanted: list[str]
     machine: str = ""
-    """From a prompt such as `one# `."""
+    """The host name in a prompt such as `one# `."""
 
     def check(self, lines: list[str]) -> None:
-        """Raise AssertionError unless these are the lines."""
+        """Assert that `lines` match the expected output."""
         patterns = [
             ".+".join(map(re.escape, line.split("..."))) if line else "" for line in self.wanted
         ]
@@ -26,7 +26,7 @@ class Step:
 
 
 def steps(text: str, name: str) -> list[Step]:
-    """Return the commands of all blocks of a name, in order."""
+    """Return the commands of all blocks with the given name, in order."""
     found: list[Step] = []
     for block in (block for its, block in BLOCK.findall(text) if its == name):
         goes_on = False

@@ -15,10 +15,10 @@ from typing import Any
 COMMAND_S = 60.0
 LINE_S = 15.0
 ORDER = ("first", "second", "third", "fourth", "fifth")
-"""Members are named by the order of their random numbers, in which they are listed."""
+"""Placeholder names for members, in the order of their random IDs as etcdctl lists them."""
 
 SHOWN = 200
-"""Characters of what is typed."""
+"""The number of stdin characters shown in a transcript."""
 
 ENVIRONMENT = {**os.environ, "ETCDCTL_API": "3"}
 VOLATILE = {
@@ -37,11 +37,11 @@ VOLATILE = {
     r'("hash": ?)\d+': r"\1H",
     r".*\"error\":(\".*\")\}": r"\1",
 }
-"""What differs from run to run of one and the same store."""
+"""Replacements for output that varies between runs of the same store."""
 
 
 class Background:
-    """An etcdctl that goes on until the block ends; its lines are part of the transcript."""
+    """An etcdctl running in the background, whose output becomes part of the transcript."""
 
     def __init__(self, transcript: "Transcript", process: subprocess.Popen[str]) -> None:
         self._transcript, self._process = transcript, process
@@ -50,27 +50,27 @@ class Background:
         self._reader.start()
 
     def lines(self, count: int) -> list[str]:
-        """Wait for so many lines more, and note them."""
+        """Wait for `count` more lines and record them."""
         found = [self._lines.get(timeout=LINE_S) for _ in range(count)]
         self._transcript.note("".join(found))
         return found
 
     def line(self) -> str:
-        """Wait for a line, and do not note it."""
+        """Wait for a line without recording it."""
         return self._lines.get(timeout=LINE_S).rstrip("\n")
 
     def says(self, text: str) -> None:
-        """Type something."""
+        """Write to its stdin."""
         assert self._process.stdin is not None
         self._process.stdin.write(text)
         self._process.stdin.flush()
 
     def end(self) -> None:
-        """End it as a user would, and note what it said last."""
+        """Stop it with SIGTERM and record its remaining output."""
         self._end(signal.SIGTERM)
 
     def kill(self) -> None:
-        """End it when it does not end as a user would."""
+        """Stop it with SIGKILL and record its remaining output."""
         self._end(signal.SIGKILL)
 
     def _end(self, number: int) -> None:
@@ -90,7 +90,7 @@ class Background:
 
 
 class Transcript:
-    """Commands and answers of one store; whatever names this very store is replaced."""
+    """The commands and output of one store, with instance-specific values replaced."""
 
     def __init__(self, endpoints: Sequence[str], directory: Path) -> None:
         self._endpoints, self.directory = list(endpoints), directory
@@ -114,17 +114,17 @@ class Transcript:
         self._names[str(self.directory)] = "<directory>"
 
     def name_id(self, number: int, name: str) -> None:
-        """Call a number, as etcdctl prints it, by a name from now on."""
+        """Replace an ID with a placeholder from now on, in every format that etcdctl prints."""
         hexadecimal = f"<{name} in hex>"
         self._names |= {f"{number:x}": hexadecimal, f"{number:016x}": hexadecimal}
         self._names[str(number)] = f"<{name}>"
 
     def name_key(self, key: str, name: str) -> None:
-        """Call a key by a name from now on."""
+        """Replace a key with a placeholder from now on."""
         self._names[key] = f"<{name}>"
 
     def run(self, *arguments: str, stdin: str | None = None) -> str:
-        """Run etcdctl and note all that it says; return what it said to the output."""
+        """Run etcdctl and record its output and exit code; return its stdout."""
         done = self._run(*arguments, stdin=stdin)
         lease = re.match(r"lease (\w+) granted", done.stdout)
         if lease and lease[1] not in self._names:
@@ -136,18 +136,18 @@ class Transcript:
         return done.stdout
 
     def ask(self, *arguments: str) -> Any:
-        """Return what etcdctl says in JSON, and note nothing."""
+        """Return etcdctl's parsed JSON output without recording it."""
         done = self._run(*arguments, "-w", "json")
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
     def quietly(self, *arguments: str) -> str:
-        """Return what etcdctl says, nothing if it fails; note nothing."""
+        """Return etcdctl's stdout without recording it; empty on failure."""
         return self._run(*arguments).stdout
 
     @contextmanager
     def background(self, *arguments: str) -> Iterator[Background]:
-        """Run etcdctl beside what follows."""
+        """Run etcdctl in the background for the duration of the context."""
         self.note(f"\n$ {' '.join(arguments)} &\n")
         running = Background(
             self,
@@ -166,7 +166,7 @@ class Transcript:
             running.end()
 
     def note(self, text: str) -> None:
-        """Add to the transcript."""
+        """Normalise text and append it to the transcript."""
         for name in sorted(self._names, key=len, reverse=True):
             text = text.replace(name, self._names[name])
         for pattern, replacement in VOLATILE.items():
@@ -174,12 +174,12 @@ class Transcript:
         self._said.append(text)
 
     def text(self) -> str:
-        """Return all of it."""
+        """Return the whole transcript."""
         return "".join(self._said)
 
     @property
     def everywhere(self) -> str:
-        """The flag that names all members; without it, the last one is asked."""
+        """The --endpoints flag for all members; by default only the last one is used."""
         return f"--endpoints={','.join(self._endpoints)}"
 
     def _command(self, arguments: Sequence[str]) -> tuple[str, ...]:

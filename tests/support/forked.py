@@ -1,9 +1,8 @@
-"""Starts our programs as forks of a process that has preloaded them.
+"""Starts Pybernetes programs as forks of a process that has preloaded them.
 
-Starting a store or an API server from nothing costs most of a second's computing; a test that ends
-and starts them again and again pays it each time. Here each process of tests has one helper that
-loads them once. A started program is a process like any other: it can be killed, frozen and waited
-for.
+A cold start of a store or an API server costs almost a second of CPU, which adds up in tests that
+restart them. So each test process has one fork server that imports them once. A started program is
+an ordinary process: it can be killed, paused and waited for.
 """
 
 import atexit
@@ -29,10 +28,10 @@ MESSAGE_BYTES_MAX = 1 << 16
 
 
 class Forked:
-    """One program; as a Popen, as far as tests need that."""
+    """A forked program, with the subset of the Popen interface that tests need."""
 
     def __init__(self, program: str, flags: Sequence[str], log: Path) -> None:
-        """Start it in the current directory; it writes to the end of `log`."""
+        """Start the program in the current directory, appending its output to `log`."""
         request = {
             "program": program,
             "flags": [*flags],
@@ -47,28 +46,28 @@ class Forked:
         self.pid = int(self._connection.recv(MESSAGE_BYTES_MAX))
 
     def poll(self) -> int | None:
-        """Return its exit code, or the negated signal that ended it; None while it runs."""
+        """Return the exit code or the negated signal number, or None while the program runs."""
         return self._ended_within(0)
 
     def wait(self, timeout: float | None = None) -> int:
-        """Wait for its end; return as `poll`. Raises subprocess.TimeoutExpired."""
+        """Wait for the program to exit; return as `poll`. Raises subprocess.TimeoutExpired."""
         code = self._ended_within(timeout)
         if code is None:
             raise subprocess.TimeoutExpired(str(self.pid), timeout or 0)
         return code
 
     def send_signal(self, number: int) -> None:
-        """Send it a signal, unless it is known to have ended."""
+        """Send a signal, unless the program is known to have exited."""
         if self.poll() is None:
-            with suppress(ProcessLookupError):  # it has just ended; `wait` tells how
+            with suppress(ProcessLookupError):  # it has just exited; `wait` returns the code
                 os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """Take its life without a word."""
+        """Send SIGKILL."""
         self.send_signal(signal.SIGKILL)
 
     def terminate(self) -> None:
-        """Ask it to end."""
+        """Send SIGTERM."""
         self.send_signal(signal.SIGTERM)
 
     def _ended_within(self, timeout_s: float | None) -> int | None:
@@ -80,7 +79,7 @@ class Forked:
 
 @cache
 def _server() -> "subprocess.Popen[bytes]":
-    """Return the process that forks, which ends with this one."""
+    """Return the fork server, which exits with this process."""
     command = (sys.executable, "-m", __name__)
     server = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert server.stdin is not None
@@ -93,18 +92,18 @@ def _server() -> "subprocess.Popen[bytes]":
 
 
 def _address(pid: int) -> str:
-    """Return the name of its socket, which is in no directory."""
+    """Return the abstract socket address of a fork server."""
     return f"\0pybernetes-forks-{pid}"
 
 
 def _serve() -> None:
-    """Fork whoever is asked for, until nobody can ask any more."""
+    """Fork a program for each request, until stdin closes."""
     for program in PRELOADED:
         programs.load(program)
     if rpc_pair.chosen_pair() is rpc_pair.Pair.H2:
         transport.load()
     gc.freeze()
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who wait
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the monitor processes automatically
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(_address(os.getpid()))
         listener.listen()
@@ -117,7 +116,7 @@ def _serve() -> None:
 
 
 def _watch_over(connection: socket.socket, listener: socket.socket) -> int:
-    """Start one program, and tell how it ends."""
+    """Start one program and report its pid and exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     listener.close()
     request = json.loads(connection.recv(MESSAGE_BYTES_MAX))
@@ -139,7 +138,7 @@ def _watch_over(connection: socket.socket, listener: socket.socket) -> int:
     try:
         connection.send(str(code).encode())
     except BrokenPipeError:
-        return 0  # who started it has ended, and does not want to know
+        return 0  # the requesting process has exited
     return 0
 
 

@@ -12,12 +12,12 @@ NAMESPACES = {"default": {"team": "a"}, "other": {"team": "b"}}
 APPS = ("web", "db", "cache")
 TIERS = ("front", "back")
 IMAGES = {"small": 30, "middle": 400, "large": 900}
-"""Names, and megabytes."""
+"""Image names and their sizes in megabytes."""
 _TAINTS = ("gpu=yes:NoSchedule", "old=yes:PreferNoSchedule", "hot=yes:PreferNoSchedule")
 
 
 def nodes(rng: Random, count: int) -> list[Json]:
-    """Return nodes that differ in what rules look at."""
+    """Return nodes with random labels, taints, resources and images."""
     return [_node(rng, f"node-{number}") for number in range(count)]
 
 
@@ -43,7 +43,7 @@ def _node(rng: Random, name: str) -> Json:
 
 
 def services(rng: Random) -> list[Json]:
-    """Return Services: pods of one are spread even if they do not ask for it."""
+    """Return random Services, which give their pods default topology spread constraints."""
     return [
         {
             "metadata": {"name": f"{app}-{namespace}", "namespace": namespace},
@@ -56,7 +56,7 @@ def services(rng: Random) -> list[Json]:
 
 
 def simple_pod(rng: Random, name: str, priority_class: str) -> Json:
-    """Return a pod that wants room."""
+    """Return a pod with resource requests, a priority class and occasional anti-affinity."""
     requests = {
         "cpu": f"{rng.randrange(2, 20) * 100}m",
         "memory": f"{rng.randrange(2, 20) * 100}Mi",
@@ -75,7 +75,7 @@ def simple_pod(rng: Random, name: str, priority_class: str) -> Json:
 
 
 def pod(rng: Random, name: str) -> Json:
-    """Return a pod that has some of all rules."""
+    """Return a pod with a random mix of scheduling constraints."""
     requests = {"cpu": f"{rng.randrange(0, 9) * 100}m", "memory": f"{rng.randrange(0, 9) * 100}Mi"}
     if rng.random() < 0.05:
         requests["example.com/device"] = limit = "1"

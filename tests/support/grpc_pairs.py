@@ -23,14 +23,14 @@ from .relay import Relay
 
 SERVICE = "contract.Contract"
 MESSAGE_BYTES_MAX = 4 << 20
-"""What gRPC allows a message unless it is told otherwise."""
+"""gRPC's default message size limit."""
 
 Add = Callable[[Any], None]
-"""What generated code does with a server."""
+"""A generated `add_*Servicer_to_server` call."""
 
 
 class End(StrEnum):
-    """An implementation of either end."""
+    """A gRPC client or server implementation."""
 
     GRPCIO = "grpcio"
     """grpc.aio: the oracle."""
@@ -40,20 +40,20 @@ class End(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Serving:
-    """A server that runs."""
+    """A running server."""
 
     server: Any
     port: int
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The listen address."""
         return f"127.0.0.1:{self.port}"
 
 
 @dataclass(frozen=True, slots=True)
 class Pairing:
-    """A client and a server, and the event loop on which they meet."""
+    """A client implementation, a server implementation and their event loop."""
 
     client: End
     server: End
@@ -62,7 +62,7 @@ class Pairing:
 
     @property
     def name(self) -> str:
-        """What the tests call it; without a hyphen, which pytest puts between parameters."""
+        """The test ID; it has no hyphen, because pytest separates parameters with one."""
         return f"{self.client}>{self.server}{self.loop and '@'}{self.loop}"
 
     def __call__(self) -> asyncio.AbstractEventLoop:
@@ -78,7 +78,7 @@ class Pairing:
         tls: TlsFiles | None = None,
         send_max: int = (1 << 31) - 1,
     ) -> AsyncIterator[Serving]:
-        """Run a server of these methods, or of what generated code adds, as long as a block."""
+        """Run a server with the given handlers, or those a registration function adds."""
         server = self._new_server(send_max)
         if callable(handlers):
             handlers(server)
@@ -119,7 +119,7 @@ class Pairing:
         server_name: str | None = None,
         send_max: int = (1 << 31) - 1,
     ) -> AsyncIterator["grpc.aio.Channel"]:
-        """Use a channel as long as a block."""
+        """Open a channel for the duration of the context."""
         channel: Any = (
             self._new_grpcio_channel(address, tls, server_name, send_max)
             if self.client is End.GRPCIO
@@ -142,7 +142,7 @@ class Pairing:
             ("grpc.use_local_subchannel_pool", 1),
             ("grpc.enable_http_proxy", 0),
             ("grpc.initial_reconnect_backoff_ms", 100),
-            ("grpc.min_reconnect_backoff_ms", 5_000),  # how long one attempt may take
+            ("grpc.min_reconnect_backoff_ms", 5_000),  # also the timeout of one connection attempt
             ("grpc.max_reconnect_backoff_ms", 1_000),
             ("grpc.max_send_message_length", send_max),
         ]
@@ -156,7 +156,7 @@ class Pairing:
     async def meeting(
         self, handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Add", **options: Any
     ) -> AsyncIterator["grpc.aio.Channel"]:
-        """Run a server and use a channel to it."""
+        """Run a server and yield a channel to it."""
         async with (
             self.serving(handlers, **options) as serving,
             self.channel(serving.address) as channel,
@@ -165,7 +165,7 @@ class Pairing:
 
     @asynccontextmanager
     async def link(self, serving: Serving) -> AsyncIterator[Relay]:
-        """Lead to a server by a way that can be cut."""
+        """Run a relay to the server, whose connections can be broken."""
         relay = Relay(serving.address)
         await relay.listen()
         try:
@@ -174,5 +174,5 @@ class Pairing:
             await relay.close()
 
     def free_address(self) -> str:
-        """Return an address where nobody listens."""
+        """Return an address with no listener."""
         return f"127.0.0.1:{free_port()}"

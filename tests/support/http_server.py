@@ -8,7 +8,7 @@ from typing import Self
 
 
 class HttpServer:
-    """Answers at a port of this machine while entered. Its handlers know it as their `owner`."""
+    """Serves on a local port as a context manager. Handlers access it as `owner`."""
 
     def __init__(self, handler: "type[Handler]", tls: ssl.SSLContext | None = None) -> None:
         ours = type("Handler", (handler,), {"owner": self})
@@ -21,7 +21,7 @@ class HttpServer:
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The listen port."""
         return int(self._server.server_address[1])
 
     def __enter__(self) -> Self:
@@ -40,7 +40,7 @@ class HttpServer:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Says nothing, and lets clients go that have enough, or do not believe us."""
+    """A handler that does not log and ignores client disconnects and TLS failures."""
 
     timeout = 10
 
@@ -52,4 +52,4 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
 
     def log_message(self, format: str, *args: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""

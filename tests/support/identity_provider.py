@@ -19,37 +19,37 @@ Json = dict[str, Any]
 
 
 class IdentityProvider:
-    """Issues tokens for whoever a test wants, and answers reviews."""
+    """Issues tokens with arbitrary claims and responds to review requests."""
 
     def __init__(self) -> None:
         self.url = ""
         self.issuer = ""
-        """What it calls itself, if not by its address."""
+        """The issuer name, if it differs from the URL."""
         self.known: dict[str, Json] = {}
-        """What the webhook answers of a token, or of a user: the status of its review."""
+        """The review status that the webhook returns, by token or user."""
         self.reviews: list[Json] = []
-        """What it was asked."""
+        """The review requests received."""
         self.sent: list[Json] = []
-        """Whatever else was posted."""
+        """The bodies of all other POST requests."""
         self.directory = Path()
-        """Where files of whoever trusts it may be."""
+        """A directory for the configuration files of the server under test."""
         self.claims: dict[str, str] = {}
         """The JWT that `/claims` returns for an access token."""
         self.rotate()
 
     def rotate(self, name: str | None = None) -> None:
-        """Sign with another key from now on, and publish that one only; "": it has no name."""
+        """Replace the signing key and publish only the new one; "" gives it an empty key ID."""
         self._key = rsa.generate_private_key(65537, 2048)
         self._name = f"key-{id(self._key)}" if name is None else name
 
     def token(self, **claims: Any) -> str:
-        """Return a token with these claims, good for a minute."""
+        """Return a token with these claims that is valid for a minute."""
         now_s = int(SystemClock().now().timestamp())
         whole = {"iss": self.issuer or self.url, "aud": "kubernetes", "exp": now_s + 60, **claims}
         return jwt.encode(whole, self._key, algorithm="RS256", headers={"kid": self._name})
 
     def answer(self, path: str) -> Json | None:
-        """Return what is published at a path."""
+        """Return the response to a GET, or None for 404."""
         if path == "/.well-known/openid-configuration":
             return {"issuer": self.issuer or self.url, "jwks_uri": f"{self.url}/keys"}
         if path == "/keys":
@@ -58,7 +58,7 @@ class IdentityProvider:
         return None
 
     def hear(self, path: str, body: Json) -> Json:
-        """Return the answer to what was posted."""
+        """Record a POST and return its response."""
         if path != "/review":
             self.sent.append(body)
             return {}
@@ -69,7 +69,7 @@ class IdentityProvider:
 
 @contextmanager
 def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
-    """Serve one with a certificate for 127.0.0.1."""
+    """Run a provider with a certificate for 127.0.0.1."""
     provider = IdentityProvider()
 
     class Answers(Handler):

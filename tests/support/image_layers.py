@@ -31,7 +31,7 @@ class Entry:
     owner: int = 0
     link: str = ""
     size: int | None = None
-    """What it claims to have; None: the truth."""
+    """The size in the tar header; None for the actual size."""
     xattrs: Mapping[str, str] = field(default_factory=dict)
     device: tuple[int, int] = (0, 0)
 
@@ -58,7 +58,7 @@ def layer(*entries: Entry) -> bytes:
             member.devmajor, member.devminor = each.device
             member.mtime = 1_000_000_000
             member.pax_headers = {f"SCHILY.xattr.{key}": text for key, text in each.xattrs.items()}
-            archive.write(member.tobuf(tar.format))  # `addfile` would insist on the claimed size
+            archive.write(member.tobuf(tar.format))  # `addfile` would enforce the declared size
             archive.write(each.content)
             archive.write(b"\0" * (-len(each.content) % tarfile.BLOCKSIZE))
             tar.offset = archive.tell()
@@ -80,21 +80,21 @@ def busybox() -> bytes:
 
 
 def digest_of(data: bytes) -> str:
-    """Return how data is called."""
+    """Return the OCI digest of the data."""
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """An image as a registry has it."""
+    """An image as stored in a registry."""
 
     config: bytes
     blobs: tuple[bytes, ...]
-    """Its layers, packed, the lowest first."""
+    """The compressed layers, lowest first."""
 
     @property
     def manifest(self) -> bytes:
-        """What names its parts."""
+        """The OCI manifest."""
         return _json(
             {
                 "schemaVersion": 2,
@@ -108,7 +108,7 @@ class Image:
 def image(
     *layers: bytes, packed: Iterable[bytes] = (), architecture: str = ARCHITECTURE, **config: Any
 ) -> Image:
-    """Return an image of these layers; `packed` are the same as they are sent, gzip by default."""
+    """Return an image of these layers; `packed` are their compressed blobs, gzip by default."""
     tree = {
         "os": "linux",
         "architecture": architecture,
@@ -119,12 +119,12 @@ def image(
 
 
 def describe(data: bytes, media_type: str, **more: Any) -> dict[str, Any]:
-    """Return how a manifest speaks of data."""
+    """Return the OCI descriptor of the data."""
     return {"mediaType": media_type, "digest": digest_of(data), "size": len(data), **more}
 
 
 def index(images: Mapping[str, Image]) -> bytes:
-    """Return the list of an image's manifests by architecture."""
+    """Return an OCI image index with one manifest per architecture."""
     listed = [
         describe(
             each.manifest,

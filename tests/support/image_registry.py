@@ -15,12 +15,12 @@ from .image_layers import Image, digest_of, index
 
 TOKEN = "a-token"
 SIGNED = "?signature=a%2Fb%2Bc%3d"
-"""Follows an address that holds for a while, and only as it is written."""
+"""The query of a pre-signed URL, which is valid only if its encoding is preserved."""
 PATH = re.compile(r"/v2/(.+)/(manifests|blobs)/([^/]+)")
 
 
 class Asked(NamedTuple):
-    """A request that came."""
+    """A received request."""
 
     method: str
     path: str
@@ -28,35 +28,37 @@ class Asked(NamedTuple):
 
 
 class ImageRegistry(HttpServer):
-    """Runs while entered. A test puts images in, and says what else is to happen."""
+    """Runs as a context manager. Tests add images and configure faults through its attributes."""
 
     def __init__(self) -> None:
         super().__init__(_Handler)
         self.content: dict[str, bytes] = {}
-        """Manifests and blobs by digest; a wrong one can be put under another's."""
+        """Manifests and blobs by digest; tests may store wrong content under a digest."""
         self.tags: dict[str, str] = {}
         """Digests of manifests, by `repository:tag`."""
         self.logins: set[str] = set()
-        """Who may pull, as `user:password`, or by a token; empty: everybody."""
+        """Accepted credentials, as `user:password` or a refresh token; empty allows anonymous
+        pulls.
+        """
         self.sells_tokens = False
-        """Whether it wants a token for them, not the password itself."""
+        """Whether pulls require a bearer token instead of basic authentication."""
         self.token_padding = 0
         """Extra bytes in the response with a token."""
         self.blobs_at = ""
-        """Address of another one, to which it sends those who want a blob."""
+        """The URL of another registry to which blob requests are redirected."""
         self.breaks_after = 0
-        """So many bytes into each answer with a blob the connection breaks; 0: it does not."""
+        """The number of bytes after which each blob response is cut off; 0 disables the fault."""
         self.resumes: Event | None = None
-        """For this it waits there, instead."""
+        """If set, the response instead stalls at that point until this event is set."""
         self.asked: list[Asked] = []
 
     @property
     def host(self) -> str:
-        """Where it listens, as in the names of images."""
+        """The host and port, as used in image references."""
         return f"127.0.0.1:{self.port}"
 
     def add(self, name: str, image: Image | Mapping[str, Image]) -> str:
-        """Take in an image, or one for each of several architectures; return its full name."""
+        """Add an image, or one per architecture; return its full reference."""
         images = {"": image} if isinstance(image, Image) else image
         for each in images.values():
             for data in (each.config, each.manifest, *each.blobs):
@@ -72,7 +74,7 @@ class _Handler(Handler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
-        """Answer."""
+        """Serve a token, manifest or blob."""
         asked = Asked(self.command, self.path, self.headers.get("Authorization", ""))
         self.owner.asked.append(asked)
         if self.path.startswith("/token?"):
@@ -92,7 +94,7 @@ class _Handler(Handler):
     do_HEAD = do_GET
 
     def do_POST(self) -> None:
-        """Sell a token as OAuth 2 has it: for a password, or for a token that lasts longer."""
+        """Issue an OAuth 2 access token for a password or a refresh token."""
         sent = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
         self.owner.asked.append(Asked(self.command, self.path, ""))
         words = (
@@ -115,7 +117,7 @@ class _Handler(Handler):
 
     def _give_token(self, asked: Asked) -> None:
         if self._login(asked) in self.owner.logins:
-            # As real token services: compressed if the client offers that, and in several reads.
+            # Like real token services: compressed if the client accepts it, and in several reads.
             body = json.dumps({"padding": " " * self.owner.token_padding, "token": TOKEN}).encode()
             if "gzip" in self.headers.get("Accept-Encoding", ""):
                 self._send(200, gzip.compress(body), Content_Encoding="gzip")

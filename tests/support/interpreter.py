@@ -1,6 +1,7 @@
-"""Detects an unoptimised Python build, which needs 15 to 45 % more CPU for our work.
+"""Detects an unoptimised Python build, which needs 15 to 45 % more CPU for Pybernetes.
 
-Run by any interpreter, with nothing installed, it tells as JSON what `tools/interpreter.py` asks.
+As a script it needs only the standard library, and prints the JSON description that
+`tools/interpreter.py` reads.
 """
 
 import json
@@ -14,7 +15,7 @@ from pathlib import Path
 
 
 def build() -> str:
-    """Return the interpreter in words, for those who compare figures."""
+    """Return a description of the interpreter build, for benchmark reports."""
     kind = "optimised" if is_optimised() else "built without --enable-optimizations"
     flags = str(sysconfig.get_config_var("PY_CFLAGS") or "")
     level = "".join(re.findall(r"-O\w+", flags)[-1:]) or "no -O"
@@ -22,9 +23,10 @@ def build() -> str:
 
 
 def is_optimised() -> bool:
-    """Return whether the interpreter was compiled by a profile of its own runs.
+    """Return whether the interpreter was built with profile-guided optimisation.
 
-    Debian's does not say so: but it is no shared library, although it was configured as one.
+    Debian's build does not report it, but can be recognised: it is statically linked although it
+    was configured as a shared library.
     """
     if "--enable-optimizations" in str(sysconfig.get_config_var("CONFIG_ARGS")):
         return True
@@ -33,12 +35,12 @@ def is_optimised() -> bool:
 
 
 def machine() -> str:
-    """Return what every benchmark says first: on what its figures were taken."""
+    """Return the benchmark header line: interpreter build, cores and load."""
     return f"{build()}, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}"
 
 
 def main() -> None:
-    """Print what there is to know when an environment is to be made."""
+    """Print the properties that matter for creating a virtual environment."""
     found = {
         "executable": sys.executable,
         "version": sys.version_info[:2],

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 
 class Moment(NamedTuple):
-    """When a process comes to a line for the nth time."""
+    """The nth execution of a source line."""
 
     file: str
     line: int
@@ -25,9 +25,9 @@ class Moment(NamedTuple):
 
 @coroutine
 def cancelled_at(number: int, work: Coroutine[Any, Any, Any]) -> Generator[Any, Any, bool]:
-    """Await `work`, and cancel its task where it waits for the nth time.
+    """Await `work` and cancel its task at its nth suspension.
 
-    Returns whether it came so far.
+    Returns whether `work` reached that suspension.
     """
     go_on: Callable[[Any], Any] = work.send
     value: Any = None
@@ -54,9 +54,9 @@ def cancelled_at(number: int, work: Coroutine[Any, Any, Any]) -> Generator[Any, 
 def changes_of(
     work: Callable[[], object], files: Collection[Path], state: Callable[[], object]
 ) -> list[Moment]:
-    """Run something in a process of its own; return where in these files `state` had changed.
+    """Run `work` in a child process; return the lines of `files` at which `state` changed.
 
-    Whoever is killed between two of these moments leaves what he would have left at the first.
+    A kill between two of these points leaves the same state as a kill at the first.
     """
     reader, writer = os.pipe()
     last = state()
@@ -78,7 +78,7 @@ def changes_of(
 
 
 def killed_at(moment: Moment, work: Callable[[], object]) -> int:
-    """Run something in a process that is killed when it comes to a moment; return its pid."""
+    """Run `work` in a child process that is killed at `moment`; return its pid."""
 
     def kill(now: Moment) -> None:
         if now == moment:
@@ -90,7 +90,7 @@ def killed_at(moment: Moment, work: Callable[[], object]) -> int:
 def _forked(
     work: Callable[[], object], files: Collection[Path], at: Callable[[Moment], None]
 ) -> int:
-    """Fork; in the child, tell `at` when any thread comes to a line of these files."""
+    """Fork and run `work`, calling `on_line` whenever any thread executes a line of `files`."""
     pid = os.fork()
     if pid:
         return pid

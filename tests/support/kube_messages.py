@@ -1,6 +1,6 @@
-"""Kubernetes objects as google.protobuf's own dynamic messages: the oracle of our codec.
+"""Kubernetes objects as google.protobuf dynamic messages: the oracle for the protobuf codec.
 
-Slow, and made of the same descriptors: what it shows is that bytes mean what protobuf says.
+It is slow and built from the same descriptors, so it verifies only the wire format.
 """
 
 import base64
@@ -43,7 +43,7 @@ def message_of(type_: Type, tree: Json) -> Any:
 
 
 def opened(body: bytes) -> Json:
-    """Return the object in a body, after google.protobuf has read the same."""
+    """Decode a protobuf body, cross-checking it with google.protobuf."""
     envelope = wire.unwrap(body)
     type_ = _type_of(envelope.api_version, envelope.kind)
     tree = wire.decode(type_, envelope.raw)
@@ -55,7 +55,7 @@ def opened(body: bytes) -> Json:
 
 
 def closed(tree: Json) -> bytes:
-    """Return the body of an object, normalised, as google.protobuf writes what it knows of it."""
+    """Normalise an object and encode it as a protobuf body with google.protobuf."""
     type_ = _type_of(tree["apiVersion"], tree["kind"])
     normalise(type_, tree)
     message = message_of(type_, tree)

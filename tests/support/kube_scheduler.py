@@ -1,4 +1,4 @@
-"""Runs kube-scheduler against our API server, and reads its reasons from its log."""
+"""Runs kube-scheduler against the Pybernetes API server and parses decisions from its log."""
 
 import os
 import queue
@@ -17,7 +17,7 @@ from pybernetes.machinery.dataclass import dataclass
 from tests.support.apiserver_process import ApiServerProcess
 
 VARIABLE = "KUBE_SCHEDULER"
-"""Names the program in the environment."""
+"""The environment variable with the path of kube-scheduler."""
 
 ANSWER_S = 30.0
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
@@ -28,19 +28,19 @@ _REFUSED = '"Unable to schedule pod; no fit; waiting"'
 
 @dataclass
 class Answer:
-    """What was decided on a pod, and why."""
+    """A scheduling decision and its details."""
 
     node: str = ""
-    """Empty if there is none."""
+    """Empty if the pod is unschedulable."""
     feasible: int = 0
     scores: dict[str, dict[str, int]] = field(default_factory=dict)
-    """By node, then plugin, weighted; empty when one node was left."""
+    """Weighted scores by node and plugin; empty when only one node is feasible."""
     message: str = ""
-    """Why there is no node."""
+    """The reason why the pod is unschedulable."""
 
 
 def program() -> str | None:
-    """Return where kube-scheduler is, if it is here."""
+    """Return the path of kube-scheduler, or None if it is not installed."""
     return shutil.which(os.environ.get(VARIABLE) or "kube-scheduler")
 
 
@@ -54,7 +54,7 @@ class KubeScheduler:
         self._reader.start()
 
     def answer(self, pod: str) -> Answer:
-        """Wait until a pod, as namespace/name, is decided on. Raises AssertionError."""
+        """Wait for the decision on a pod, given as namespace/name. Raises AssertionError."""
         found = Answer()
         while True:
             try:
@@ -75,7 +75,7 @@ class KubeScheduler:
                 return found
 
     def close(self) -> None:
-        """End it."""
+        """Stop the process."""
         self._process.terminate()
         self._process.wait(10)
         self._reader.join()
@@ -91,7 +91,7 @@ class KubeScheduler:
 def running_kube_scheduler(
     api: ApiServerProcess, path: str, **more: object
 ) -> Iterator[KubeScheduler]:
-    """Run it; it looks at every node before it decides. `more` are fields of its configuration."""
+    """Run kube-scheduler, scoring all nodes. `more` are extra configuration fields."""
     environment = api.environment()
     settings = {
         "apiVersion": "kubescheduler.config.k8s.io/v1",

@@ -14,9 +14,9 @@ from pybernetes.machinery.dataclass import dataclass
 from tests.support.apiserver_process import ADMIN, COMMAND_S, ApiServerProcess
 
 LOGGED = re.compile(r"^I\d{4} \d\d:.*\n", re.M)
-"""What kubectl tells its developers, when a watch ends amid its opening for example."""
+"""kubectl's klog lines, printed for example when a watch ends while it is being opened."""
 ANYTHING = "…"
-"""In a transcript: any text, over several lines too."""
+"""The wildcard in transcripts, which also matches line breaks."""
 
 
 @dataclass
@@ -37,20 +37,20 @@ class Session:
         path = self.directory / "kubeconfig"
         path.write_text(yaml.safe_dump(config))
         self._environment["KUBECONFIG"] = str(path)
-        self._environment["TMPDIR"] = str(self.directory)  # edit leaves copies there
+        self._environment["TMPDIR"] = str(self.directory)  # `kubectl edit` leaves copies there
 
     def write(self, name: str, text: str) -> None:
-        """Leave a file where the commands of the session find it."""
+        """Write a file into the session's working directory."""
         path = self.directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 
     def play(self, transcript: str) -> None:
-        """Run each command behind a `$`, and compare what it says with what is written below it.
+        """Run each `$` command and compare its output with the lines below it.
 
-        A command may begin with settings of its environment. One that fails shows `[exit 1]` in
-        the end. Errors come behind the output. `…` stands for any text; how many blanks stand
-        between words does not matter. Every difference is shown.
+        A command may begin with environment assignments. A failing one ends with `[exit 1]`. Stderr
+        follows stdout. `…` matches any text, and column padding is ignored. All differences are
+        reported.
         """
         wrong = []
         for command, expected in _exchanges(transcript):
@@ -63,7 +63,7 @@ class Session:
         assert not wrong, "\n\n".join(wrong)
 
     def run(self, command: str) -> str:
-        """Run one command line; return all that it says."""
+        """Run one command line; return its stdout, stderr and exit marker."""
         words = shlex.split(command)
         environment = dict(self._environment)
         while "=" in words[0]:
@@ -101,9 +101,9 @@ def _matches(expected: str, actual: str) -> bool:
 
 
 def _unpadded(line: str) -> str:
-    """A line without what depends on the widths of a table's cells, or on kubectl's version.
+    """Remove table padding and differences between kubectl versions from a line.
 
-    The newer ones say from which namespace something was deleted.
+    Newer versions print the namespace of a deleted object.
     """
     line = re.sub(r"(?<= deleted) from \S+ namespace", "", line)
     return re.sub(r"(?<=\S) {2,}", "  ", line.rstrip())

@@ -16,11 +16,11 @@ from .local_cluster import LocalCluster
 
 NAMESPACE = "default"
 CHANGED_S = 120.0
-"""How long a pod may take to change."""
+"""The timeout for a pod to reach an expected state."""
 
 
 class Pods:
-    """The pods of a cluster, as they are now."""
+    """A live view of a cluster's pods."""
 
     def __init__(self, client: ObjectsClient, informer: Informer[Pod]) -> None:
         self.client = client
@@ -33,7 +33,7 @@ class Pods:
             event.set()
 
     async def until(self, name: str, wanted: Callable[[Pod | None], bool]) -> None:
-        """Wait until a pod, None if there is none, is as wanted."""
+        """Wait until the predicate holds for a pod, which is None if it does not exist."""
         changed = asyncio.Event()
         self._waiting.add(changed)
         try:
@@ -45,7 +45,7 @@ class Pods:
             self._waiting.discard(changed)
 
     async def create(self, tree: Json) -> str:
-        """Create a pod, and return its name once it is seen."""
+        """Create a pod and return its name once the informer has it."""
         name = (await self.client.create(Pod, tree, NAMESPACE)).metadata.name
         await self.until(name, lambda pod: pod is not None)
         return name
@@ -58,7 +58,7 @@ class Pods:
 
 @asynccontextmanager
 async def pods_of(cluster: LocalCluster) -> AsyncIterator[Pods]:
-    """Follow the pods of a cluster for a block, as its administrator."""
+    """Watch the pods of a cluster as its administrator."""
     files = cluster.spec.pki
     admin = TlsFiles(files / "ca.crt", files / "admin.crt", files / "admin.key")
     apiserver = next(each for each in plan.processes(cluster.spec) if each.name == "apiserver")
@@ -73,6 +73,6 @@ async def pods_of(cluster: LocalCluster) -> AsyncIterator[Pods]:
 
 
 def is_ready(pod: Pod | None) -> bool:
-    """Say whether a pod is there, and ready."""
+    """Return whether a pod exists and is ready."""
     conditions = pod.status.conditions if pod else ()
     return any(each.type == "Ready" and each.status == "True" for each in conditions)

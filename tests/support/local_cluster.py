@@ -26,7 +26,7 @@ COMMAND_TIMEOUT_S = 120
 
 @dataclass(frozen=True, slots=True)
 class LocalCluster:
-    """One cluster in a directory of its own; `up` and `down` are the caller's to call."""
+    """A cluster in its own directory; the caller must call `up` and `down`."""
 
     data_dir: Path
     stores: int = 1
@@ -35,21 +35,21 @@ class LocalCluster:
     api_port: int = field(default_factory=free_port)
     simulated_nodes: int = 0
     transport: str = ""
-    """Empty: what `up` chooses."""
+    """Empty for the default of `up`."""
     images: str = "never"
 
     @classmethod
     def of(cls, spec: ClusterSpec) -> Self:
-        """Return one that is there."""
+        """Return a handle for an existing cluster."""
         return cls(spec.data_dir, spec.stores, spec.nodes, spec.runtime, spec.api_port)
 
     def up(self) -> str:
-        """Bring it up; return what the command said. Raises AssertionError with its message."""
+        """Start the cluster; return the command's output. Raises AssertionError on failure."""
         return run(*self.up_command)
 
     @property
     def up_command(self) -> tuple[str | Path, ...]:
-        """The command that brings it up."""
+        """The `pybernetes up` command line."""
         return (
             PYBERNETES,
             "up",
@@ -62,7 +62,7 @@ class LocalCluster:
         )
 
     def down(self, *, purge: bool = False) -> str:
-        """Stop it."""
+        """Stop the cluster."""
         return run(PYBERNETES, "down", *self._where, *(["--purge"] if purge else []))
 
     @property
@@ -77,11 +77,11 @@ class LocalCluster:
     def kubectl(
         self, *arguments: str, stdin: str | None = None, timeout_s: float = COMMAND_TIMEOUT_S
     ) -> str:
-        """Run kubectl; return its output. Raises AssertionError with its message."""
+        """Run kubectl; return its output. Raises AssertionError on failure."""
         return run("kubectl", *arguments, stdin=stdin, env=self.environment, timeout_s=timeout_s)
 
     def kubectl_json(self, *arguments: str) -> Any:
-        """Run kubectl with `-o json`; return the tree."""
+        """Run kubectl with `-o json`; return the parsed output."""
         return json.loads(self.kubectl(*arguments, "-o", "json"))
 
     @property
@@ -91,7 +91,7 @@ class LocalCluster:
 
     @property
     def spec(self) -> ClusterSpec:
-        """What it is made of."""
+        """The cluster's stored specification."""
         spec = load(self.data_dir)
         assert spec is not None, f"there is no cluster in {self.data_dir}"
         return spec
@@ -106,7 +106,7 @@ class LocalCluster:
         asyncio.run(settle())
 
     def components(self, *only: str) -> AbstractAsyncContextManager[Components]:
-        """Connect to all that acts on objects, or to those named, to wait until they are idle."""
+        """Connect to all components that act on objects, or the named ones, for `settle`."""
         spec = self.spec
         addresses = {
             each.name: each.health
@@ -123,7 +123,7 @@ class LocalCluster:
         return {process["name"]: process for process in status["processes"]}
 
     def memory_mib(self) -> dict[str, float]:
-        """Return what each process takes, the supervisor included; shared pages count once."""
+        """Return the PSS of each process, including the supervisor."""
         pids = {name: process["pid"] for name, process in self.processes().items()}
         pids["supervisor"] = run_dir.locked_by(self.data_dir / "run")
         return {name: memory_mib(pid) for name, pid in pids.items()}
@@ -147,7 +147,7 @@ class LocalCluster:
 
 
 def memory_mib(pid: int) -> float:
-    """Return what a process takes; pages that it shares count by share."""
+    """Return the proportional set size (PSS) of a process."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Pss:"):
             return int(line.split()[1]) / 1024
@@ -155,7 +155,7 @@ def memory_mib(pid: int) -> float:
 
 
 class Lines:
-    """Lines of a command that goes on until it is closed."""
+    """The output lines of a background command, which is terminated on exit."""
 
     def __init__(self, command: Sequence[str], env: dict[str, str]) -> None:
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env)
@@ -170,7 +170,7 @@ class Lines:
             self._process.stdout.close()
 
     def until(self, wanted: Callable[[str], bool]) -> list[str]:
-        """Return all lines up to the first that is `wanted`."""
+        """Return the lines up to and including the first that satisfies `wanted`."""
         seen: list[str] = []
         assert self._process.stdout is not None
         for line in self._process.stdout:
@@ -186,7 +186,7 @@ def run(
     env: dict[str, str] | None = None,
     timeout_s: float = COMMAND_TIMEOUT_S,
 ) -> str:
-    """Run a command to its end; AssertionError with all it said when it fails."""
+    """Run a command and return its stdout. Raises AssertionError with its output on failure."""
     done = subprocess.run(
         command,
         input=stdin,
@@ -219,7 +219,7 @@ def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
 
 @contextmanager
 def running(cluster: LocalCluster) -> Iterator[LocalCluster]:
-    """Bring a cluster up for a block, and remove it whole afterwards."""
+    """Run a cluster for the duration of the context."""
     try:
         cluster.up()
         yield cluster

@@ -19,7 +19,7 @@ from .python_image import ENV, IMAGE, python_layer
 
 PAUSE = "localhost/pause:1"
 NAMESPACE = "k8s.io"
-"""Where containerd keeps what it is asked for through its CRI."""
+"""The containerd namespace that the CRI plugin uses."""
 START_S = 30.0
 TRY_S = 0.05
 CONFIG = """
@@ -39,12 +39,15 @@ conf_dir = "{root}/cni/net.d"
 
 
 def missing() -> str:
-    """Return why there can be none here; empty: there can."""
+    """Return why containerd is unavailable, or "" if it is available."""
     return "" if shutil.which("containerd") and shutil.which("ctr") else "no containerd is here"
 
 
 class LocalContainerd:
-    """Runs while entered, and may be stopped and started meanwhile: its containers go on."""
+    """Runs as a context manager.
+
+    It can be stopped and restarted while its containers keep running.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -64,7 +67,7 @@ class LocalContainerd:
         self.stop()
 
     def start(self) -> None:
-        """Start it; return once it answers."""
+        """Start containerd and wait until it responds."""
         with (self._directory / "containerd.log").open("ab") as log:
             command = ("containerd", "--config", str(self._directory / "config.toml"))
             self._process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -74,14 +77,14 @@ class LocalContainerd:
             time.sleep(TRY_S)
 
     def stop(self) -> None:
-        """End it."""
+        """Stop containerd."""
         if self._process is not None:
             self._process.terminate()
             self._process.wait()
             self._process = None
 
     def load_images(self) -> None:
-        """Give it the images of sandboxes and of tests."""
+        """Import the sandbox image and the test image."""
         small = pause.root_file_system(platform.machine())
         _load(self._socket, PAUSE, image(small, Entrypoint=[pause.PROGRAM]), small)
         python = python_layer()
@@ -91,14 +94,14 @@ class LocalContainerd:
 
 @contextmanager
 def local_containerd(directory: Path) -> Iterator[str]:
-    """Run one that has the images of tests; yield its address."""
+    """Run a containerd with the test images; yield its address."""
     with LocalContainerd(directory) as made:
         made.load_images()
         yield made.address
 
 
 def containers(socket: str, node: str) -> list[str]:
-    """Return the sandboxes and containers of a node, whatever became of them."""
+    """Return the sandboxes and containers of a node, in any state."""
     label = f'labels."pybernetes.node"=={node}'
     words = ("--namespace", NAMESPACE, "containers", "list", "--quiet", label)
     done = _ctr(Path(socket.removeprefix("unix://")), *words)
@@ -107,7 +110,7 @@ def containers(socket: str, node: str) -> list[str]:
 
 
 def _load(socket: Path, name: str, made: Image, layer: bytes) -> None:
-    """Import an image as `docker save` writes it."""
+    """Import an image as a `docker save` archive."""
     config = digest_of(made.config).removeprefix("sha256:")
     manifest = [{"Config": f"{config}.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
     files = {f"{config}.json": made.config, "layer.tar": layer}

@@ -1,4 +1,4 @@
-"""Runs Debian's etcd as the reference that our store is compared with."""
+"""Runs Debian's etcd as the reference for the Pybernetes store."""
 
 import subprocess
 import time
@@ -30,7 +30,7 @@ class EtcdMember:
     process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start the process; it may take a while until it answers."""
+        """Start the process without waiting until it serves."""
         assert self.process is None, f"{self.name} runs already"
         client, peer = f"http://{self.listen}", f"http://{self.peer_listen}"
         with (self.directory.parent / f"{self.name}.log").open("ab") as log:
@@ -47,14 +47,14 @@ class EtcdMember:
             )
 
     def kill(self) -> None:
-        """Take its life without a word."""
+        """Kill the process with SIGKILL."""
         assert self.process is not None, f"{self.name} does not run"
         self.process.kill()
         self.process.wait()
         self.process = None
 
     def wait_serving(self) -> None:
-        """Wait until it answers a linearizable read."""
+        """Wait until the member serves a linearizable read."""
         deadline = time.monotonic() + START_S
         while True:
             with grpc.insecure_channel(self.listen) as channel:
@@ -69,7 +69,7 @@ class EtcdMember:
 
 @contextmanager
 def local_etcd(directory: Path, *, members: int = 1) -> Iterator[list[EtcdMember]]:
-    """Bring up etcd in a directory, and take it down afterwards."""
+    """Run an etcd cluster in a directory for the duration of the context."""
     names = [f"s{number}" for number in range(1, members + 1)]
     peers = {name: f"127.0.0.1:{free_port()}" for name in names}
     cluster = ",".join(f"{name}=http://{address}" for name, address in peers.items())

@@ -40,7 +40,7 @@ class Member:
     process: Forked | None = None
 
     def start(self) -> None:
-        """Start the process; it may take a while until it answers."""
+        """Start the process without waiting until it serves."""
         assert self.process is None, f"{self.name} runs already"
         self.process = Forked(
             "pybernetes-store",
@@ -53,7 +53,7 @@ class Member:
         )
 
     def stop(self, number: int = signal.SIGTERM, *, timeout_s: float = 15) -> int:
-        """Send a signal that ends the process; return its exit code."""
+        """Stop the process with a signal; return its exit code."""
         assert self.process is not None, f"{self.name} does not run"
         self.process.send_signal(number)
         code = self.process.wait(timeout_s)
@@ -61,7 +61,7 @@ class Member:
         return code
 
     def kill(self) -> None:
-        """Take its life without a word."""
+        """Kill the process with SIGKILL."""
         self.stop(signal.SIGKILL)
 
     def pause(self) -> None:
@@ -70,22 +70,22 @@ class Member:
         self.process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let a frozen process go on."""
+        """Resume a paused process."""
         assert self.process is not None
         self.process.send_signal(signal.SIGCONT)
 
     def log(self) -> str:
-        """Return all that it has said in its lives."""
+        """Return the member's log, across restarts."""
         return (self.directory.parent / f"{self.name}.log").read_text()
 
     def channel(self) -> grpc.Channel:
-        """Return a channel to it; with certificates, as itself."""
+        """Return a channel to the member; with TLS, it uses the member's own certificate."""
         if self.tls is None:
             return grpc.insecure_channel(self.listen)
         return grpc.secure_channel(self.listen, channel_credentials(self.tls))
 
     def status(self) -> pb.StatusResponse | None:
-        """Return what it says of itself; None if it does not answer."""
+        """Return the member's status, or None if it does not respond."""
         with self.channel() as channel:
             try:
                 return pb_grpc.MaintenanceStub(channel).Status(pb.StatusRequest(), timeout=2)
@@ -93,7 +93,7 @@ class Member:
                 return None
 
     def is_serving(self) -> bool:
-        """Say whether it calls itself healthy."""
+        """Return whether the member's health check reports SERVING."""
         with self.channel() as channel:
             stub: Any = health_pb2_grpc.HealthStub(channel)
             try:
@@ -105,23 +105,23 @@ class Member:
 
 @dataclass(slots=True)
 class LocalStore:
-    """Some members that form one store."""
+    """The members of one store cluster."""
 
     members: list[Member] = field(default_factory=list)
 
     def start(self) -> None:
-        """Start whoever does not run, and wait until there is a leader that all follow."""
+        """Start all stopped members and wait until they agree on a leader."""
         for member in self.members:
             if member.process is None:
                 member.start()
         self.wait_led(self.members)
 
     def running(self) -> list[Member]:
-        """Return the members that run."""
+        """Return the running members."""
         return [member for member in self.members if member.process is not None]
 
     def wait_led(self, members: list[Member], *, within_s: float = START_S) -> Member:
-        """Wait until these members name the same leader, one of them; return it."""
+        """Wait until these members agree on a leader among them, and return it."""
         deadline = time.monotonic() + within_s
         statuses: list[pb.StatusResponse | None] = []
         while time.monotonic() < deadline:
@@ -138,11 +138,11 @@ class LocalStore:
         raise AssertionError(f"no leader that all follow; they say {statuses}\n{logs}")
 
     def leader(self) -> Member:
-        """Return the leader, once all that run agree on it."""
+        """Return the leader, once all running members agree on it."""
         return self.wait_led(self.running())
 
     def etcdctl(self, *arguments: str, stdin: str | None = None, timeout_s: float = 30) -> str:
-        """Run etcdctl against all members that run; return its output."""
+        """Run etcdctl against all running members; return its output."""
         return run(
             "etcdctl",
             f"--endpoints={','.join(member.listen for member in self.running())}",
@@ -160,7 +160,7 @@ class LocalStore:
         return {f"ETCDCTL_{name}": str(path) for name, path in files.items()}
 
     def join(self, name: str, *, is_learner: bool = False) -> Member:
-        """Add a member with etcdctl, and start it; it may take a while until it has caught up."""
+        """Add a member with etcdctl and start it, without waiting for it to catch up."""
         like = self.members[0]
         peer = f"127.0.0.1:{free_port()}"
         learner = ("--learner",) if is_learner else ()
@@ -180,7 +180,7 @@ class LocalStore:
         return member
 
     def stop(self) -> None:
-        """End every process, frozen ones too."""
+        """Kill every process, including paused ones."""
         for member in self.running():
             member.kill()
 
@@ -199,7 +199,7 @@ def local_store(
     certificates: Callable[[str], TlsFiles | None] = lambda name: None,
     start: bool = True,
 ) -> Iterator[LocalStore]:
-    """Bring up a store in a directory, unless told not to, and take it down afterwards."""
+    """Run a store for the duration of the context; with `start=False` it is only configured."""
     names = [f"s{number}" for number in range(1, members + 1)]
     peers = {name: f"127.0.0.1:{free_port()}" for name in names}
     cluster = ",".join(f"{name}={address}" for name, address in peers.items())
@@ -225,7 +225,7 @@ def local_store(
 
 
 def issuer(directory: Path, *, impostor: str = "") -> Callable[[str], TlsFiles]:
-    """Return who issues each member its certificate; to the impostor, one of another name."""
+    """Return a function that issues member certificates; `impostor` gets a wrong subject."""
     authority = make_ca(directory)
 
     def certificate(name: str) -> TlsFiles:
