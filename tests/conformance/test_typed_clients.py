@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.api_session import MERGE, SERVER_CONDITIONS, ApiSession
 from tests.support.apiserver_process import ApiServerProcess
-from tests.support.kube_messages import closed, opened
+from tests.support.kube_messages import decode_body, encode_body
 from tests.support.sample_kinds import SampleKind, sample_kinds
 
 KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
@@ -18,10 +18,10 @@ ORPHAN = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Orp
 def protobuf_request(
     kube: ApiServerProcess, method: str, path: str, body: Any = None
 ) -> tuple[int, Any]:
-    raw = closed(body) if body is not None else None
+    raw = encode_body(body) if body is not None else None
     headers = {"Accept": f"{PROTOBUF},application/json", "Content-Type": PROTOBUF}
     response, payload = kube.exchange(method, path, raw, headers=headers)
-    return response.status, opened(payload)
+    return response.status, decode_body(payload)
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)

@@ -79,7 +79,7 @@ def test_websocket_closes_after_timeout_seconds(kube: ApiServerProcess, maps: st
     with websocket(kube, f"{maps}?watch=1&timeoutSeconds=1", Accept=protobuf) as (_, received):
         [message] = received
     event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(bytes(message))
-    found = kube_messages.opened(event.object.raw)
+    found = kube_messages.decode_body(event.object.raw)
     assert (event.type, found["metadata"]["name"]) == ("ADDED", "seen")
 
 

@@ -7,18 +7,18 @@ from typing import Any
 import pytest
 import uvloop
 
-from tests.support.grpc_pairs import End, Pairing
+from tests.support.grpc_pairs import Implementation, Pairing
 from tests.support.one_host import OneHostLoop
 
 PAIRINGS = {
     pairing.name: pairing
     for pairing in (
-        Pairing(End.GRPCIO, End.GRPCIO, asyncio.SelectorEventLoop),
-        Pairing(End.GRPCIO, End.H2, asyncio.SelectorEventLoop),
-        Pairing(End.H2, End.GRPCIO, asyncio.SelectorEventLoop),
-        Pairing(End.H2, End.H2, asyncio.SelectorEventLoop),
-        Pairing(End.H2, End.H2, uvloop.new_event_loop, "uvloop"),
-        Pairing(End.H2, End.H2, OneHostLoop, "simulated"),
+        Pairing(Implementation.GRPCIO, Implementation.GRPCIO, asyncio.SelectorEventLoop),
+        Pairing(Implementation.GRPCIO, Implementation.H2, asyncio.SelectorEventLoop),
+        Pairing(Implementation.H2, Implementation.GRPCIO, asyncio.SelectorEventLoop),
+        Pairing(Implementation.H2, Implementation.H2, asyncio.SelectorEventLoop),
+        Pairing(Implementation.H2, Implementation.H2, uvloop.new_event_loop, "uvloop"),
+        Pairing(Implementation.H2, Implementation.H2, OneHostLoop, "simulated"),
     )
 }
 

@@ -49,7 +49,7 @@ async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) 
             yield CHUNK
 
     handlers = {"Pour": grpc.unary_stream_rpc_method_handler(produce)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         chunks = aiter(channel.unary_stream(f"/{SERVICE}/Pour")(b"", timeout=WAIT_S))
         assert await anext(chunks) == CHUNK
         assert await sent.settled() < BUFFERED_MAX
@@ -70,7 +70,7 @@ async def test_slow_server_applies_backpressure_to_the_client(pairing: Pairing) 
             yield CHUNK
 
     handlers = {"Swallow": grpc.stream_unary_rpc_method_handler(consume)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         call = channel.stream_unary(f"/{SERVICE}/Swallow")(produce(), timeout=WAIT_S)
         assert await sent.settled() < BUFFERED_MAX
         may_read.set()
@@ -94,7 +94,7 @@ async def test_blocked_stream_does_not_block_others_on_its_connection(
         "Pour": grpc.unary_stream_rpc_method_handler(produce),
         "Echo": grpc.unary_unary_rpc_method_handler(echo),
     }
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         call = channel.unary_stream(f"/{SERVICE}/Pour")(b"", timeout=WAIT_S)
         assert await call.read() == CHUNK
         await sent.settled()
@@ -112,7 +112,7 @@ async def test_multiplexed_calls_each_get_their_own_response(
         return request
 
     handlers = {"Echo": grpc.unary_unary_rpc_method_handler(echo)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         method = channel.unary_unary(f"/{SERVICE}/Echo")
         wanted = [b"%d" % number for number in range(500)]
         assert await asyncio.gather(*(method(text, timeout=WAIT_S) for text in wanted)) == wanted

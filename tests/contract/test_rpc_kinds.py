@@ -96,7 +96,7 @@ async def read_all(call: Any) -> list[bytes]:
 
 @pytest.mark.parametrize("method", ["Echo", "LightEcho", "LightWait"])
 async def test_unary_call(pairing: Pairing, method: str) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         call = channel.unary_unary(path(method))(b"abc", timeout=10)
         assert await call == b"abc"
         assert await call == b"abc"
@@ -109,7 +109,7 @@ async def test_unary_call(pairing: Pairing, method: str) -> None:
 
 @pytest.mark.parametrize("method", ["Split", "SplitByWrite"])
 async def test_server_streaming_call(pairing: Pairing, method: str) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         split = channel.unary_stream(path(method))
         assert [part async for part in split(b"abcde", timeout=10)] == [b"ab", b"cd", b"e"]
         call = split(b"abcde", timeout=10)
@@ -121,7 +121,7 @@ async def test_server_streaming_call(pairing: Pairing, method: str) -> None:
 
 @pytest.mark.parametrize("method", ["Join", "JoinByRead"])
 async def test_client_streaming_call(pairing: Pairing, method: str) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         join = channel.stream_unary(path(method))
         assert await join(stream_of(b"ab", b"", b"c"), timeout=10) == b"abc"
         assert await join(iter([b"ab", b"c"]), timeout=10) == b"abc"
@@ -135,7 +135,7 @@ async def test_client_streaming_call(pairing: Pairing, method: str) -> None:
 
 @pytest.mark.parametrize("method", ["Mirror", "MirrorByRead"])
 async def test_bidirectional_streaming_call(pairing: Pairing, method: str) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         mirror = channel.stream_stream(path(method))
         assert [part async for part in mirror(stream_of(b"a", b"b"), timeout=10)] == [b"a", b"b"]
         assert [part async for part in mirror(stream_of(), timeout=10)] == []
@@ -149,7 +149,7 @@ async def test_bidirectional_streaming_call(pairing: Pairing, method: str) -> No
 
 
 async def test_write_after_done_writing_fails(pairing: Pairing) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         call = channel.stream_stream(path("Mirror"))(timeout=10)
         await call.write(b"a")
         await call.done_writing()
@@ -168,7 +168,7 @@ async def test_server_keeps_responding_after_client_half_close(pairing: Pairing)
             yield b"%d" % number
 
     handlers = {"Late": grpc.stream_stream_rpc_method_handler(late)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         call = channel.stream_stream(path("Late"))(iter([b"", b"", b""]), timeout=10)
         assert await read_all(call) == [b"0", b"1", b"2"]
 
@@ -180,7 +180,7 @@ async def test_server_may_finish_before_client_half_close(pairing: Pairing) -> N
             return
 
     handlers = {"Enough": grpc.stream_stream_rpc_method_handler(enough)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         call = channel.stream_stream(path("Enough"))(timeout=10)
         await call.write(b"a")
         assert await read_all(call) == [b"a"]
@@ -192,14 +192,14 @@ async def test_server_may_finish_before_client_half_close(pairing: Pairing) -> N
 @pytest.mark.parametrize("size", [0, 1, 16_379, 65_535, 70_000, MESSAGE_BYTES_MAX])
 async def test_messages_of_any_size_round_trip(pairing: Pairing, size: int) -> None:
     message = random.Random(size).randbytes(size)
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         assert await channel.unary_unary(path("Echo"))(message, timeout=20) == message
         mirrored = channel.stream_stream(path("Mirror"))(iter([message, b"", message]), timeout=20)
         assert await read_all(mirrored) == [message, b"", message]
 
 
 async def test_request_over_the_server_limit_is_resource_exhausted(pairing: Pairing) -> None:
-    async with pairing.meeting(HANDLERS) as channel:
+    async with pairing.connected(HANDLERS) as channel:
         for kind in ("Echo", "Join"):
             call: Any = (
                 channel.unary_unary(path(kind))(bytes(MESSAGE_BYTES_MAX + 1), timeout=20)
@@ -223,7 +223,7 @@ async def test_response_over_the_client_limit_is_resource_exhausted(pairing: Pai
         return bytes(MESSAGE_BYTES_MAX + 1)
 
     handlers = {"Large": grpc.unary_unary_rpc_method_handler(large)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as error:
             await channel.unary_unary(path("Large"))(b"", timeout=20)
         assert error.value.code() is Code.RESOURCE_EXHAUSTED

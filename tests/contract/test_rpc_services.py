@@ -20,7 +20,7 @@ async def test_health_check_and_watch(pairing: Pairing) -> None:
     def add(server: Any) -> None:
         health_pb2_grpc.add_HealthServicer_to_server(health, server)
 
-    async with pairing.meeting(add) as channel:
+    async with pairing.connected(add) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=NAME)
         health.set(serving=True, services=("", NAME))
@@ -41,7 +41,7 @@ async def test_reflection_lists_services_and_describes_them(pairing: Pairing) ->
         register: Any = reflection_pb2_grpc.add_ServerReflectionServicer_to_server
         register(reflection.aio.ReflectionServicer(service_names=names), server)
 
-    async with pairing.meeting(add) as channel:
+    async with pairing.connected(add) as channel:
         stub: Any = reflection_pb2_grpc.ServerReflectionStub(channel)
         call = stub.ServerReflectionInfo(timeout=CALL_S)
         await call.write(reflection_pb2.ServerReflectionRequest(list_services=""))

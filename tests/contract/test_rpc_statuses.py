@@ -9,7 +9,7 @@ import pytest
 from grpc._cython import cygrpc
 
 from pybernetes.transport import light
-from tests.support.grpc_pairs import SERVICE, End, Pairing
+from tests.support.grpc_pairs import SERVICE, Implementation, Pairing
 
 Code = grpc.StatusCode
 DETAILS = [
@@ -69,7 +69,7 @@ async def test_request_metadata_reaches_the_server(pairing: Pairing) -> None:
         received.append(custom_metadata(context.invocation_metadata()))
         return b""
 
-    async with pairing.meeting(unary(record_metadata)) as channel:
+    async with pairing.connected(unary(record_metadata)) as channel:
         call = channel.unary_unary(path("Call"))
         await call(b"", metadata=PAIRS, timeout=10)
         await call(b"", metadata=grpc.aio.Metadata(*PAIRS), timeout=10)
@@ -83,7 +83,7 @@ async def test_initial_and_trailing_metadata_reach_the_client(pairing: Pairing) 
         context.set_trailing_metadata(PAIRS)
         return b"answer"
 
-    async with pairing.meeting(unary(send_metadata)) as channel:
+    async with pairing.connected(unary(send_metadata)) as channel:
         call = channel.unary_unary(path("Call"))(b"", timeout=10)
         assert custom_metadata(await call.initial_metadata()) == custom_metadata(PAIRS)
         assert custom_metadata(await call.trailing_metadata()) == custom_metadata(PAIRS)
@@ -100,7 +100,7 @@ async def test_initial_metadata_arrives_before_the_first_message(pairing: Pairin
         await release.wait()
         yield b"late"
 
-    async with pairing.meeting(stream(send_metadata)) as channel:
+    async with pairing.connected(stream(send_metadata)) as channel:
         call = channel.unary_stream(path("Call"))(b"", timeout=10)
         assert custom_metadata(await call.initial_metadata()) == [("plain", "early")]
         release.set()
@@ -113,7 +113,7 @@ async def test_sending_initial_metadata_twice_fails(pairing: Pairing) -> None:
         await context.send_initial_metadata(())
         return b""
 
-    async with pairing.meeting(unary(send_metadata)) as channel:
+    async with pairing.connected(unary(send_metadata)) as channel:
         assert (await failure(channel.unary_unary(path("Call"))(b""))).code() is Code.UNKNOWN
 
 
@@ -122,7 +122,7 @@ async def test_invalid_metadata_key_is_rejected(pairing: Pairing, key: str) -> N
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
-    async with pairing.meeting(unary(echo)) as channel:
+    async with pairing.connected(unary(echo)) as channel:
         call = channel.unary_unary(path("Call"))
         with pytest.raises((ValueError, cygrpc.ExecuteBatchError)):
             await call(b"", metadata=((key, "value"),), timeout=10)
@@ -135,7 +135,7 @@ async def test_status_details_arrive_unchanged(pairing: Pairing, details: str) -
         await context.abort(Code.FAILED_PRECONDITION, details, PAIRS)
         raise AssertionError("unreachable")
 
-    async with pairing.meeting(unary(fail)) as channel:
+    async with pairing.connected(unary(fail)) as channel:
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
         assert error.code() is Code.FAILED_PRECONDITION
         assert error.details() == details
@@ -150,9 +150,9 @@ async def test_whitespace_around_details_survives_except_from_grpcio_to_h2(
         await context.abort(Code.ABORTED, " a b ")
         raise AssertionError("unreachable")
 
-    async with pairing.meeting(unary(fail)) as channel:
+    async with pairing.connected(unary(fail)) as channel:
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
-        if pairing.server is End.GRPCIO and pairing.client is not End.GRPCIO:
+        if pairing.server is Implementation.GRPCIO and pairing.client is not Implementation.GRPCIO:
             # HTTP/2 forbids such values (RFC 9113, 8.2.1): grpcio sends them, nghttp2 rejects them.
             assert error.code() is Code.INTERNAL
         else:
@@ -174,7 +174,7 @@ async def test_every_status_code_reaches_the_client(
         raise AssertionError("unreachable")
 
     for behaviour in (fail, abort):
-        async with pairing.meeting(unary(behaviour)) as channel:
+        async with pairing.connected(unary(behaviour)) as channel:
             call = channel.unary_unary(path("Call"))(b"", timeout=10)
             error = await failure(call)
             assert (error.code(), error.details()) == (code, "why")
@@ -187,7 +187,7 @@ async def test_stream_can_be_aborted_after_messages(pairing: Pairing) -> None:
         yield b"two"
         await context.abort(Code.DATA_LOSS, "gone", (("plain", "value"),))
 
-    async with pairing.meeting(stream(some)) as channel:
+    async with pairing.connected(stream(some)) as channel:
         call = channel.unary_stream(path("Call"))(b"", timeout=10)
         assert await call.read() == b"one"
         assert await call.read() == b"two"
@@ -206,7 +206,7 @@ async def test_abort_takes_effect_even_if_the_handler_catches_it(pairing: Pairin
             return b"still here"
         return b""
 
-    async with pairing.meeting(unary(catch_abort)) as channel:
+    async with pairing.connected(unary(catch_abort)) as channel:
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
         assert (error.code(), error.details()) == (Code.ABORTED, "first")
 
@@ -215,7 +215,7 @@ async def test_unknown_method_is_unimplemented(pairing: Pairing) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
-    async with pairing.meeting(unary(echo)) as channel:
+    async with pairing.connected(unary(echo)) as channel:
         # grpcio's client may fail when writing to a finished call, so no request is streamed.
         calls: list[Any] = [
             channel.unary_unary(path("Other"))(b"", timeout=10),
@@ -238,7 +238,7 @@ async def test_handler_exception_becomes_status_unknown(pairing: Pairing) -> Non
         raise KeyError("a \N{SNOWMAN}")
 
     for behaviour in (fail, fail_lightly):
-        async with pairing.meeting(unary(behaviour)) as channel:
+        async with pairing.connected(unary(behaviour)) as channel:
             error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
             assert error.code() is Code.UNKNOWN
             assert error.details() == "Unexpected <class 'KeyError'>: 'a \N{SNOWMAN}'"
@@ -249,7 +249,7 @@ async def test_exception_after_messages_becomes_status_unknown(pairing: Pairing)
         yield b"one"
         raise ValueError("two")
 
-    async with pairing.meeting(stream(fail)) as channel:
+    async with pairing.connected(stream(fail)) as channel:
         call = channel.unary_stream(path("Call"))(b"", timeout=10)
         assert await call.read() == b"one"
         with pytest.raises(grpc.aio.AioRpcError) as error:
@@ -278,7 +278,7 @@ async def test_serializers_handle_messages_of_any_size(pairing: Pairing, size: i
         "Stream": grpc.unary_stream_rpc_method_handler(repeat_twice, **codecs),
     }
     text = ["ü" * size]
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         codecs = {"request_serializer": serialize, "response_deserializer": parse}
         assert await channel.unary_unary(path("Call"), **codecs)(text, timeout=10) == text
         stream = channel.unary_stream(path("Stream"), **codecs)(text, timeout=10)
@@ -293,7 +293,7 @@ async def test_unparsable_request_fails_the_call(pairing: Pairing) -> None:
         return request.encode()
 
     handlers = {"Call": grpc.unary_unary_rpc_method_handler(echo, request_deserializer=parse)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         call = channel.unary_unary(path("Call"))
         assert (await failure(call(b"\xff", timeout=10))).code() in (Code.UNKNOWN, Code.INTERNAL)
         assert await call(b"next", timeout=10) == b"next"
@@ -305,10 +305,10 @@ async def test_unparsable_response_is_internal_with_h2_and_none_with_grpcio(
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
-    async with pairing.meeting(unary(echo)) as channel:
+    async with pairing.connected(unary(echo)) as channel:
         call = channel.unary_unary(path("Call"), response_deserializer=bytes.decode)
         assert await call(b"a", timeout=10) == "a"
-        if pairing.client is End.GRPCIO:
+        if pairing.client is Implementation.GRPCIO:
             assert await call(b"\xff", timeout=10) is None
         else:
             assert (await failure(call(b"\xff", timeout=10))).code() is Code.INTERNAL
@@ -320,7 +320,7 @@ async def test_unserializable_response_fails_the_call(pairing: Pairing, response
         return response
 
     handlers = {"Call": grpc.unary_unary_rpc_method_handler(give, response_serializer=str.encode)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         code = (await failure(channel.unary_unary(path("Call"))(b"", timeout=10))).code()
         assert code in (Code.UNKNOWN, Code.INTERNAL)
 
@@ -331,10 +331,10 @@ async def test_unserializable_request_raises_with_h2_and_is_empty_with_grpcio(
     async def echo(request: bytes, context: Any) -> bytes:
         return request
 
-    async with pairing.meeting(unary(echo)) as channel:
+    async with pairing.connected(unary(echo)) as channel:
         call = channel.unary_unary(path("Call"), request_serializer=str.encode)
         assert await call("text", timeout=10) == b"text"
-        if pairing.client is End.GRPCIO:
+        if pairing.client is Implementation.GRPCIO:
             assert await call(b"bytes", timeout=10) == b""
         else:
             with pytest.raises(TypeError):
@@ -346,7 +346,7 @@ async def test_server_sees_the_peer_address(pairing: Pairing) -> None:
     async def peer_address(request: bytes, context: Any) -> bytes:
         return str(context.peer()).encode()
 
-    async with pairing.meeting(unary(peer_address)) as channel:
+    async with pairing.connected(unary(peer_address)) as channel:
         assert (await channel.unary_unary(path("Call"))(b"")).startswith(b"ipv4:127.0.0.1:")
 
 
@@ -358,7 +358,7 @@ async def test_done_callbacks_run_on_both_sides(pairing: Pairing) -> None:
         context.add_done_callback(lambda _: served.set())
         return request
 
-    async with pairing.meeting(unary(echo)) as channel, asyncio.timeout(10):
+    async with pairing.connected(unary(echo)) as channel, asyncio.timeout(10):
         call = channel.unary_unary(path("Call"))(b"")
         call.add_done_callback(lambda _: called.set())
         await call

@@ -107,7 +107,7 @@ async def collect_responses(rpc: Any) -> list[bytes]:
 @pytest.mark.parametrize("kind", KINDS)
 async def test_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
-    async with pairing.meeting(blocking.handlers) as channel:
+    async with pairing.connected(blocking.handlers) as channel:
         await channel.channel_ready()  # the handler must start before the deadline
         rpc = call(channel, kind, timeout=1.5)
         await blocking.wait_started()
@@ -126,7 +126,7 @@ async def test_handler_sees_the_remaining_time(pairing: Pairing) -> None:
         return b"none" if remaining_s is None or remaining_s > 1e6 else b"%d" % round(remaining_s)
 
     handlers = {"Look": grpc.unary_unary_rpc_method_handler(look)}
-    async with pairing.meeting(handlers) as channel:
+    async with pairing.connected(handlers) as channel:
         method = channel.unary_unary(f"/{SERVICE}/Look")
         assert await method(b"", timeout=50) == b"50"
         assert await method(b"") == b"none"
@@ -134,7 +134,7 @@ async def test_handler_sees_the_remaining_time(pairing: Pairing) -> None:
 
 async def test_expired_deadline_fails_the_call_immediately(pairing: Pairing) -> None:
     blocking = BlockingHandlers()
-    async with pairing.meeting(blocking.handlers) as channel:
+    async with pairing.connected(blocking.handlers) as channel:
         for timeout_s in (0, -1):
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await call(channel, "Unary", timeout=timeout_s)
@@ -145,7 +145,7 @@ async def test_expired_deadline_fails_the_call_immediately(pairing: Pairing) -> 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_client_cancellation_cancels_the_handler(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
-    async with pairing.meeting(blocking.handlers) as channel:
+    async with pairing.connected(blocking.handlers) as channel:
         rpc = call(channel, kind, timeout=50)
         await blocking.wait_started()
         assert rpc.cancel()
@@ -162,7 +162,7 @@ async def test_cancelling_the_awaiting_task_cancels_the_handler(
     pairing: Pairing, kind: str
 ) -> None:
     blocking = BlockingHandlers()
-    async with pairing.meeting(blocking.handlers) as channel:
+    async with pairing.connected(blocking.handlers) as channel:
         waiter = asyncio.ensure_future(collect_responses(call(channel, kind, timeout=50)))
         await blocking.wait_started()
         waiter.cancel()

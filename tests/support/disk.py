@@ -28,8 +28,8 @@ SECTOR_BYTES = 512
 DELAY_S = 0.000_4
 """The mean latency of an operation on a healthy disk."""
 
-HICCUP_SHARE = 0.01
-HICCUP_S = 0.03
+SLOW_SHARE = 0.01
+SLOW_DELAY_S = 0.03
 """The mean latency of the occasional slow operation."""
 
 DELAY_MAX_S = 3.0
@@ -47,18 +47,18 @@ class _Inode:
         self.data = bytearray()
         self.durable = bytearray()
         self._dirty: dict[int, None] = {}
-        self._is_cut = False
+        self._is_truncated = False
 
-    def write(self, at: int, data: bytes) -> None:
-        self.data[at : at + len(data)] = data
-        last = (at + len(data) - 1) // SECTOR_BYTES
-        self._dirty.update(dict.fromkeys(range(at // SECTOR_BYTES, last + 1)))
+    def write(self, offset: int, data: bytes) -> None:
+        self.data[offset : offset + len(data)] = data
+        last = (offset + len(data) - 1) // SECTOR_BYTES
+        self._dirty.update(dict.fromkeys(range(offset // SECTOR_BYTES, last + 1)))
 
     def cut(self) -> None:
         """Truncate to zero without syncing; a crash may restore the old content."""
         self.data.clear()
         self._dirty.clear()
-        self._is_cut = True
+        self._is_truncated = True
 
     def resize(self, size: int) -> None:
         """Truncate or extend the file durably."""
@@ -68,38 +68,40 @@ class _Inode:
         self.durable[:] = self.data
 
     def sync(self) -> None:
-        if self._is_cut:
+        if self._is_truncated:
             self.durable[:] = self.data
         else:
             self._keep(self._dirty, len(self.data))
         self._dirty.clear()
-        self._is_cut = False
+        self._is_truncated = False
 
     def crash(self, rng: random.Random) -> None:
         """Keep a random part of the unsynced data."""
         mode = rng.choices(("none", "all", "first", "some"), (4, 2, 2, 2))[0]
-        if self._is_cut and mode != "none":
+        if self._is_truncated and mode != "none":
             self.durable.clear()
         dirty = sorted(self._dirty)
-        kept = {
+        surviving = {
             "none": [],
             "all": dirty,
             "first": dirty[: rng.randint(0, len(dirty))],
             "some": [sector for sector in dirty if rng.random() < 0.5],
         }[mode]
         is_longer = mode == "some" or (mode == "first" and rng.random() < 0.5)
-        end = len(self.data) if is_longer else (kept[-1] + 1) * SECTOR_BYTES if kept else 0
-        self._keep(dict.fromkeys(kept), max(len(self.durable), min(end, len(self.data))))
+        end = (
+            len(self.data) if is_longer else (surviving[-1] + 1) * SECTOR_BYTES if surviving else 0
+        )
+        self._keep(dict.fromkeys(surviving), max(len(self.durable), min(end, len(self.data))))
         self.data[:] = self.durable
         self._dirty.clear()
-        self._is_cut = False
+        self._is_truncated = False
 
     def _keep(self, sectors: dict[int, None], size: int) -> None:
         self.durable += bytes(max(0, size - len(self.durable)))
         for sector in sectors:
-            at = sector * SECTOR_BYTES
-            piece = self.data[at : min(at + SECTOR_BYTES, size)]
-            self.durable[at : at + len(piece)] = piece
+            offset = sector * SECTOR_BYTES
+            piece = self.data[offset : min(offset + SECTOR_BYTES, size)]
+            self.durable[offset : offset + len(piece)] = piece
 
 
 @dataclass(slots=True)
@@ -142,26 +144,26 @@ class Medium:
         """Kill the process and lose power: unsynced data is randomly kept or lost."""
         self.kill()
         for change in self._changes[: self.rng.randint(0, len(self._changes))]:
-            self._settle(change)
+            self._make_durable(change)
         self._changes.clear()
         for inode in {id(inode): inode for inode in self._every_inode()}.values():
             inode.crash(self.rng)
         self._names = dict(self._durable_names)
 
-    def worst(self) -> "Medium":
+    def worst_case(self) -> "Medium":
         """Return a copy in the state after a power loss that drops all unsynced data."""
         copy = Medium(random.Random(0))
         for path, inode in self._durable_names.items():
-            left = copy._names[path] = copy._durable_names[path] = _Inode()
-            left.data[:] = left.durable[:] = inode.durable
+            inode_copy = copy._names[path] = copy._durable_names[path] = _Inode()
+            inode_copy.data[:] = inode_copy.durable[:] = inode.durable
         return copy
 
-    def damage(self, path: Path, at: int) -> None:
+    def corrupt(self, path: Path, offset: int) -> None:
         """Flip a bit in a file to simulate corruption."""
         inode = self._names[path]
         for data in (inode.data, inode.durable):
-            if at < len(data):
-                data[at] ^= 0x10
+            if offset < len(data):
+                data[offset] ^= 0x10
 
     def paths(self) -> list[Path]:
         """Return the paths of all files, sorted."""
@@ -169,13 +171,13 @@ class Medium:
 
     def draw_delay_s(self) -> float:
         """Return a random latency for one operation."""
-        mean_s = HICCUP_S if self.rng.random() < HICCUP_SHARE else DELAY_S
+        mean_s = SLOW_DELAY_S if self.rng.random() < SLOW_SHARE else DELAY_S
         return min(DELAY_MAX_S, self.rng.expovariate(1 / mean_s) * self.slowness)
 
     def _every_inode(self) -> list[_Inode]:
         return [*self._names.values(), *self._durable_names.values()]
 
-    def _settle(self, change: _Change) -> None:
+    def _make_durable(self, change: _Change) -> None:
         for path, inode in change.names:
             if inode is None:
                 self._durable_names.pop(path, None)
@@ -197,7 +199,7 @@ class Medium:
         """Make the pending changes of a directory durable."""
         for change in self._changes:
             if change.directory == directory:
-                self._settle(change)
+                self._make_durable(change)
         self._changes = [change for change in self._changes if change.directory != directory]
 
     def get(self, path: Path) -> _Inode | None:
@@ -211,7 +213,7 @@ class Medium:
             raise FileNotFoundError(errno.ENOENT, "No such file or directory", str(path))
         return inode
 
-    def room_bytes(self) -> int | None:
+    def free_bytes(self) -> int | None:
         """Return the free space, or None if it is unlimited."""
         if self.capacity_bytes is None:
             return None
@@ -249,8 +251,10 @@ class SimFile:
 
     def _fitting(self, data: bytes) -> bytes:
         """Return the prefix of `data` that fits on the disk."""
-        room = self._disk.medium.room_bytes()
-        return data if room is None else data[: room + len(self._inode.data) - self._end]
+        free_bytes = self._disk.medium.free_bytes()
+        return (
+            data if free_bytes is None else data[: free_bytes + len(self._inode.data) - self._end]
+        )
 
     def reserve(self, size: int) -> None:
         """Preallocate `size` zero bytes after the write position; fewer if the disk is full."""
@@ -462,7 +466,7 @@ class SimDisk:
 
     def thread(self, name: str) -> SimThread:
         """Return a dedicated thread."""
-        self._threads = [one for one in self._threads if one.name or not one.is_idle]
+        self._threads = [each for each in self._threads if each.name or not each.is_idle]
         thread = SimThread(self, name)
         self._threads.append(thread)
         return thread

@@ -21,21 +21,21 @@ class Step:
         patterns = [
             ".+".join(map(re.escape, line.split("..."))) if line else "" for line in self.wanted
         ]
-        is_right = len(lines) == len(patterns) and all(map(re.fullmatch, patterns, lines))
-        assert is_right, f"{self.command}\nshould print {self.wanted}\nbut printed {lines}"
+        is_match = len(lines) == len(patterns) and all(map(re.fullmatch, patterns, lines))
+        assert is_match, f"{self.command}\nshould print {self.wanted}\nbut printed {lines}"
 
 
 def steps(text: str, name: str) -> list[Step]:
     """Return the commands of all blocks with the given name, in order."""
     found: list[Step] = []
-    for block in (block for its, block in BLOCK.findall(text) if its == name):
-        goes_on = False
+    for block in (block for block_name, block in BLOCK.findall(text) if block_name == name):
+        is_continuation = False
         for line in block.splitlines():
-            if goes_on:
+            if is_continuation:
                 found[-1].command += "\n" + line
             elif prompt := PROMPT.fullmatch(line):
                 found.append(Step(prompt[2], [], prompt[1] or ""))
             else:
                 found[-1].wanted.append(line)
-            goes_on = line.endswith("\\")
+            is_continuation = line.endswith("\\")
     return found

@@ -17,7 +17,7 @@ LINE_S = 15.0
 ORDER = ("first", "second", "third", "fourth", "fifth")
 """Placeholder names for members, in the order of their random IDs as etcdctl lists them."""
 
-SHOWN = 200
+STDIN_SHOWN = 200
 """The number of stdin characters shown in a transcript."""
 
 ENVIRONMENT = {**os.environ, "ETCDCTL_API": "3"}
@@ -59,7 +59,7 @@ class Background:
         """Wait for a line without recording it."""
         return self._lines.get(timeout=LINE_S).rstrip("\n")
 
-    def says(self, text: str) -> None:
+    def write_stdin(self, text: str) -> None:
         """Write to its stdin."""
         assert self._process.stdin is not None
         self._process.stdin.write(text)
@@ -95,14 +95,14 @@ class Transcript:
     def __init__(self, endpoints: Sequence[str], directory: Path) -> None:
         self._endpoints, self.directory = list(endpoints), directory
         self._names: dict[str, str] = {}
-        self._said: list[str] = []
+        self._parts: list[str] = []
         self._leases = 0
         self._name_members()
 
     def _name_members(self) -> None:
-        answer = json.loads(self._run("member", "list", "-w", "json").stdout)
-        self.name_id(answer["header"]["cluster_id"], "cluster")
-        for order, member in zip(ORDER, answer["members"], strict=False):
+        member_list = json.loads(self._run("member", "list", "-w", "json").stdout)
+        self.name_id(member_list["header"]["cluster_id"], "cluster")
+        for order, member in zip(ORDER, member_list["members"], strict=False):
             self.name_id(member["ID"], order)
             self._names[member["name"]] = f"<{order}'s name>"
             for kind in ("clientURLs", "peerURLs"):
@@ -125,23 +125,23 @@ class Transcript:
 
     def run(self, *arguments: str, stdin: str | None = None) -> str:
         """Run etcdctl and record its output and exit code; return its stdout."""
-        done = self._run(*arguments, stdin=stdin)
-        lease = re.match(r"lease (\w+) granted", done.stdout)
+        result = self._run(*arguments, stdin=stdin)
+        lease = re.match(r"lease (\w+) granted", result.stdout)
         if lease and lease[1] not in self._names:
             self._leases += 1
             self.name_id(int(lease[1], 16), f"lease {self._leases}")
-        typed = f" <<< {stdin[:SHOWN]!r}" if stdin else ""
-        code = f"exit {done.returncode}\n" if done.returncode else ""
-        self.note(f"\n$ {' '.join(arguments)}{typed}\n{done.stdout}{done.stderr}{code}")
-        return done.stdout
+        typed = f" <<< {stdin[:STDIN_SHOWN]!r}" if stdin else ""
+        code = f"exit {result.returncode}\n" if result.returncode else ""
+        self.note(f"\n$ {' '.join(arguments)}{typed}\n{result.stdout}{result.stderr}{code}")
+        return result.stdout
 
     def ask(self, *arguments: str) -> Any:
         """Return etcdctl's parsed JSON output without recording it."""
-        done = self._run(*arguments, "-w", "json")
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)
+        result = self._run(*arguments, "-w", "json")
+        assert result.returncode == 0, result.stderr
+        return json.loads(result.stdout)
 
-    def quietly(self, *arguments: str) -> str:
+    def run_unrecorded(self, *arguments: str) -> str:
         """Return etcdctl's stdout without recording it; empty on failure."""
         return self._run(*arguments).stdout
 
@@ -171,14 +171,14 @@ class Transcript:
             text = text.replace(name, self._names[name])
         for pattern, replacement in VOLATILE.items():
             text = re.sub(pattern, replacement, text)
-        self._said.append(text)
+        self._parts.append(text)
 
     def text(self) -> str:
         """Return the whole transcript."""
-        return "".join(self._said)
+        return "".join(self._parts)
 
     @property
-    def everywhere(self) -> str:
+    def all_endpoints(self) -> str:
         """The --endpoints flag for all members; by default only the last one is used."""
         return f"--endpoints={','.join(self._endpoints)}"
 

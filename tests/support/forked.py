@@ -47,11 +47,11 @@ class Forked:
 
     def poll(self) -> int | None:
         """Return the exit code or the negated signal number, or None while the program runs."""
-        return self._ended_within(0)
+        return self._exit_code_within(0)
 
     def wait(self, timeout: float | None = None) -> int:
         """Wait for the program to exit; return as `poll`. Raises subprocess.TimeoutExpired."""
-        code = self._ended_within(timeout)
+        code = self._exit_code_within(timeout)
         if code is None:
             raise subprocess.TimeoutExpired(str(self.pid), timeout or 0)
         return code
@@ -70,7 +70,7 @@ class Forked:
         """Send SIGTERM."""
         self.send_signal(signal.SIGTERM)
 
-    def _ended_within(self, timeout_s: float | None) -> int | None:
+    def _exit_code_within(self, timeout_s: float | None) -> int | None:
         if self.returncode is None and select.select([self._connection], [], [], timeout_s)[0]:
             self.returncode = int(self._connection.recv(MESSAGE_BYTES_MAX))
             self._connection.close()
@@ -112,10 +112,10 @@ def _serve() -> None:
         while sys.stdin not in select.select([listener, sys.stdin], [], [])[0]:
             connection, _ = listener.accept()
             with connection:
-                forks.fork(partial(_watch_over, connection, listener))
+                forks.fork(partial(_monitor, connection, listener))
 
 
-def _watch_over(connection: socket.socket, listener: socket.socket) -> int:
+def _monitor(connection: socket.socket, listener: socket.socket) -> int:
     """Start one program and report its pid and exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     listener.close()

@@ -30,10 +30,15 @@ def _node(rng: Random, name: str) -> Json:
     if rng.random() < 0.5:
         labels["size"] = str(rng.randrange(1, 9))
     taints = [taint for taint in _TAINTS if rng.random() < 0.15]
-    room = {"cpu": rng.choice(("2", "4", "7500m")), "memory": rng.choice(("4Gi", "8Gi", "16001Mi"))}
+    allocatable = {
+        "cpu": rng.choice(("2", "4", "7500m")),
+        "memory": rng.choice(("4Gi", "8Gi", "16001Mi")),
+    }
     if rng.random() < 0.3:
-        room["example.com/device"] = "2"
-    tree = node_tree(name, labels=labels, taints=taints, unschedulable=rng.random() < 0.05, **room)
+        allocatable["example.com/device"] = "2"
+    tree = node_tree(
+        name, labels=labels, taints=taints, unschedulable=rng.random() < 0.05, **allocatable
+    )
     tree["status"]["images"] = [
         {"names": [f"docker.io/library/{image}:latest"], "sizeBytes": size * 1_000_000}
         for image, size in IMAGES.items()
@@ -112,15 +117,15 @@ def _toleration(rng: Random) -> Json:
 def _affinity(rng: Random) -> Json:
     found: Json = {}
     if rng.random() < 0.2:
-        found["nodeAffinity"] = _either(rng, _node_affinity)
+        found["nodeAffinity"] = _required_or_preferred(rng, _node_affinity)
     if rng.random() < 0.2:
-        found["podAffinity"] = _either(rng, _pod_affinity)
+        found["podAffinity"] = _required_or_preferred(rng, _pod_affinity)
     if rng.random() < 0.2:
-        found["podAntiAffinity"] = _either(rng, _pod_affinity)
+        found["podAntiAffinity"] = _required_or_preferred(rng, _pod_affinity)
     return found
 
 
-def _either(rng: Random, make: Any) -> Json:
+def _required_or_preferred(rng: Random, make: Any) -> Json:
     required, preferred = make(rng)
     if rng.random() < 0.4:
         return {"requiredDuringSchedulingIgnoredDuringExecution": required}

@@ -25,11 +25,11 @@ SERVICE = "contract.Contract"
 MESSAGE_BYTES_MAX = 4 << 20
 """gRPC's default message size limit."""
 
-Add = Callable[[Any], None]
+Register = Callable[[Any], None]
 """A generated `add_*Servicer_to_server` call."""
 
 
-class End(StrEnum):
+class Implementation(StrEnum):
     """A gRPC client or server implementation."""
 
     GRPCIO = "grpcio"
@@ -39,7 +39,7 @@ class End(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Serving:
+class RunningServer:
     """A running server."""
 
     server: Any
@@ -55,8 +55,8 @@ class Serving:
 class Pairing:
     """A client implementation, a server implementation and their event loop."""
 
-    client: End
-    server: End
+    client: Implementation
+    server: Implementation
     new_loop: Callable[[], asyncio.AbstractEventLoop]
     loop: str = ""
 
@@ -77,14 +77,14 @@ class Pairing:
         port: int = 0,
         tls: TlsFiles | None = None,
         send_max: int = (1 << 31) - 1,
-    ) -> AsyncIterator[Serving]:
+    ) -> AsyncIterator[RunningServer]:
         """Run a server with the given handlers, or those a registration function adds."""
         server = self._new_server(send_max)
         if callable(handlers):
             handlers(server)
         else:
             server.add_registered_method_handlers(SERVICE, dict(handlers))
-        serving = Serving(server, await self._listen(server, f"127.0.0.1:{port}", tls))
+        serving = RunningServer(server, await self._listen(server, f"127.0.0.1:{port}", tls))
         await server.start()
         try:
             yield serving
@@ -92,7 +92,7 @@ class Pairing:
             await server.stop(0)
 
     def _new_server(self, send_max: int) -> Any:
-        if self.server is End.H2:
+        if self.server is Implementation.H2:
             return Server(receive_max=MESSAGE_BYTES_MAX, send_max=send_max)
         return grpc.aio.server(
             options=[
@@ -103,7 +103,7 @@ class Pairing:
         )
 
     async def _listen(self, server: Any, address: str, tls: TlsFiles | None) -> int:
-        if self.server is End.GRPCIO:
+        if self.server is Implementation.GRPCIO:
             if tls is None:
                 return int(server.add_insecure_port(address))
             return int(server.add_secure_port(address, server_credentials(tls)))
@@ -122,7 +122,7 @@ class Pairing:
         """Open a channel for the duration of the context."""
         channel: Any = (
             self._new_grpcio_channel(address, tls, server_name, send_max)
-            if self.client is End.GRPCIO
+            if self.client is Implementation.GRPCIO
             else Channel(
                 address,
                 tls=None if tls is None else rpc_client_ssl_context(tls),
@@ -153,7 +153,7 @@ class Pairing:
         return grpc.aio.secure_channel(address, channel_credentials(tls), options=options)
 
     @asynccontextmanager
-    async def meeting(
+    async def connected(
         self, handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Add", **options: Any
     ) -> AsyncIterator["grpc.aio.Channel"]:
         """Run a server and yield a channel to it."""
@@ -164,7 +164,7 @@ class Pairing:
             yield channel
 
     @asynccontextmanager
-    async def link(self, serving: Serving) -> AsyncIterator[Relay]:
+    async def link(self, serving: RunningServer) -> AsyncIterator[Relay]:
         """Run a relay to the server, whose connections can be broken."""
         relay = Relay(serving.address)
         await relay.listen()

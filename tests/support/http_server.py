@@ -11,8 +11,8 @@ class HttpServer:
     """Serves on a local port as a context manager. Handlers access it as `owner`."""
 
     def __init__(self, handler: "type[Handler]", tls: ssl.SSLContext | None = None) -> None:
-        ours = type("Handler", (handler,), {"owner": self})
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), ours)
+        bound_handler = type("Handler", (handler,), {"owner": self})
+        self._server = ThreadingHTTPServer(("127.0.0.1", 0), bound_handler)
         if tls is not None:
             self._server.socket = tls.wrap_socket(
                 self._server.socket, server_side=True, do_handshake_on_connect=False

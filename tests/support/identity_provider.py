@@ -25,7 +25,7 @@ class IdentityProvider:
         self.url = ""
         self.issuer = ""
         """The issuer name, if it differs from the URL."""
-        self.known: dict[str, Json] = {}
+        self.review_statuses: dict[str, Json] = {}
         """The review status that the webhook returns, by token or user."""
         self.reviews: list[Json] = []
         """The review requests received."""
@@ -45,8 +45,8 @@ class IdentityProvider:
     def token(self, **claims: Any) -> str:
         """Return a token with these claims that is valid for a minute."""
         now_s = int(SystemClock().now().timestamp())
-        whole = {"iss": self.issuer or self.url, "aud": "kubernetes", "exp": now_s + 60, **claims}
-        return jwt.encode(whole, self._key, algorithm="RS256", headers={"kid": self._name})
+        payload = {"iss": self.issuer or self.url, "aud": "kubernetes", "exp": now_s + 60, **claims}
+        return jwt.encode(payload, self._key, algorithm="RS256", headers={"kid": self._name})
 
     def answer(self, path: str) -> Json | None:
         """Return the response to a GET, or None for 404."""
@@ -57,14 +57,14 @@ class IdentityProvider:
             return {"keys": [{**key, "kid": self._name, "use": "sig", "alg": "RS256"}]}
         return None
 
-    def hear(self, path: str, body: Json) -> Json:
+    def handle_post(self, path: str, body: Json) -> Json:
         """Record a POST and return its response."""
         if path != "/review":
             self.sent.append(body)
             return {}
         self.reviews.append(body)
-        asked = body["spec"].get("token") or body["spec"].get("user", "")
-        return {**body, "status": self.known.get(asked, {"authenticated": False})}
+        subject = body["spec"].get("token") or body["spec"].get("user", "")
+        return {**body, "status": self.review_statuses.get(subject, {"authenticated": False})}
 
 
 @contextmanager
@@ -72,7 +72,7 @@ def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
     """Run a provider with a certificate for 127.0.0.1."""
     provider = IdentityProvider()
 
-    class Answers(Handler):
+    class ProviderHandler(Handler):
         def do_GET(self) -> None:
             bearer = self.headers.get("Authorization", "").removeprefix("Bearer ")
             is_claim = self.path == "/claims"
@@ -80,7 +80,7 @@ def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
 
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            self._reply(provider.hear(self.path, body))
+            self._reply(provider.handle_post(self.path, body))
 
         def _reply(self, found: Json | str | None) -> None:
             raw = (found if isinstance(found, str) else json.dumps(found)).encode()
@@ -92,6 +92,6 @@ def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(files.cert, files.key)
-    with HttpServer(Answers, tls) as server:
+    with HttpServer(ProviderHandler, tls) as server:
         provider.url = f"https://127.0.0.1:{server.port}"
         yield provider

@@ -125,7 +125,7 @@ def describe(data: bytes, media_type: str, **more: Any) -> dict[str, Any]:
 
 def index(images: Mapping[str, Image]) -> bytes:
     """Return an OCI image index with one manifest per architecture."""
-    listed = [
+    manifests = [
         describe(
             each.manifest,
             f"{OCI}.manifest.v1+json",
@@ -133,7 +133,7 @@ def index(images: Mapping[str, Image]) -> bytes:
         )
         for architecture, each in images.items()
     ]
-    tree = {"schemaVersion": 2, "mediaType": f"{OCI}.index.v1+json", "manifests": listed}
+    tree = {"schemaVersion": 2, "mediaType": f"{OCI}.index.v1+json", "manifests": manifests}
     return _json(tree)
 
 

@@ -19,7 +19,7 @@ SIGNED = "?signature=a%2Fb%2Bc%3d"
 PATH = re.compile(r"/v2/(.+)/(manifests|blobs)/([^/]+)")
 
 
-class Asked(NamedTuple):
+class ReceivedRequest(NamedTuple):
     """A received request."""
 
     method: str
@@ -40,17 +40,17 @@ class ImageRegistry(HttpServer):
         """Accepted credentials, as `user:password` or a refresh token; empty allows anonymous
         pulls.
         """
-        self.sells_tokens = False
+        self.uses_token_auth = False
         """Whether pulls require a bearer token instead of basic authentication."""
         self.token_padding = 0
         """Extra bytes in the response with a token."""
-        self.blobs_at = ""
+        self.blob_redirect_url = ""
         """The URL of another registry to which blob requests are redirected."""
         self.breaks_after = 0
         """The number of bytes after which each blob response is cut off; 0 disables the fault."""
         self.resumes: Event | None = None
         """If set, the response instead stalls at that point until this event is set."""
-        self.asked: list[Asked] = []
+        self.asked: list[ReceivedRequest] = []
 
     @property
     def host(self) -> str:
@@ -75,48 +75,48 @@ class _Handler(Handler):
 
     def do_GET(self) -> None:
         """Serve a token, manifest or blob."""
-        asked = Asked(self.command, self.path, self.headers.get("Authorization", ""))
-        self.owner.asked.append(asked)
+        request = ReceivedRequest(self.command, self.path, self.headers.get("Authorization", ""))
+        self.owner.asked.append(request)
         if self.path.startswith("/token?"):
-            self._give_token(asked)
-        elif not self._is_allowed(asked):
-            self._refuse(401, "UNAUTHORIZED", "authentication required")
+            self._send_token(request)
+        elif not self._is_allowed(request):
+            self._send_error(401, "UNAUTHORIZED", "authentication required")
         elif (found := PATH.fullmatch(self.path.removesuffix(SIGNED))) is None:
             self._send(200, b"{}")
         elif found[2] == "manifests":
             digest = self.owner.tags.get(f"{found[1]}:{found[3]}", found[3])
-            self._give(digest, "manifest unknown")
-        elif self.owner.blobs_at:
-            self._send(307, b"", Location=f"{self.owner.blobs_at}{self.path}{SIGNED}")
+            self._send_content(digest, "manifest unknown")
+        elif self.owner.blob_redirect_url:
+            self._send(307, b"", Location=f"{self.owner.blob_redirect_url}{self.path}{SIGNED}")
         else:
-            self._give(found[3], "blob unknown")
+            self._send_content(found[3], "blob unknown")
 
     do_HEAD = do_GET
 
     def do_POST(self) -> None:
         """Issue an OAuth 2 access token for a password or a refresh token."""
-        sent = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
-        self.owner.asked.append(Asked(self.command, self.path, ""))
-        words = (
-            ("username", "password") if sent["grant_type"] == ["password"] else ("refresh_token",)
+        form = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        self.owner.asked.append(ReceivedRequest(self.command, self.path, ""))
+        fields = (
+            ("username", "password") if form["grant_type"] == ["password"] else ("refresh_token",)
         )
-        if ":".join(sent[each][0] for each in words) in self.owner.logins:
+        if ":".join(form[each][0] for each in fields) in self.owner.logins:
             self._send(200, json.dumps({"access_token": TOKEN}).encode())
         else:
-            self._refuse(401, "UNAUTHORIZED", "incorrect username or password")
+            self._send_error(401, "UNAUTHORIZED", "incorrect username or password")
 
-    def _is_allowed(self, asked: Asked) -> bool:
+    def _is_allowed(self, request: ReceivedRequest) -> bool:
         if not self.owner.logins:
             return True
-        if self.owner.sells_tokens:
-            return asked.authorization == f"Bearer {TOKEN}"
-        return self._login(asked) in self.owner.logins
+        if self.owner.uses_token_auth:
+            return request.authorization == f"Bearer {TOKEN}"
+        return self._login(request) in self.owner.logins
 
-    def _login(self, asked: Asked) -> str:
-        return base64.b64decode(asked.authorization.removeprefix("Basic ")).decode()
+    def _login(self, request: ReceivedRequest) -> str:
+        return base64.b64decode(request.authorization.removeprefix("Basic ")).decode()
 
-    def _give_token(self, asked: Asked) -> None:
-        if self._login(asked) in self.owner.logins:
+    def _send_token(self, request: ReceivedRequest) -> None:
+        if self._login(request) in self.owner.logins:
             # Like real token services: compressed if the client accepts it, and in several reads.
             body = json.dumps({"padding": " " * self.owner.token_padding, "token": TOKEN}).encode()
             if "gzip" in self.headers.get("Accept-Encoding", ""):
@@ -124,12 +124,12 @@ class _Handler(Handler):
             else:
                 self._send(200, body)
         else:
-            self._refuse(401, "UNAUTHORIZED", "incorrect username or password")
+            self._send_error(401, "UNAUTHORIZED", "incorrect username or password")
 
-    def _give(self, digest: str, otherwise: str) -> None:
+    def _send_content(self, digest: str, not_found_message: str) -> None:
         data = self.owner.content.get(digest)
         if data is None:
-            self._refuse(404, "UNKNOWN", otherwise)
+            self._send_error(404, "UNKNOWN", not_found_message)
             return
         headers = {"Docker-Content-Digest": digest}
         if b'"mediaType"' in data[:200]:
@@ -139,11 +139,11 @@ class _Handler(Handler):
             data, status = data[int(wanted.removeprefix("bytes=").rstrip("-")) :], 206
         self._send(status, data, **headers)
 
-    def _refuse(self, status: int, code: str, message: str) -> None:
+    def _send_error(self, status: int, code: str, message: str) -> None:
         headers = {}
         if status == 401:
             realm = f'realm="http://{self.owner.host}/token",service="test"'
-            kind = f"Bearer {realm}" if self.owner.sells_tokens else 'Basic realm="test"'
+            kind = f"Bearer {realm}" if self.owner.uses_token_auth else 'Basic realm="test"'
             headers["WWW-Authenticate"] = kind
         body = {"errors": [{"code": code, "message": message}]}
         self._send(status, json.dumps(body).encode(), **headers)

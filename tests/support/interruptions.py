@@ -29,13 +29,13 @@ def cancelled_at(number: int, work: Coroutine[Any, Any, Any]) -> Generator[Any, 
 
     Returns whether `work` reached that suspension.
     """
-    go_on: Callable[[Any], Any] = work.send
+    resume: Callable[[Any], Any] = work.send
     value: Any = None
     task = asyncio.current_task()
     assert task is not None
     for waits in count():
         try:
-            awaited = go_on(value)
+            awaited = resume(value)
         except StopIteration:
             return waits > number
         except asyncio.CancelledError:
@@ -45,9 +45,9 @@ def cancelled_at(number: int, work: Coroutine[Any, Any, Any]) -> Generator[Any, 
             task.cancel()
         try:
             value = yield awaited
-            go_on = work.send
+            resume = work.send
         except BaseException as error:
-            value, go_on = error, work.throw
+            value, resume = error, work.throw
     raise AssertionError
 
 
@@ -69,8 +69,8 @@ def changes_of(
 
     pid = _forked(work, files, note)
     os.close(writer)
-    with os.fdopen(reader) as told:
-        found = [Moment(*json.loads(line)) for line in told]
+    with os.fdopen(reader) as pipe:
+        found = [Moment(*json.loads(line)) for line in pipe]
     _, status = os.waitpid(pid, 0)
     if status:
         raise AssertionError("the work failed by itself; see its output")
@@ -88,7 +88,7 @@ def killed_at(moment: Moment, work: Callable[[], object]) -> int:
 
 
 def _forked(
-    work: Callable[[], object], files: Collection[Path], at: Callable[[Moment], None]
+    work: Callable[[], object], files: Collection[Path], on_line: Callable[[Moment], None]
 ) -> int:
     """Fork and run `work`, calling `on_line` whenever any thread executes a line of `files`."""
     pid = os.fork()
@@ -101,9 +101,9 @@ def _forked(
         if frame.f_code.co_filename not in names:
             return None
         if event == "line":
-            place = (frame.f_code.co_filename, frame.f_lineno)
-            times[place] += 1
-            at(Moment(*place, times[place]))
+            location = (frame.f_code.co_filename, frame.f_lineno)
+            times[location] += 1
+            on_line(Moment(*location, times[location]))
         return trace
 
     code = 1

@@ -42,19 +42,19 @@ def message_of(type_: Type, tree: Json) -> Any:
     return message
 
 
-def opened(body: bytes) -> Json:
+def decode_body(body: bytes) -> Json:
     """Decode a protobuf body, cross-checking it with google.protobuf."""
     envelope = wire.unwrap(body)
     type_ = _type_of(envelope.api_version, envelope.kind)
     tree = wire.decode(type_, envelope.raw)
     message = message_class(type_).FromString(envelope.raw)
     if "metadata" in message.DESCRIPTOR.fields_by_name:
-        theirs = message.metadata.resourceVersion
-        assert theirs == tree.get("metadata", {}).get("resourceVersion", "")
+        reference_version = message.metadata.resourceVersion
+        assert reference_version == tree.get("metadata", {}).get("resourceVersion", "")
     return {"apiVersion": envelope.api_version, "kind": envelope.kind, **tree}
 
 
-def closed(tree: Json) -> bytes:
+def encode_body(tree: Json) -> bytes:
     """Normalise an object and encode it as a protobuf body with google.protobuf."""
     type_ = _type_of(tree["apiVersion"], tree["kind"])
     normalise(type_, tree)
@@ -71,17 +71,17 @@ def _type_of(api_version: str, kind: str) -> Type:
 
 def _fill(message: Any, type_: Type, tree: Json) -> None:
     for field in type_.own_fields:
-        held: Any = None if field.scalar is not Scalar.MESSAGE else getattr(message, field.name)
+        child: Any = None if field.scalar is not Scalar.MESSAGE else getattr(message, field.name)
         if field.inline and field.type is not None:
-            held.SetInParent()
-            _fill(held, field.type, tree)
+            child.SetInParent()
+            _fill(child, field.type, tree)
             continue
         if field.value or field.json == "creationTimestamp":
-            held.SetInParent()
+            child.SetInParent()
         value = tree.get(field.json)
         if value is None:
             if field.value and field.type is not None and not field.type.json:
-                _fill(held, field.type, {})
+                _fill(child, field.type, {})
             continue
         if field.map:
             for key, item in value.items():
@@ -90,8 +90,8 @@ def _fill(message: Any, type_: Type, tree: Json) -> None:
             for item in value:
                 _append(getattr(message, field.name), field, item)
         elif field.type is not None:
-            held.SetInParent()
-            _fill_value(held, field.type, value)
+            child.SetInParent()
+            _fill_value(child, field.type, value)
         else:
             setattr(message, field.name, _scalar(field, value))
 

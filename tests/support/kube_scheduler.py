@@ -19,15 +19,15 @@ from tests.support.apiserver_process import ApiServerProcess
 VARIABLE = "KUBE_SCHEDULER"
 """The environment variable with the path of kube-scheduler."""
 
-ANSWER_S = 30.0
+DECISION_TIMEOUT_S = 30.0
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
 _SCORED = '"Plugin scored node for pod"'
 _BOUND = '"Successfully bound pod to node"'
-_REFUSED = '"Unable to schedule pod; no fit; waiting"'
+_UNSCHEDULABLE = '"Unable to schedule pod; no fit; waiting"'
 
 
 @dataclass
-class Answer:
+class Decision:
     """A scheduling decision and its details."""
 
     node: str = ""
@@ -53,25 +53,25 @@ class KubeScheduler:
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
-    def answer(self, pod: str) -> Answer:
+    def answer(self, pod: str) -> Decision:
         """Wait for the decision on a pod, given as namespace/name. Raises AssertionError."""
-        found = Answer()
+        found = Decision()
         while True:
             try:
-                line = self._lines.get(timeout=ANSWER_S)
+                line = self._lines.get(timeout=DECISION_TIMEOUT_S)
             except queue.Empty:
                 raise AssertionError(f"kube-scheduler says nothing about {pod}") from None
             if f'pod="{pod}"' not in line:
                 continue
-            said = {key: value.strip('"') for key, value in _FIELD.findall(line)}
+            fields = {key: value.strip('"') for key, value in _FIELD.findall(line)}
             if _SCORED in line:
-                by_plugin = found.scores.setdefault(said["node"], {})
-                by_plugin[said["plugin"]] = int(said["score"])
+                by_plugin = found.scores.setdefault(fields["node"], {})
+                by_plugin[fields["plugin"]] = int(fields["score"])
             elif _BOUND in line:
-                found.node, found.feasible = said["node"], int(said["feasibleNodes"])
+                found.node, found.feasible = fields["node"], int(fields["feasibleNodes"])
                 return found
-            elif _REFUSED in line:
-                found.message = said["err"].replace('\\"', '"')
+            elif _UNSCHEDULABLE in line:
+                found.message = fields["err"].replace('\\"', '"')
                 return found
 
     def close(self) -> None:

@@ -52,15 +52,15 @@ class Session:
         follows stdout. `…` matches any text, and column padding is ignored. All differences are
         reported.
         """
-        wrong = []
+        diffs = []
         for command, expected in _exchanges(transcript):
             actual = self.run(command)
             if not _matches(expected, actual):
                 lines = difflib.unified_diff(
                     expected.splitlines(), actual.splitlines(), "written", "said", lineterm=""
                 )
-                wrong.append("\n".join([f"$ {command}", *lines]))
-        assert not wrong, "\n\n".join(wrong)
+                diffs.append("\n".join([f"$ {command}", *lines]))
+        assert not diffs, "\n\n".join(diffs)
 
     def run(self, command: str) -> str:
         """Run one command line; return its stdout, stderr and exit marker."""
@@ -69,7 +69,7 @@ class Session:
         while "=" in words[0]:
             name, _, value = words.pop(0).partition("=")
             environment[name] = value
-        done = subprocess.run(
+        result = subprocess.run(
             words,
             cwd=self.directory,
             env={**os.environ, **environment},
@@ -79,9 +79,9 @@ class Session:
             timeout=COMMAND_S,
             check=False,
         )
-        ending = f"\n[exit {done.returncode}]" if done.returncode else ""
-        errors = LOGGED.sub("", done.stderr)
-        parts = [part.rstrip("\n") for part in (done.stdout, errors) if part.strip()]
+        ending = f"\n[exit {result.returncode}]" if result.returncode else ""
+        errors = LOGGED.sub("", result.stderr)
+        parts = [part.rstrip("\n") for part in (result.stdout, errors) if part.strip()]
         return ("\n".join(parts) + ending).strip("\n")
 
 
@@ -96,8 +96,8 @@ def _exchanges(transcript: str) -> list[tuple[str, str]]:
 def _matches(expected: str, actual: str) -> bool:
     lines = [_unpadded(line) for line in expected.splitlines()]
     pattern = re.escape("\n".join(lines)).replace(re.escape(ANYTHING), ".*?")
-    said = "\n".join(_unpadded(line) for line in actual.splitlines())
-    return re.fullmatch(pattern, said, re.S) is not None
+    normalised = "\n".join(_unpadded(line) for line in actual.splitlines())
+    return re.fullmatch(pattern, normalised, re.S) is not None
 
 
 def _unpadded(line: str) -> str:

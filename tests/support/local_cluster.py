@@ -53,7 +53,7 @@ class LocalCluster:
         return (
             PYBERNETES,
             "up",
-            *self._where,
+            *self._data_dir_flag,
             *(f"--stores={self.stores}", f"--nodes={self.nodes}", f"--runtime={self.runtime}"),
             f"--api-port={self.api_port}",
             f"--images={self.images}",
@@ -63,10 +63,10 @@ class LocalCluster:
 
     def down(self, *, purge: bool = False) -> str:
         """Stop the cluster."""
-        return run(PYBERNETES, "down", *self._where, *(["--purge"] if purge else []))
+        return run(PYBERNETES, "down", *self._data_dir_flag, *(["--purge"] if purge else []))
 
     @property
-    def _where(self) -> tuple[str, ...]:
+    def _data_dir_flag(self) -> tuple[str, ...]:
         return (f"--data-dir={self.data_dir}",)
 
     @property
@@ -119,7 +119,7 @@ class LocalCluster:
 
     def processes(self) -> dict[str, dict[str, Any]]:
         """Return the status of each process, by name."""
-        status = json.loads(run(PYBERNETES, "status", *self._where, "--json"))
+        status = json.loads(run(PYBERNETES, "status", *self._data_dir_flag, "--json"))
         return {process["name"]: process for process in status["processes"]}
 
     def memory_mib(self) -> dict[str, float]:
@@ -171,13 +171,13 @@ class Lines:
 
     def until(self, wanted: Callable[[str], bool]) -> list[str]:
         """Return the lines up to and including the first that satisfies `wanted`."""
-        seen: list[str] = []
+        lines: list[str] = []
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            seen.append(line.rstrip("\n"))
-            if wanted(seen[-1]):
-                return seen
-        raise AssertionError(f"the command ended before the wanted line; it said {seen}")
+            lines.append(line.rstrip("\n"))
+            if wanted(lines[-1]):
+                return lines
+        raise AssertionError(f"the command ended before the wanted line; it said {lines}")
 
 
 def run(
@@ -187,7 +187,7 @@ def run(
     timeout_s: float = COMMAND_TIMEOUT_S,
 ) -> str:
     """Run a command and return its stdout. Raises AssertionError with its output on failure."""
-    done = subprocess.run(
+    result = subprocess.run(
         command,
         input=stdin,
         capture_output=True,
@@ -197,13 +197,15 @@ def run(
         check=False,
     )
     words = " ".join(map(str, command))
-    assert done.returncode == 0, f"{words}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-    return done.stdout
+    assert result.returncode == 0, (
+        f"{words}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+    )
+    return result.stdout
 
 
 def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
     """Run a command of `pybernetes` that must fail without a traceback; return its output."""
-    done = subprocess.run(
+    result = subprocess.run(
         [PYBERNETES, *arguments],
         capture_output=True,
         text=True,
@@ -211,8 +213,8 @@ def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
         timeout=COMMAND_TIMEOUT_S,
         check=False,
     )
-    output = done.stdout + done.stderr
-    assert done.returncode == 1, output
+    output = result.stdout + result.stderr
+    assert result.returncode == 1, output
     assert "Traceback" not in output, output
     return output
 

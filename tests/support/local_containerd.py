@@ -85,8 +85,8 @@ class LocalContainerd:
 
     def load_images(self) -> None:
         """Import the sandbox image and the test image."""
-        small = pause.root_file_system(platform.machine())
-        _load(self._socket, PAUSE, image(small, Entrypoint=[pause.PROGRAM]), small)
+        pause_layer = pause.root_file_system(platform.machine())
+        _load(self._socket, PAUSE, image(pause_layer, Entrypoint=[pause.PROGRAM]), pause_layer)
         python = python_layer()
         name = f"docker.io/library/{IMAGE}"
         _load(self._socket, name, image(python, Cmd=["python3"], Env=list(ENV)), python)
@@ -95,33 +95,35 @@ class LocalContainerd:
 @contextmanager
 def local_containerd(directory: Path) -> Iterator[str]:
     """Run a containerd with the test images; yield its address."""
-    with LocalContainerd(directory) as made:
-        made.load_images()
-        yield made.address
+    with LocalContainerd(directory) as containerd:
+        containerd.load_images()
+        yield containerd.address
 
 
 def containers(socket: str, node: str) -> list[str]:
     """Return the sandboxes and containers of a node, in any state."""
     label = f'labels."pybernetes.node"=={node}'
     words = ("--namespace", NAMESPACE, "containers", "list", "--quiet", label)
-    done = _ctr(Path(socket.removeprefix("unix://")), *words)
-    assert done.returncode == 0, done.stderr.decode()
-    return [f"container {id}" for id in done.stdout.decode().split()]
+    result = _ctr(Path(socket.removeprefix("unix://")), *words)
+    assert result.returncode == 0, result.stderr.decode()
+    return [f"container {id}" for id in result.stdout.decode().split()]
 
 
-def _load(socket: Path, name: str, made: Image, layer: bytes) -> None:
+def _load(socket: Path, name: str, oci_image: Image, layer: bytes) -> None:
     """Import an image as a `docker save` archive."""
-    config = digest_of(made.config).removeprefix("sha256:")
+    config = digest_of(oci_image.config).removeprefix("sha256:")
     manifest = [{"Config": f"{config}.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
-    files = {f"{config}.json": made.config, "layer.tar": layer}
+    files = {f"{config}.json": oci_image.config, "layer.tar": layer}
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for path, content in {**files, "manifest.json": json.dumps(manifest).encode()}.items():
             member = tarfile.TarInfo(path)
             member.size = len(content)
             tar.addfile(member, io.BytesIO(content))
-    done = _ctr(socket, "--namespace", NAMESPACE, "images", "import", "-", data=archive.getvalue())
-    assert done.returncode == 0, done.stderr.decode()
+    result = _ctr(
+        socket, "--namespace", NAMESPACE, "images", "import", "-", data=archive.getvalue()
+    )
+    assert result.returncode == 0, result.stderr.decode()
 
 
 def _ctr(socket: Path, *words: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:

@@ -97,10 +97,10 @@ class Member:
         with self.channel() as channel:
             stub: Any = health_pb2_grpc.HealthStub(channel)
             try:
-                answer = stub.Check(health_pb2.HealthCheckRequest(), timeout=2)
+                response = stub.Check(health_pb2.HealthCheckRequest(), timeout=2)
             except grpc.RpcError:
                 return False
-            return bool(answer.status == health_pb2.HealthCheckResponse.SERVING)
+            return bool(response.status == health_pb2.HealthCheckResponse.SERVING)
 
 
 @dataclass(slots=True)
@@ -114,13 +114,13 @@ class LocalStore:
         for member in self.members:
             if member.process is None:
                 member.start()
-        self.wait_led(self.members)
+        self.wait_for_leader(self.members)
 
     def running(self) -> list[Member]:
         """Return the running members."""
         return [member for member in self.members if member.process is not None]
 
-    def wait_led(self, members: list[Member], *, within_s: float = START_S) -> Member:
+    def wait_for_leader(self, members: list[Member], *, within_s: float = START_S) -> Member:
         """Wait until these members agree on a leader among them, and return it."""
         deadline = time.monotonic() + within_s
         statuses: list[pb.StatusResponse | None] = []
@@ -139,7 +139,7 @@ class LocalStore:
 
     def leader(self) -> Member:
         """Return the leader, once all running members agree on it."""
-        return self.wait_led(self.running())
+        return self.wait_for_leader(self.running())
 
     def etcdctl(self, *arguments: str, stdin: str | None = None, timeout_s: float = 30) -> str:
         """Run etcdctl against all running members; return its output."""
@@ -161,16 +161,16 @@ class LocalStore:
 
     def join(self, name: str, *, is_learner: bool = False) -> Member:
         """Add a member with etcdctl and start it, without waiting for it to catch up."""
-        like = self.members[0]
+        first = self.members[0]
         peer = f"127.0.0.1:{free_port()}"
         learner = ("--learner",) if is_learner else ()
-        scheme = "https" if like.tls else "http"
+        scheme = "https" if first.tls else "http"
         self.etcdctl("member", "add", name, f"--peer-urls={scheme}://{peer}", *learner)
-        known = [*((member.name, member.peer_listen) for member in self.members), (name, peer)]
-        cluster = ",".join(f"{name}={address}" for name, address in known)
+        peers = [*((member.name, member.peer_listen) for member in self.members), (name, peer)]
+        cluster = ",".join(f"{name}={address}" for name, address in peers)
         member = Member(
             name,
-            like.directory.parent / name,
+            first.directory.parent / name,
             f"127.0.0.1:{free_port()}",
             peer,
             (f"--initial-cluster={cluster}", "--initial-cluster-state=existing"),
@@ -226,10 +226,10 @@ def local_store(
 
 def issuer(directory: Path, *, impostor: str = "") -> Callable[[str], TlsFiles]:
     """Return a function that issues member certificates; `impostor` gets a wrong subject."""
-    authority = make_ca(directory)
+    ca = make_ca(directory)
 
     def certificate(name: str) -> TlsFiles:
         subject = "system:node:node-1" if name == impostor else name
-        return issue(authority, subject, (), ("127.0.0.1",), directory, file_name=name)
+        return issue(ca, subject, (), ("127.0.0.1",), directory, file_name=name)
 
     return certificate

@@ -44,7 +44,7 @@ def provider(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvi
     directory = tmp_path_factory.mktemp("provider")
     files = issuer.issue(issuer.make_ca(directory), "provider", [], ["127.0.0.1"], directory)
     with identity_provider(files) as found:
-        found.known["opaque"] = {
+        found.review_statuses["opaque"] = {
             "authenticated": True,
             "user": {"username": "olga", "groups": ["ops"], "extra": {"team": ["red"]}},
         }

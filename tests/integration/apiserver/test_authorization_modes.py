@@ -76,15 +76,15 @@ def server(
 def test_a_webhook_allows_forbids_or_lets_roles_decide(
     server: ApiServerProcess, webhook: IdentityProvider
 ) -> None:
-    webhook.known[BOB] = {"allowed": False, "reason": "ask later"}
+    webhook.review_statuses[BOB] = {"allowed": False, "reason": "ask later"}
     status, answer = server.request("GET", PODS, user=BOB)
     assert status == 403
     assert answer["message"].endswith('in the namespace "default": ask later')
-    webhook.known[BOB] = {"allowed": False, "denied": True, "reason": "never"}
+    webhook.review_statuses[BOB] = {"allowed": False, "denied": True, "reason": "never"}
     review = {"spec": {"user": BOB, "resourceAttributes": {"verb": "list", "resource": "pods"}}}
     found = server.request("POST", f"{REVIEWS}/subjectaccessreviews", review)[1]["status"]
     assert found == {"allowed": False, "denied": True, "reason": "never"}
-    webhook.known[BOB] = {"allowed": True}
+    webhook.review_statuses[BOB] = {"allowed": True}
     assert server.request("GET", f"{PODS}?labelSelector=app%3Dweb", user=BOB)[0] == 200
     assert webhook.reviews[-1]["spec"] == {
         "user": BOB,

@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
 from tests.support import kube_messages
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
-from tests.support.kube_messages import closed, opened
+from tests.support.kube_messages import decode_body, encode_body
 from tests.support.random_trees import tree_of
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"
@@ -38,7 +38,7 @@ def send(
     connection = api.connect()
     try:
         named = {name.replace("_", "-"): value for name, value in headers.items()}
-        raw = closed(body) if isinstance(body, dict) else body
+        raw = encode_body(body) if isinstance(body, dict) else body
         connection.request(
             method, path, raw, {"Accept": PROTOBUF, "Content-Type": PROTOBUF, **named}
         )
@@ -51,7 +51,7 @@ def send(
 def spoken(api: ApiServerProcess, method: str, path: str, body: Any = None, **headers: str) -> Json:
     response, raw = send(api, method, path, body, **headers)
     assert response.getheader("content-type") == PROTOBUF, raw
-    return {"code": response.status, **opened(raw)}
+    return {"code": response.status, **decode_body(raw)}
 
 
 def config_map(name: str, **data: str) -> Json:
@@ -81,7 +81,7 @@ def test_every_verb_speaks_protobuf(api: ApiServerProcess) -> None:
     found = spoken(api, "GET", f"{DEPLOYMENTS}/web")
     _, as_json = api.request("GET", f"{DEPLOYMENTS}/web")
     assert found["metadata"]["uid"] == as_json["metadata"]["uid"]
-    assert opened(closed(as_json)) == {key: found[key] for key in found if key != "code"}
+    assert decode_body(encode_body(as_json)) == {key: found[key] for key in found if key != "code"}
 
     as_json["spec"]["replicas"] = 2
     updated = spoken(api, "PUT", f"{DEPLOYMENTS}/web", as_json)
@@ -162,7 +162,7 @@ def frames(response: HTTPResponse) -> Iterator[tuple[str, Json]]:
     while head := response.read(4):
         frame = response.read(int.from_bytes(head, "big"))
         event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(frame)
-        yield event.type, opened(event.object.raw)
+        yield event.type, decode_body(event.object.raw)
 
 
 def watched(api: ApiServerProcess, path: str, accept: str) -> list[tuple[str, Json]]:
@@ -251,7 +251,7 @@ def test_a_list_of_many_segments_comes_whole_plain_and_compressed(api: ApiServer
     assert [item["metadata"]["name"] for item in selected["items"]] == names
     response, raw = send(api, "GET", MAPS, Accept_Encoding="gzip")
     assert response.getheader("content-encoding") == "gzip"
-    unpacked = opened(gzip.decompress(raw))
+    unpacked = decode_body(gzip.decompress(raw))
     assert unpacked["items"] == plain["items"]
     page = spoken(api, "GET", f"{MAPS}?labelSelector=many&limit=2")
     assert len(page["items"]) == 2
@@ -468,7 +468,7 @@ def test_no_body_of_any_kind_is_an_error_of_ours(api: ApiServerProcess) -> None:
                 body = wire.wrap(resource.api_version, resource.kind, bytes(raw))
                 connection.request("POST", path, body, headers)
                 response = connection.getresponse()
-                answer = opened(response.read())
+                answer = decode_body(response.read())
                 assert response.status < 500, (resource, body, answer)
                 codes.add(response.status)
     finally:

@@ -106,7 +106,7 @@ async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
 async def test_a_token_that_arrives_in_several_pieces_is_read_whole(
     store: Store, registry_: ImageRegistry
 ) -> None:
-    registry_.logins, registry_.sells_tokens, registry_.token_padding = {"a:b"}, True, 3 * MIB
+    registry_.logins, registry_.uses_token_auth, registry_.token_padding = {"a:b"}, True, 3 * MIB
     name = registry_.add("app:1", image(Cmd=["run"]))
     assert (await pull(store, name, Login("a", "b"))).configuration.command == ("run",)
 
@@ -161,9 +161,12 @@ async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
     registry_.logins = {"ann:secret"}
     wrong, right = Login("ann", "guess"), Login("ann", "secret")
     with ImageRegistry() as elsewhere:
-        elsewhere.content, registry_.blobs_at = registry_.content, f"http://{elsewhere.host}"
+        elsewhere.content, registry_.blob_redirect_url = (
+            registry_.content,
+            f"http://{elsewhere.host}",
+        )
         for sells_tokens in (False, True):
-            registry_.sells_tokens = sells_tokens
+            registry_.uses_token_auth = sells_tokens
             for logins in ((), (wrong,)):
                 with pytest.raises(ImageError, match="denies access to private/app"):
                     await pull(store, name, *logins)
@@ -172,7 +175,7 @@ async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
         assert {each.authorization for each in elsewhere.asked} == {""}
         assert all(each.path.endswith(SIGNED) for each in elsewhere.asked)
         elsewhere.asked.clear()
-        elsewhere.logins, elsewhere.sells_tokens = {"x:y"}, True
+        elsewhere.logins, elsewhere.uses_token_auth = {"x:y"}, True
         monkeypatch.setattr(registry, "RETRY_S", 0.001)
         with pytest.raises(ImageError, match="denies access"):
             await pull(store, name, right)
@@ -180,7 +183,7 @@ async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
         elsewhere.logins |= {""}  # nobody in particular
         assert await pull(store, name, right) == pulled
     assert any(each.authorization == "Bearer a-token" for each in registry_.asked)
-    registry_.logins, registry_.blobs_at = {"lasting"}, ""
+    registry_.logins, registry_.blob_redirect_url = {"lasting"}, ""
     assert await pull(store, name, Login("ann", "", "lasting")) == pulled
 
 

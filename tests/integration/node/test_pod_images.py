@@ -138,7 +138,7 @@ def test_a_command_that_this_machine_has_needs_no_image(pyb: Pyb) -> None:
 def test_a_pull_secret_opens_a_private_registry(pyb: Pyb) -> None:
     with ImageRegistry() as private:
         name = private.add("secret/app:1", web_image())
-        private.logins, private.sells_tokens = {"ann:secret"}, True
+        private.logins, private.uses_token_auth = {"ann:secret"}, True
         pyb.apply(pod("shut", name))
         assert "denies access to secret/app" in waits(pyb, "shut", "ErrImagePull")
         pyb.delete("pod", "shut")

@@ -22,7 +22,7 @@ PASSWD = b"root:x:0:0:root:/root:/bin/sh\nweb:x:7:8:web:/srv:/bin/sh\n"
 @pytest.fixture
 def registry() -> Iterator[ImageRegistry]:
     with ImageRegistry() as made:
-        made.logins, made.sells_tokens = {"ann:secret"}, True
+        made.logins, made.uses_token_auth = {"ann:secret"}, True
         yield made
 
 

@@ -36,7 +36,7 @@ def settle(ctl: Transcript) -> None:
     deadline = time.monotonic() + SETTLE_S
     url = f"http://127.0.0.1:{free_port()}"
     add = ("member", "add", "first", f"--peer-urls={url}", "--learner", "-w", "json")
-    while not (said := ctl.quietly(*add)):
+    while not (said := ctl.run_unrecorded(*add)):
         assert time.monotonic() < deadline
         time.sleep(POLL_S)
     ctl.ask("member", "remove", f"{json.loads(said)['member']['ID']:x}")
@@ -47,12 +47,12 @@ def test_members_and_their_state_are_shown(compare: Compare) -> None:
         ctl.run("put", "a", "1")
         for style in ("simple", "table", "json", "fields"):
             ctl.run("member", "list", "-w", style)
-        ctl.run("endpoint", "status", "-w", "json", ctl.everywhere)
+        ctl.run("endpoint", "status", "-w", "json", ctl.all_endpoints)
         ctl.run("endpoint", "health", "-w", "json")
-        ctl.run("endpoint", "hashkv", "-w", "json", ctl.everywhere)
+        ctl.run("endpoint", "hashkv", "-w", "json", ctl.all_endpoints)
         ctl.run("alarm", "list")
         ctl.run("alarm", "disarm")
-        ctl.run("defrag", ctl.everywhere)
+        ctl.run("defrag", ctl.all_endpoints)
         ctl.run("defrag", "--cluster")
         ctl.run("endpoint", "status", "--cluster", "-w", "json")
         ctl.run("endpoint", "hashkv", "--cluster", "-w", "json")
@@ -76,7 +76,7 @@ def test_wrong_changes_of_members_are_refused(compare: Compare) -> None:
         ctl.run("member", "add", "nowhere", "--peer-urls=nonsense")
         ctl.run("member", "add", "nowhere")
         ctl.run("member", "remove", "nonsense")
-        ctl.run("move-leader", "abcdef0123", ctl.everywhere)
+        ctl.run("move-leader", "abcdef0123", ctl.all_endpoints)
         ctl.run("member", "list", "-w", "json")
 
     compare(story)
@@ -100,7 +100,7 @@ def test_a_learner_comes_and_goes(compare: Compare) -> None:
 
 def test_leadership_is_moved(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
-        status = ctl.ask("endpoint", "status", ctl.everywhere)
+        status = ctl.ask("endpoint", "status", ctl.all_endpoints)
         leader = status[0]["Status"]["leader"]
         heir = min(
             member["ID"]
@@ -109,8 +109,8 @@ def test_leadership_is_moved(compare: Compare) -> None:
         )
         ctl.name_id(leader, "the leader")
         ctl.name_id(heir, "its heir")
-        ctl.run("move-leader", f"{heir:x}", ctl.everywhere)
-        assert ctl.ask("endpoint", "status", ctl.everywhere)[0]["Status"]["leader"] == heir
+        ctl.run("move-leader", f"{heir:x}", ctl.all_endpoints)
+        assert ctl.ask("endpoint", "status", ctl.all_endpoints)[0]["Status"]["leader"] == heir
         ctl.run("put", "moved", "yes")
 
     compare(story)
@@ -147,7 +147,7 @@ def test_a_backup_is_saved(compare: Compare) -> None:
         assert (ctl.directory / "backup").stat().st_size % 512 == 32
         ctl.run("snapshot", "save")
         ctl.run("snapshot", "save", str(ctl.directory / "none" / "backup"))
-        ctl.run("snapshot", "save", "a", ctl.everywhere)
+        ctl.run("snapshot", "save", "a", ctl.all_endpoints)
 
     compare(story)
 

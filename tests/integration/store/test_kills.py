@@ -152,7 +152,7 @@ def test_leaders_killed_under_load_lose_nothing_and_are_replaced_at_once(tmp_pat
                 write_for(1)
                 leader = store.leader()
                 leader.kill()
-                store.wait_led(store.running(), within_s=5)
+                store.wait_for_leader(store.running(), within_s=5)
                 write_for(1)
                 leader.start()
                 store.leader()
@@ -186,7 +186,7 @@ def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_
                 frozen = store.leader()
                 frozen.pause()
                 others = [member for member in store.members if member is not frozen]
-                store.wait_led(others, within_s=5)
+                store.wait_for_leader(others, within_s=5)
                 write_for(1)
                 frozen.resume()
                 write_for(0.5)

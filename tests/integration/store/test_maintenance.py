@@ -91,7 +91,7 @@ def test_every_member_has_the_same_hash_at_a_revision(store: LocalStore) -> None
     store.etcdctl("compaction", "12")
     store.members[2].kill()
     store.members[2].start()
-    store.wait_led(store.members)
+    store.wait_for_leader(store.members)
     answers = json.loads(store.etcdctl("endpoint", "hashkv", "--rev=15", "-w", "json"))
     assert len(answers) == 3
     assert len({answer["HashKV"]["hash"] for answer in answers}) == 1

@@ -99,7 +99,7 @@ def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path
             eventually(lambda: len(acknowledged) > 50)
             for size, name in enumerate(("s2", "s3"), 2):
                 member = store.join(name)
-                store.wait_led(store.members)
+                store.wait_for_leader(store.members)
                 eventually(lambda joined=member: has(joined, b"w/0"))
                 assert len(listed(store)) == size
             grown = len(acknowledged)
@@ -119,7 +119,7 @@ def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path
         assert lost == []
         first.kill()
         first.start()
-        store.wait_led([first])
+        store.wait_for_leader([first])
         assert all(has(first, b"w/%d" % number) for number in acknowledged)
 
 
@@ -132,7 +132,7 @@ def test_the_leader_of_two_is_let_go_and_the_other_goes_on(tmp_path: Path) -> No
         assert leader.process is not None
         assert leader.process.wait(WITHIN_S) == 1
         leader.process = None
-        store.wait_led([other])
+        store.wait_for_leader([other])
         with other.channel() as channel:
             pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"a"), timeout=CALL_S)
 
@@ -158,7 +158,7 @@ def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
             eventually(lambda: has(learner, b"b"))
             eventually(lambda: promoted(channel, listed(store)["s2"].ID))
         assert not listed(store)["s2"].isLearner
-        store.wait_led(store.members)
+        store.wait_for_leader(store.members)
         with learner.channel() as channel:
             pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"c"), timeout=CALL_S)
 
@@ -186,7 +186,7 @@ def test_a_member_can_be_reached_elsewhere_after_an_update(tmp_path: Path) -> No
         store.etcdctl("member", "update", id, f"--peer-urls=http://{follower.peer_listen}")
         assert listed(store, leader)[follower.name].peerURLs == [f"http://{follower.peer_listen}"]
         follower.start()
-        store.wait_led(store.members)
+        store.wait_for_leader(store.members)
         answer = json.loads(store.etcdctl("member", "list", "-w", "json"))
         assert len(answer["members"]) == 3
 

@@ -44,7 +44,7 @@ def test_a_certificate_of_another_name_makes_no_member(tmp_path: Path) -> None:
         for member in store.members:
             member.start()
         first, second, third = store.members
-        store.wait_led([first, second])
+        store.wait_for_leader([first, second])
         said = first.log() + second.log()
         assert "its certificate is not that of 's3'" in said
         status = third.status()

@@ -257,11 +257,11 @@ def test_watches_are_typed_and_run_commands(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
         now = ctl.ask("get", "x")["header"]["revision"]
         with ctl.background("watch", "--interactive") as typed:
-            typed.says("watch typed/a\n")
-            typed.says("nonsense\n")
+            typed.write_stdin("watch typed/a\n")
+            typed.write_stdin("nonsense\n")
             typed.lines(1)
-            typed.says(f"watch typed/ --prefix --rev={now} --prev-kv\n")
-            typed.says("progress\n")
+            typed.write_stdin(f"watch typed/ --prefix --rev={now} --prev-kv\n")
+            typed.write_stdin("progress\n")
             typed.lines(2)
             ctl.run("put", "typed/z", "1")
             typed.lines(3)

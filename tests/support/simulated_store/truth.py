@@ -210,13 +210,13 @@ class Truth:
 
     def _check_vote(self, id: str, term: int, choice: str) -> None:
         """A vote is durable before anybody hears of it."""
-        journal = Journal(self.medium_of(id).worst().mount(), DATA / "wal", LOG_LIMITS)
+        journal = Journal(self.medium_of(id).worst_case().mount(), DATA / "wal", LOG_LIMITS)
         if (journal.getCurrentTerm(), journal.getVotedForNodeId()) != (term, choice):
             self.fail(f"{self.name_of(id)} votes in term {term} before that is durable")
 
     def _durable_term(self, id: str, index: int) -> int | None:
         """Return the term of an entry, as it would be found if the power went now."""
-        disk: SimDisk = self.medium_of(id).worst().mount()
+        disk: SimDisk = self.medium_of(id).worst_case().mount()
         newest = SnapshotFiles(disk, DATA / "snapshots", LOG_LIMITS).newest
         term = Journal(disk, DATA / "wal", LOG_LIMITS).term_at(index)
         if term is None and newest is not None and newest.index >= index > FIRST_INDEX:

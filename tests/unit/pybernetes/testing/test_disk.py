@@ -123,6 +123,6 @@ def test_a_damaged_byte_stays_damaged() -> None:
     file.write(b"abc")
     file.sync()
     disk.sync_directory(DIRECTORY)
-    medium.damage(FILE, 1)
+    medium.corrupt(FILE, 1)
     medium.crash()
     assert medium.mount().read(FILE) == b"arc"
