@@ -85,9 +85,9 @@ class Strategy:
     """Updates must specify a resourceVersion."""
     creates_on_update: ClassVar[bool] = False
     """Updating an object that does not exist creates it."""
-    says_all: ClassVar[bool] = False
+    skips_schema_validation: ClassVar[bool] = False
     """The strategy's validation covers all structural checks, so schema validation is skipped."""
-    judges_changes_first: ClassVar[bool] = False
+    update_errors_first: ClassVar[bool] = False
     """Update errors, such as immutable fields, are reported before other validation errors."""
     validates_spec_only: ClassVar[bool] = False
     """`validate` reads only the spec, so its result can be cached by spec."""

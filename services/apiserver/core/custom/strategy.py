@@ -21,7 +21,7 @@ from .definition import Version
 class CustomStrategy(Strategy):
     """The strategy of one CRD version; schema validation is delegated to its type."""
 
-    says_all = True
+    skips_schema_validation = True
     needs_resource_version = True
     allows_unqualified_finalizers = True
 

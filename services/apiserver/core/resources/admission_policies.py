@@ -36,7 +36,7 @@ _RESERVED: Final = re.compile(
 class ValidatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     needs_resource_version = True
@@ -85,7 +85,7 @@ class ValidatingPolicies(Strategy):
 class MutatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 MutatingAdmissionPolicy."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     needs_resource_version = True
     columns = (
@@ -111,7 +111,7 @@ class MutatingPolicies(Strategy):
 class MutatingBindings(Strategy):
     """admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     needs_resource_version = True
     columns = (

@@ -51,7 +51,7 @@ _MISSING: Final = (
 class CustomResourceDefinitions(Strategy):
     """apiextensions.k8s.io/v1 CustomResourceDefinition."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     needs_resource_version = True

@@ -22,7 +22,7 @@ _STATUSES = ("True", "False", "Unknown")
 class ApiServices(Strategy):
     """apiregistration.k8s.io/v1 APIService."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
     needs_resource_version = True

@@ -44,7 +44,7 @@ class HorizontalPodAutoscalers(Strategy):
     """autoscaling/v2 HorizontalPodAutoscaler, and v1, which is converted to it."""
 
     has_status = True
-    says_all = True
+    skips_schema_validation = True
     columns = autoscaler_columns.COLUMNS
 
     def default(self, obj: Json) -> None:

@@ -58,7 +58,7 @@ _USAGES: Final = (
 class CertificateSigningRequests(Strategy):
     """certificates.k8s.io/v1 CertificateSigningRequest."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     name_rule = staticmethod(names.path_segment)
     field_paths: ClassVar[Mapping[str, str]] = {

@@ -37,8 +37,8 @@ _ACCOUNT_NAME = "kubernetes.io/service-account.name"
 class ConfigMaps(Strategy):
     """v1 ConfigMap."""
 
-    says_all = True
-    judges_changes_first = True
+    skips_schema_validation = True
+    update_errors_first = True
     columns = (
         cols.NAME,
         cols.made(
@@ -70,8 +70,8 @@ class ConfigMaps(Strategy):
 class Secrets(Strategy):
     """v1 Secret."""
 
-    says_all = True
-    judges_changes_first = True
+    skips_schema_validation = True
+    update_errors_first = True
     field_paths = selectable("type")
     columns = (
         cols.NAME,

@@ -28,7 +28,7 @@ _ONE_SOURCE: Final = "must specify exactly one of inlineVolumeSpec and persisten
 class VolumeAttachments(Strategy):
     """storage.k8s.io/v1 VolumeAttachment."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
     needs_resource_version = True
@@ -98,7 +98,7 @@ def _validate_attachment_status(status: Json) -> Causes:
 class CsiDrivers(Strategy):
     """storage.k8s.io/v1 CSIDriver."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     needs_resource_version = True
     columns = (
@@ -182,7 +182,7 @@ def _tokens(requests: list[Any]) -> Causes:
 class CsiNodes(Strategy):
     """storage.k8s.io/v1 CSINode."""
 
-    says_all = True
+    skips_schema_validation = True
     needs_resource_version = True
     columns = (
         cols.NAME,
@@ -236,7 +236,7 @@ def _identity(driver: Json) -> Json:
 class CsiStorageCapacities(Strategy):
     """storage.k8s.io/v1 CSIStorageCapacity."""
 
-    says_all = True
+    skips_schema_validation = True
     needs_resource_version = True
 
     def validate(self, obj: Json) -> Causes:

@@ -17,7 +17,7 @@ _STRATEGY_TYPES = ("Recreate", "RollingUpdate")
 class Deployments(Strategy):
     """apps/v1 Deployment."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     status_preserves = (*Strategy.status_preserves, "labels")

@@ -21,7 +21,7 @@ _COUNTS: Final = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "exp
 class PodDisruptionBudgets(Strategy):
     """policy/v1 PodDisruptionBudget."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     needs_resource_version = True

@@ -49,7 +49,7 @@ def _addresses(endpoint_slice: Json) -> str:
 class EndpointSlices(Strategy):
     """discovery.k8s.io/v1 EndpointSlice."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     columns = (
         cols.NAME,
@@ -199,7 +199,7 @@ def _endpoints(endpoints: Json) -> str:
 class Endpoints(Strategy):
     """v1 Endpoints."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
     columns = (
         cols.NAME,

@@ -78,7 +78,7 @@ def _count(event: Json) -> int:
 class Events(Strategy):
     """v1 Event, validated leniently for compatibility with old clients."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     controller_field: ClassVar[str] = "reportingComponent"

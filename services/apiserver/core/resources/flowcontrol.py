@@ -40,7 +40,7 @@ _VERBS: Final = (
 class FlowSchemas(Strategy):
     """flowcontrol.apiserver.k8s.io/v1 FlowSchema."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     sort_column = 2
@@ -93,7 +93,7 @@ class FlowSchemas(Strategy):
 class PriorityLevels(Strategy):
     """flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (

@@ -39,7 +39,7 @@ def _addresses(ingress: Json) -> str:
 class Ingresses(Strategy):
     """networking.k8s.io/v1 Ingress."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (
@@ -167,8 +167,8 @@ def _reference(field: str, reference: Mapping[str, Any]) -> Causes:
 class IngressClasses(Strategy):
     """networking.k8s.io/v1 IngressClass."""
 
-    says_all = True
-    judges_changes_first = True
+    skips_schema_validation = True
+    update_errors_first = True
     has_generation = True
     columns = (
         Column(

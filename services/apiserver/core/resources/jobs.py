@@ -63,7 +63,7 @@ def _duration(job: Json, now: datetime) -> str:
 class Jobs(Strategy):
     """batch/v1 Job."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     field_paths = selectable("status.successful")
@@ -205,7 +205,7 @@ def _suspended(cron_job: Json) -> str:
 class CronJobs(Strategy):
     """batch/v1 CronJob."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (

@@ -20,7 +20,7 @@ _STRATEGIES: Final = ("OldestEmulationVersion",)
 class Leases(Strategy):
     """coordination.k8s.io/v1 Lease."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
     needs_resource_version = True
     columns = (cols.NAME, cols.at("Holder", "spec.holderIdentity"), cols.AGE)

@@ -19,7 +19,7 @@ NAME_LABEL = "kubernetes.io/metadata.name"
 class Namespaces(Strategy):
     """v1 Namespace: removed once its contents are gone and `spec.finalizers` is empty."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     name_rule = staticmethod(names.dns1123_label)
     field_paths: ClassVar[Mapping[str, str]] = {

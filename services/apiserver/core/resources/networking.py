@@ -23,7 +23,7 @@ _POLICY_TYPES: Final = ("Ingress", "Egress")
 class NetworkPolicies(Strategy):
     """networking.k8s.io/v1 NetworkPolicy."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     columns = (
         cols.NAME,
@@ -133,7 +133,7 @@ def _address_name(value: str) -> names.Messages:
 class IpAddresses(Strategy):
     """networking.k8s.io/v1 IPAddress: its name is the address."""
 
-    says_all = True
+    skips_schema_validation = True
     name_rule = staticmethod(_address_name)
     columns = (
         cols.NAME,
@@ -167,7 +167,7 @@ class IpAddresses(Strategy):
 class ServiceCidrs(Strategy):
     """networking.k8s.io/v1 ServiceCIDR."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     status_preserves = OBJECT_METADATA
     columns = (

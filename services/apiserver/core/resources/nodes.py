@@ -60,7 +60,7 @@ def _kernel(node: Json) -> str:
 class Nodes(Strategy):
     """v1 Node: a machine that registers itself, with its status."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     field_paths: ClassVar[Mapping[str, str]] = {"metadata.name": "metadata.name"}
     columns = (

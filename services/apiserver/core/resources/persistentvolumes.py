@@ -53,7 +53,7 @@ class PersistentVolumes(Strategy):
     """v1 PersistentVolume."""
 
     has_status = True
-    says_all = True
+    skips_schema_validation = True
     columns = volume_columns.VOLUMES
 
     def default(self, obj: Json) -> None:

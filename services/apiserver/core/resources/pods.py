@@ -38,7 +38,7 @@ _GATED = {
 class Pods(Strategy):
     """v1 Pod."""
 
-    says_all = True
+    skips_schema_validation = True
     validates_spec_only = True
     is_templated = True
     has_status = True

@@ -27,7 +27,7 @@ _PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 class PriorityClasses(Strategy):
     """scheduling.k8s.io/v1 PriorityClass."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     columns = (
         cols.NAME,

@@ -59,7 +59,7 @@ _EXISTS_ONLY = (
 class LimitRanges(Strategy):
     """v1 LimitRange."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
 
     def default(self, obj: Json) -> None:
@@ -175,7 +175,7 @@ def _usage(obj: Json, *, is_limits: bool) -> str:
 class ResourceQuotas(Strategy):
     """v1 ResourceQuota."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     columns = (
         cols.NAME,

@@ -22,7 +22,7 @@ _SUBJECTS: Final = ("ServiceAccount", *_PERSONS)
 class Roles(Strategy):
     """Role: what may be done, in one namespace."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     columns = (cols.NAME, cols.CREATED_AT)
@@ -86,7 +86,7 @@ def _subjects(kind: str) -> cols.Column:
 class Bindings(Strategy):
     """RoleBinding and ClusterRoleBinding: who has which role."""
 
-    says_all = True
+    skips_schema_validation = True
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     columns = (

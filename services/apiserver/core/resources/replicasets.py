@@ -19,7 +19,7 @@ from .podspec import default_template, validate_template
 class ReplicaSets(Strategy):
     """apps/v1 ReplicaSet."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (
@@ -55,7 +55,7 @@ class ReplicaSets(Strategy):
 class ReplicationControllers(Strategy):
     """v1 ReplicationController: a ReplicaSet whose selector is a map."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     field_paths = selectable("status.replicas")

@@ -18,7 +18,7 @@ from .scheduling import validate_toleration
 class RuntimeClasses(Strategy):
     """node.k8s.io/v1 RuntimeClass."""
 
-    says_all = True
+    skips_schema_validation = True
     needs_resource_version = True
     columns = (cols.NAME, cols.at("Handler", "handler"), cols.AGE)
 

@@ -93,8 +93,8 @@ def _cluster_ip(service: Json) -> str:
 class Services(Strategy):
     """v1 Service."""
 
-    says_all = True
-    judges_changes_first = True
+    skips_schema_validation = True
+    update_errors_first = True
     has_status = True
     creates_on_update = True
     name_rule = staticmethod(names.dns1123_label)

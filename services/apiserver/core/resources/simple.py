@@ -39,7 +39,7 @@ class ComponentStatuses(Strategy):
 class ServiceAccounts(Strategy):
     """v1 ServiceAccount."""
 
-    says_all = True
+    skips_schema_validation = True
     columns = (cols.NAME, cols.AGE)
 
     def default(self, obj: Json) -> None:
@@ -52,7 +52,7 @@ class ServiceAccounts(Strategy):
 class PodTemplates(Strategy):
     """v1 PodTemplate."""
 
-    says_all = True
+    skips_schema_validation = True
     has_generation = True
     columns = (
         cols.NAME,

@@ -46,7 +46,7 @@ class StatefulSets(Strategy):
     """apps/v1 StatefulSet."""
 
     name_rule = staticmethod(names.dns1123_label)
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (
@@ -152,7 +152,7 @@ def _as_the_controller_fills_it(obj: Json) -> Json:
 class DaemonSets(Strategy):
     """apps/v1 DaemonSet."""
 
-    says_all = True
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (
@@ -254,7 +254,7 @@ def _controller(obj: Json) -> str:
 class ControllerRevisions(Strategy):
     """apps/v1 ControllerRevision."""
 
-    says_all = True
+    skips_schema_validation = True
     columns = (
         cols.NAME,
         cols.made("Controller", _controller, "The object that owns the revision."),

@@ -35,7 +35,7 @@ def _is_default(storage_class: Json) -> bool:
 class StorageClasses(Strategy):
     """storage.k8s.io/v1 StorageClass."""
 
-    says_all = True
+    skips_schema_validation = True
     columns = (
         Column(
             "Name",
@@ -80,8 +80,8 @@ class StorageClasses(Strategy):
 class VolumeAttributesClasses(Strategy):
     """storage.k8s.io/v1 VolumeAttributesClass."""
 
-    says_all = True
-    judges_changes_first = True
+    skips_schema_validation = True
+    update_errors_first = True
     columns = (cols.NAME, cols.at("DriverName", "driverName"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:

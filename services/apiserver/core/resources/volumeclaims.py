@@ -35,7 +35,7 @@ class PersistentVolumeClaims(Strategy):
     """v1 PersistentVolumeClaim."""
 
     has_status = True
-    says_all = True
+    skips_schema_validation = True
     columns = volume_columns.CLAIMS
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:

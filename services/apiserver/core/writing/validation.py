@@ -70,7 +70,7 @@ def check_update(
             *meta.validate_metadata(new, resource, strategy),
             *meta.validate_metadata_update(new, old, strategy),
             *(() if is_status else strategy.validate_metadata(new)),
-            *(changes + in_itself if strategy.judges_changes_first else in_itself + changes),
+            *(changes + in_itself if strategy.update_errors_first else in_itself + changes),
         ],
         new,
         resource,
@@ -79,7 +79,7 @@ def check_update(
 
 def _unsaid(structural: Iterable[Cause], own: Iterable[Cause], strategy: Strategy) -> list[Cause]:
     """Return what the schema found and the kind's own rules, whose words are better, did not."""
-    if strategy.says_all:
+    if strategy.skips_schema_validation:
         return []
     said = {(cause.field, cause.reason) for cause in own}
     return [cause for cause in structural if (cause.field, cause.reason) not in said]
