@@ -19,7 +19,7 @@ from ..tables import columns as cols
 PRECEDENCE_MAX: Final = 10_000
 QUEUES_MAX: Final = 10_000_000
 HASH_BITS_MAX: Final = 60
-"""To deal hands of queues by."""
+"""The hash bits available for shuffle sharding."""
 
 _EXEMPT: Final = "exempt"
 _QUEUING: Final = "spec.limited.limitResponse.queuing"
@@ -60,7 +60,7 @@ class FlowSchemas(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """A level, a precedence, and rules that say who does what."""
+        """Validate the precedence, distinguisher, priority level reference and rules."""
         spec = trees.members(obj, "spec")
         field, precedence = "spec.matchingPrecedence", spec.get("matchingPrecedence") or 0
         if precedence <= 0:
@@ -86,7 +86,7 @@ class FlowSchemas(Strategy):
             yield from _rule(path, rule)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Conditions have types of their own."""
+        """Require unique, non-empty condition types."""
         yield from _conditions(new)
 
 
@@ -119,7 +119,7 @@ class PriorityLevels(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Limits if, and only if, the level has limits."""
+        """Require `spec.limited` for the type Limited, and forbid it for Exempt."""
         spec = trees.members(obj, "spec")
         type_, limited, exempt = (spec.get(key) for key in ("type", "limited", "exempt"))
         if (trees.name_of(obj) == _EXEMPT) != (type_ == "Exempt"):
@@ -142,7 +142,7 @@ class PriorityLevels(Strategy):
                 yield from _limited(limited)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Conditions have types of their own."""
+        """Require unique, non-empty condition types."""
         yield from _conditions(new)
 
 

@@ -56,7 +56,7 @@ class Ingresses(Strategy):
     )
 
     def validate_create(self, obj: Json) -> Causes:
-        """The annotation that once named the class must not name another one."""
+        """Require the legacy class annotation to match ingressClassName if both are set."""
         old, new = trees.annotations_of(obj).get(OLD_CLASS), trees.at(obj, "spec.ingressClassName")
         if old is not None and new is not None and old != new:
             yield checks.invalid(
@@ -66,7 +66,7 @@ class Ingresses(Strategy):
             )
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with rules and backends."""
+        """Validate the rules, backends, TLS settings and class name."""
         spec = trees.members(obj, "spec")
         if not spec.get("rules") and spec.get("defaultBackend") is None:
             detail = "either `defaultBackend` or `rules` must be specified"
@@ -91,7 +91,7 @@ class Ingresses(Strategy):
             yield from checks.named("spec.ingressClassName", name, names.dns1123_subdomain)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Where an ingress is reached must be an address or a name."""
+        """Validate the IPs and hostnames in status.loadBalancer."""
         if subresource != "status":
             return
         known = {point.get("ip") for point in trees.items(old, "status.loadBalancer.ingress")}
@@ -188,13 +188,13 @@ class IngressClasses(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Parameters are cluster-wide unless said otherwise."""
+        """Default the parameters' scope to Cluster."""
         parameters = trees.at(obj, "spec.parameters")
         if isinstance(parameters, dict):
             parameters.setdefault("scope", "Cluster")
 
     def validate(self, obj: Json) -> Causes:
-        """A controller with a domain, and settings that can be found."""
+        """Validate the domain-prefixed controller name and the parameters reference."""
         controller = trees.text(obj, "spec.controller")
         yield from checks.at_most_bytes("spec.controller", controller, CONTROLLER_BYTES_MAX)
         yield from checks.domain_path("spec.controller", controller)
@@ -217,7 +217,7 @@ class IngressClasses(Strategy):
                 yield checks.not_supported("spec.parameters.scope", other or "", supported)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The controller stays."""
+        """The controller is immutable."""
         yield from checks.immutable(
             "spec.controller", trees.at(new, "spec.controller"), trees.at(old, "spec.controller")
         )

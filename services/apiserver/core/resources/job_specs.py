@@ -37,7 +37,7 @@ _NEEDS_INDEXES = "requires indexed completion mode"
 
 
 def validate_job_spec(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the spec of a job at `field`, its selector aside."""
+    """Validate the Job spec at `field`, except for its selector."""
     for key in _NUMBERS:
         yield from checks.at_least(f"{field}.{key}", spec.get(key), 0)
     if spec.get("maxFailedIndexes") is not None and spec.get("backoffLimitPerIndex") is None:
@@ -211,7 +211,7 @@ def _validate_count(
 
 
 def count_indexes(text: str, completions: int) -> int:
-    """Return how many indexes `1,3-5` names. Raises ValueError: malformed, too high, unordered."""
+    """Count the indexes in `1,3-5`. Raises ValueError if malformed, out of range or unordered."""
     total, last = 0, -1
     for interval in text.split(",") if text else ():
         limits = interval.split("-")

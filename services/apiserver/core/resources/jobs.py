@@ -78,7 +78,7 @@ class Jobs(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in counts, limits and policies that depend on each other."""
+        """Default the counts, limits and policies that depend on each other."""
         default_template(obj)
         spec = trees.ensure(obj, "spec")
         if "completions" not in spec and "parallelism" not in spec:
@@ -96,14 +96,14 @@ class Jobs(Strategy):
             trees.ensure(obj, "metadata")["labels"] = dict(found)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Make a selector that no other job's pods match, unless the caller brings one."""
+        """Generate a unique selector and pod labels, unless manualSelector is set."""
         super().prepare_for_create(obj, ctx)
         spec = trees.ensure(obj, "spec")
         if spec.get("manualSelector"):
             return
         metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
         found = trees.ensure(metadata, "labels")
-        inherits = trees.labels_of(obj) == found  # Differs: also if the caller repeated them
+        inherits = trees.labels_of(obj) == found  # Differs: also if the client set equal labels
         for key, value in _own_labels(obj).items():
             found.setdefault(key, value)
         if inherits:
@@ -112,7 +112,7 @@ class Jobs(Strategy):
         selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec, with generated labels that somebody had set."""
+        """Validate the spec, the selector and the generated labels."""
         spec = trees.members(obj, "spec")
         selector, found = spec.get("selector"), workloads.template_labels(obj)
         if selector is not None and not spec.get("manualSelector"):
@@ -131,7 +131,7 @@ class Jobs(Strategy):
                 yield checks.invalid("metadata.name", trees.name_of(obj), text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What the job does stays; how fast may change."""
+        """Forbid changing the selector, template and policies; parallelism may change."""
         if subresource:
             return
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
@@ -147,7 +147,7 @@ class Jobs(Strategy):
             yield from checks.immutable(f"spec.{key}", after.get(key), before.get(key))
 
     def selectable_fields(self, obj: Json) -> dict[str, str]:
-        """Return the fields that jobs are selected by."""
+        """Add the `status.successful` field selector."""
         succeeded = str(trees.count(obj, "status.succeeded"))
         return {**super().selectable_fields(obj), "status.successful": succeeded}
 
@@ -170,7 +170,7 @@ def _validate_generated(job: Json, selector: Json, found: Json) -> Causes:
 
 
 def _validate_template_update(after: Json, old: Json) -> Causes:
-    """Where its pods go and what they request may change as long as the job is suspended."""
+    """Allow changes to scheduling directives and resources only while the Job is suspended."""
     template, before = trees.members(after, "template"), trees.members(old, "spec.template")
     is_halted = conditions.is_true(trees.items(old, "status.conditions"), "Suspended")
     is_open = (
@@ -188,7 +188,7 @@ def _validate_template_update(after: Json, old: Json) -> Causes:
 
 
 def _unscheduled(spec: Json) -> Json:
-    """Return what a suspended job keeps of the spec of its pods."""
+    """Return a pod spec without the fields that are mutable while a Job is suspended."""
     kept = trees.without(spec, "affinity", "nodeSelector", "tolerations", "schedulingGates")
     if to_pods := trees.without(trees.members(spec, "affinity"), "nodeAffinity"):
         kept["affinity"] = to_pods
@@ -226,11 +226,11 @@ class CronJobs(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults."""
+        """Default the pod template."""
         default_template(obj, "spec.jobTemplate.spec.template.spec")
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
+        """Validate the schedule, time zone, policies and Job template."""
         schedule, policy = (
             trees.text(obj, "spec.schedule"),
             trees.text(obj, "spec.concurrencyPolicy"),
@@ -254,7 +254,7 @@ class CronJobs(Strategy):
         )
 
     def validate_create(self, obj: Json) -> Causes:
-        """The names of its jobs are longer than its own."""
+        """Limit the name's length, to leave room for the suffix of its Jobs' names."""
         name = trees.name_of(obj)
         if len(name) > _CRON_NAME_LENGTH_MAX:
             text = f"must be no more than {_CRON_NAME_LENGTH_MAX} characters"
@@ -262,7 +262,7 @@ class CronJobs(Strategy):
 
 
 def schedule_problems(schedule: str) -> Iterator[str]:
-    """Yield what is wrong with a schedule in cron's format."""
+    """Validate a cron schedule."""
     zone, _, times = schedule.partition(" ")
     try:
         cron.parse(times.strip() if zone.startswith(("TZ=", "CRON_TZ=")) else schedule)

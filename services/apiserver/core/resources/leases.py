@@ -26,7 +26,7 @@ class Leases(Strategy):
     columns = (cols.NAME, cols.at("Holder", "spec.holderIdentity"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:
-        """Durations are positive, transitions are counted, elections go by a known strategy."""
+        """Validate leaseDurationSeconds, leaseTransitions, strategy and preferredHolder."""
         spec = trees.members(obj, "spec")
         duration, strategy = spec.get("leaseDurationSeconds"), spec.get("strategy")
         if duration is not None and duration <= 0:

@@ -20,14 +20,14 @@ _NANOS: Final = 1_000_000_000
 
 
 class ResourceUsage(NamedTuple):
-    """What something takes."""
+    """CPU and memory usage."""
 
     cpu_nanocores: int
     memory_bytes: int
 
 
 class Window(NamedTuple):
-    """While it was measured."""
+    """The time window of a measurement."""
 
     end: datetime
     length_s: float
@@ -65,7 +65,7 @@ def of_node(node: Json, window: Window, taken: ResourceUsage) -> Json:
 
 
 def of_pod(pod: Json, window: Window, taken: Mapping[str, ResourceUsage]) -> Json:
-    """Return the PodMetrics of a pod, from what each container takes."""
+    """Return the PodMetrics of a pod, from the usage of each container."""
     containers = [{"name": name, "usage": _usage(taken[name])} for name in sorted(taken)]
     return {**_object("PodMetrics", pod, window), "containers": containers}
 

@@ -18,7 +18,7 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 
 
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
-    """Yield what is wrong with volumeMounts and volumeDevices; `volumes` are those of the pod."""
+    """Validate volumeMounts and volumeDevices against the pod's `volumes`."""
     mounts = _places(container, "volumeMounts", "mountPath")
     devices = _places(container, "volumeDevices", "devicePath")
     is_privileged = bool(trees.at(container, "securityContext.privileged"))
@@ -57,7 +57,7 @@ def _validate_place(place: str, field: str, seen: set[str]) -> Causes:
 
 
 def _validate_sub_path(mount: Json, path: str, field: str) -> Causes:
-    """The climbing of a path is reported at the list, everything else at the mount."""
+    """Validate subPath and subPathExpr. Path errors are reported at the list, not the mount."""
     plain, expression = mount.get("subPath") or "", mount.get("subPathExpr") or ""
     if plain:
         yield from checks.descending_path(f"{field}.subPath", plain)

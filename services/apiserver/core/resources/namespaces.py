@@ -29,12 +29,12 @@ class Namespaces(Strategy):
     columns = (cols.NAME, cols.at("Status", "status.phase"), cols.AGE)
 
     def default(self, obj: Json) -> None:
-        """Label the namespace with its name, so that selectors can name it."""
+        """Label the namespace with its name, so that label selectors can match it."""
         if name := trees.name_of(obj):
             trees.ensure(trees.ensure(obj, "metadata"), "labels")[NAME_LABEL] = name
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start active, held by the namespace controller's finalizer."""
+        """Set the phase to Active and add the namespace controller's finalizer."""
         self.default(obj)  # the name may have been generated since
         obj["status"] = {"phase": "Active"}
         finalizers = trees.ensure(obj, "spec").setdefault("finalizers", [])
@@ -42,7 +42,9 @@ class Namespaces(Strategy):
             finalizers.append(FINALIZER)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Only `finalize` changes spec.finalizers, and nothing else."""
+        """Only the `finalize` subresource may change spec.finalizers, and it changes
+        nothing else.
+        """
         if ctx.subresource == "finalize":
             finalizers = trees.items(new, "spec.finalizers")
             metadata = new.get("metadata") or {}
@@ -59,7 +61,7 @@ class Namespaces(Strategy):
         keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Finalizers have names; the phase follows the deletion."""
+        """Validate finalizer names, and that the phase matches the deletionTimestamp."""
         if subresource == "finalize":
             for path, finalizer in trees.indexed(new, "spec.finalizers"):
                 yield from checks.finalizer(path, finalizer)
@@ -71,9 +73,9 @@ class Namespaces(Strategy):
                 yield checks.invalid("status.Phase", phase, text)
 
     def mark_deleted(self, obj: Json) -> None:
-        """Say that the namespace is going: nothing new may be made in it."""
+        """Set the phase to Terminating, which blocks the creation of new objects in it."""
         obj["status"] = {**trees.members(obj, "status"), "phase": "Terminating"}
 
     def blocks_removal(self, obj: Json) -> bool:
-        """Return whether a namespace controller still has to empty it."""
+        """Return whether the namespace controller has yet to delete the contents."""
         return bool(trees.items(obj, "spec.finalizers"))

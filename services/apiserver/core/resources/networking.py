@@ -36,13 +36,13 @@ class NetworkPolicies(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Without a list of types: ingress, and egress if there are rules for it."""
+        """Default policyTypes to Ingress, plus Egress if there are egress rules."""
         spec = trees.ensure(obj, "spec")
         if not spec.get("policyTypes"):
             spec["policyTypes"] = ["Ingress", "Egress"] if spec.get("egress") else ["Ingress"]
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with selectors, ports and peers."""
+        """Validate the selectors, ports, peers and policy types."""
         yield from checks.label_selector("spec.podSelector", trees.at(obj, "spec.podSelector"))
         for direction, side in _DIRECTIONS:
             for path, rule in trees.indexed(obj, f"spec.{direction}"):
@@ -141,7 +141,7 @@ class IpAddresses(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Whom the address belongs to must be named."""
+        """Require a valid parentRef."""
         field, parent = "spec.parentRef", trees.at(obj, "spec.parentRef")
         if parent is None:
             yield checks.required(field)
@@ -155,7 +155,7 @@ class IpAddresses(Strategy):
                 )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """An address is freed, and taken anew by somebody else."""
+        """The parentRef is immutable."""
         parent = trees.members(new, "spec.parentRef")
         if parent != trees.at(old, "spec.parentRef"):
             shown = checks.internal(
@@ -181,7 +181,7 @@ class ServiceCidrs(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """One range, or one of each IP family."""
+        """Require one CIDR, or one per IP family."""
         field, cidrs = "spec.cidrs", trees.items(obj, "spec.cidrs")
         if not cidrs:
             yield checks.required(field, "at least one CIDR required")
@@ -200,7 +200,7 @@ class ServiceCidrs(Strategy):
             )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Ranges stay; one of the other family may be added."""
+        """Existing CIDRs are immutable; one of the other IP family may be added."""
         field, after, before = (
             "spec.cidrs",
             trees.items(new, "spec.cidrs"),

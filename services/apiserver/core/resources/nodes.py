@@ -20,7 +20,7 @@ _ROLE_LABEL = "kubernetes.io/role"
 
 
 def status(node: Json) -> str:
-    """Return what `kubectl get nodes` shows as STATUS."""
+    """Return the STATUS column of `kubectl get nodes`."""
     ready = conditions.get(trees.items(node, "status.conditions"), "Ready")
     shown = "Unknown"
     if ready is not None:
@@ -58,7 +58,7 @@ def _kernel(node: Json) -> str:
 
 
 class Nodes(Strategy):
-    """v1 Node: a machine that registers itself, with its status."""
+    """v1 Node, which may be created with a status."""
 
     skips_schema_validation = True
     has_status = True
@@ -82,7 +82,7 @@ class Nodes(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """What can be allocated is all there is, unless the node says otherwise."""
+        """Sync the pod CIDR fields, round quantities, and default allocatable to capacity."""
         _mirror_ranges(trees.members(obj, "spec"))
         found = trees.members(obj, "status")
         for key in ("capacity", "allocatable"):
@@ -92,11 +92,11 @@ class Nodes(Strategy):
             found["allocatable"] = dict(found["capacity"])
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Keep the status: a node tells it when it registers."""
+        """Keep the status, which a node reports when it registers."""
         obj.setdefault("status", {})
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with taints, which are blamed on the metadata, amounts and ranges."""
+        """Validate taints (reported under `metadata`), resource quantities and pod CIDRs."""
         seen: set[tuple[str, str]] = set()
         for index, taint in enumerate(trees.items(obj, "spec.taints")):
             path = f"metadata.taints[{index}]"
@@ -121,7 +121,7 @@ class Nodes(Strategy):
             yield checks.invalid("spec.podCIDRs", ranges, text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Pod ranges and the provider's id stay once they are known."""
+        """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
         if subresource == "status":
             yield from _validate_resources(new)
         addresses = trees.items(new, "status.addresses")
@@ -138,7 +138,7 @@ class Nodes(Strategy):
             yield checks.forbidden("spec.externalID", "may not be updated")
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Return the fields that nodes are selected by."""
+        """Add the `spec.unschedulable` field selector."""
         is_closed = bool(trees.at(obj, "spec.unschedulable"))
         return {
             **super().selectable_fields(obj),
@@ -153,7 +153,7 @@ def _validate_resources(node: Json) -> Causes:
 
 
 def _mirror_ranges(spec: Json) -> None:
-    """Make podCIDR and podCIDRs say the same."""
+    """Keep podCIDR and podCIDRs in sync."""
     ranges = trees.items(spec, "podCIDRs")
     if spec.get("podCIDR") and ranges[:1] != [spec["podCIDR"]]:
         spec["podCIDRs"] = [spec["podCIDR"]]  # older clients know only podCIDR, so it wins

@@ -26,7 +26,7 @@ KINDS: Final = (
     *("vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO", "local"),
     *("storageos", "csi"),
 )
-"""Sources, in the order in which they are looked at: the first one counts."""
+"""Volume sources in validation order; the first one that is set is used."""
 
 _SECRET_KEYS: Final[Mapping[str, tuple[str, ...]]] = {
     "cinder": ("name", "namespace"),
@@ -57,17 +57,17 @@ class PersistentVolumes(Strategy):
     columns = volume_columns.VOLUMES
 
     def default(self, obj: Json) -> None:
-        """Volumes are file systems, kept when released."""
+        """Default the reclaim policy to Retain and the volume mode to Filesystem."""
         spec = trees.ensure(obj, "spec")
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
         spec.setdefault("volumeMode", "Filesystem")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start as Pending, from now on."""
+        """Set the phase to Pending and record the transition time."""
         obj["status"] = {"phase": "Pending", _MOVED: timestamps.format(ctx.now)}
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep what this endpoint may not change; say since when the phase is what it is."""
+        """Also set lastPhaseTransitionTime if a status update changes the phase."""
         super().prepare_for_update(new, old, ctx)
         status, before = new.get("status") or {}, trees.members(old, "status")
         if ctx.subresource != "status" or status.get(_MOVED) != before.get(_MOVED):
@@ -76,14 +76,13 @@ class PersistentVolumes(Strategy):
             status[_MOVED] = timestamps.format(ctx.now)
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """An iSCSI portal and the volume's name make one identifier."""
+        """Validate the identifier formed by the iSCSI portal and the PV's name."""
         source = trees.members(obj, "spec.iscsi")
         path = "spec.iscsi.targetportal"
         portal = source.get("targetPortal") or ""
         yield from sources.validate_portal(source, trees.name_of(obj), path, portal)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         spec = trees.members(obj, "spec")
         if not spec.get("accessModes"):
             yield checks.required("spec.accessModes")
@@ -113,7 +112,7 @@ class PersistentVolumes(Strategy):
                 yield checks.required("spec.csi", text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Where the data lies, stays."""
+        """The volume source, volumeMode and nodeAffinity are immutable."""
         if subresource:
             return
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
@@ -190,7 +189,7 @@ def _is_root(path: str) -> bool:
 
 
 def _source(spec: Json, before: Json) -> Json:
-    """Return where the data lies; a secret for its growth may come later."""
+    """Return the immutable volume source; controllerExpandSecretRef may be added later."""
     found = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
     secret = "controllerExpandSecretRef"
     if "csi" in found and trees.at(before, f"csi.{secret}") is None:
@@ -199,7 +198,7 @@ def _source(spec: Json, before: Json) -> Json:
 
 
 def _renamed(found: Any) -> Any:
-    """Return a node affinity with the labels of today in place of those of the beta."""
+    """Return a node affinity with beta labels replaced by their GA names."""
     if isinstance(found, list):
         return [_renamed(each) for each in found]
     if not isinstance(found, dict):

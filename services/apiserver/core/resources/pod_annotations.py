@@ -15,12 +15,12 @@ from ..rules.checks import Causes
 from .security import VISITED
 
 MIRROR = "kubernetes.io/config.mirror"
-"""The pod is one that a node runs of its own accord."""
+"""Marks the mirror pod of a static pod."""
 SECCOMP_OF_POD = "seccomp.security.alpha.kubernetes.io/pod"
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
-"""The name of a container follows."""
+"""Prefix, followed by a container name."""
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
-"""The name of a container follows."""
+"""Prefix, followed by a container name."""
 
 _COST = "controller.kubernetes.io/pod-deletion-cost"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
@@ -31,7 +31,7 @@ _UNCONFINED = "unconfined"
 
 
 def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the annotations at `field` of something that has a pod spec."""
+    """Validate the annotations at `field` of a pod or pod template."""
     if not annotations:
         return
     if MIRROR in annotations and not spec.get("nodeName"):
@@ -56,7 +56,7 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
 
 
 def validate_agreement(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
-    """Yield where the pod spec at `field` asks for other profiles than the annotations do."""
+    """Check that seccomp and AppArmor annotations match the fields of the pod spec at `field`."""
     if not annotations:
         return
     context = trees.members(spec, "securityContext")
@@ -76,7 +76,7 @@ def validate_agreement(annotations: Mapping[str, str], spec: Json, field: str) -
 
 
 def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -> Causes:
-    """Yield which annotations of a pod were changed though they say what it was made with."""
+    """Forbid adding, changing or removing the AppArmor and mirror pod annotations."""
     for changed, verb in ((old, "remove or update"), (new, "add")):
         for key, value in changed.items():
             if new.get(key) == value if verb != "add" else key in old:

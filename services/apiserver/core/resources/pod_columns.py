@@ -19,7 +19,7 @@ _TERMINAL = {
 
 
 def row_conditions(pod: Json) -> list[Json]:
-    """Return that the pod is over, if it is."""
+    """Return the Completed row condition if the pod has terminated."""
     phase = trees.text(pod, "status.phase")
     if phase not in _TERMINAL:
         return []
@@ -41,7 +41,7 @@ def ready(pod: Json) -> str:
 
 
 def status(pod: Json) -> str:
-    """Return what `kubectl get pods` shows as STATUS."""
+    """Return the STATUS column of `kubectl get pods`."""
     reason = trees.text(pod, "status.reason") or trees.text(pod, "status.phase")
     scheduled = conditions.get(trees.items(pod, "status.conditions"), "PodScheduled")
     if scheduled and scheduled.get("reason") == "SchedulingGated":
@@ -58,7 +58,7 @@ def status(pod: Json) -> str:
 
 
 def restarts(pod: Json, now: datetime) -> str:
-    """Return how often containers were restarted, and when last: `3 (5m ago)`."""
+    """Return the restart count and the time since the last restart: `3 (5m ago)`."""
     sidecars = _sidecars(pod)
     inits = trees.items(pod, "status.initContainerStatuses")
     if _is_initialized(pod):
@@ -85,7 +85,7 @@ def _is_up(status: Json) -> bool:
 
 
 def _initializing(pod: Json) -> str:
-    """Return what the first unfinished init container is at; "" if all are done."""
+    """Return the status of the first unfinished init container, or "" if all are done."""
     listed = trees.items(pod, "status.initContainerStatuses")
     sidecars = _sidecars(pod) if listed else ()
     for index, status in enumerate(listed):
@@ -104,7 +104,7 @@ def _initializing(pod: Json) -> str:
 
 
 def _is_initialized(pod: Json) -> bool:
-    """Return whether the containers have had their turn; init containers may start again later."""
+    """Return whether the pod has been initialized, even if init containers restart later."""
     listed = trees.items(pod, "status.conditions")
     return not _initializing(pod) or conditions.is_true(listed, "Initialized")
 
@@ -118,7 +118,7 @@ def _ended(terminated: Json) -> str:
 
 
 def _running(pod: Json, reason: str) -> str:
-    """Return what the containers say, the first one last and therefore loudest."""
+    """Derive STATUS from the container statuses; the first container takes precedence."""
     is_any_up, error = False, ""
     for status in reversed(trees.items(pod, "status.containerStatuses")):
         waiting = trees.text(status, "state.waiting.reason")

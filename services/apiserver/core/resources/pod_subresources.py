@@ -19,7 +19,7 @@ _METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
 
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
-    """Drop, in place, every change that is not of the ephemeral containers."""
+    """Drop, in place, every change outside of the ephemeral containers."""
     wished = trees.members(new, "spec")
     new["spec"] = dict(trees.members(old, "spec"))
     keep(new["spec"], wished, "ephemeralContainers")
@@ -27,7 +27,7 @@ def keep_all_but_ephemeral(new: Json, old: Json) -> None:
 
 
 def keep_all_but_resources(new: Json, old: Json) -> None:
-    """Drop, in place, every change that is no resize; containers that moved stay, to be refused."""
+    """Drop, in place, every change but a resize. Reordered containers are kept, to be rejected."""
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
     if any(len(trees.items(after, key)) != len(trees.items(before, key)) for key in _LISTS):
         return
@@ -46,7 +46,7 @@ def keep_all_but_resources(new: Json, old: Json) -> None:
 
 
 def validate_ephemeral_update(new: Json, old: Json) -> Causes:
-    """Yield what is wrong with an update of the ephemeral containers: they are only added."""
+    """Validate an ephemeral containers update: containers may only be added."""
     if MIRROR in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods do not support ephemeral containers")
         return
@@ -60,7 +60,7 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
 
 
 def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
-    """Yield what is wrong with a resize; `qos` is the class after and before."""
+    """Validate a resize; `qos` is the new and the old QoS class."""
     if MIRROR in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods cannot be resized")
         return
@@ -82,7 +82,7 @@ def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
 
 
 def _of_pod(new: Json, old: Json) -> Causes:
-    """Yield what is wrong with new resources of a pod as a whole."""
+    """Validate a resize of pod-level resources."""
     after, before = new.get("resources"), old.get("resources")
     if before is not None and after is None:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
@@ -132,7 +132,7 @@ def _changed(new: Json, old: Json, listed: str) -> Causes:
 
 
 def _fixed(container: Json) -> Json:
-    """Return what a resize keeps of a container, or of a pod's spec."""
+    """Return a container or pod spec without its resizable resources."""
     resources = trees.members(container, "resources")
     kinds = {
         kind: trees.without(trees.members(resources, kind), *_RESIZABLE)
