@@ -139,7 +139,7 @@ class Strategy:
     def count_generation(self, new: Json, old: Json) -> None:
         """Carry over the generation, incremented if the desired state changed."""
         generation = trees.count(old, "metadata.generation")
-        if self.has_generation and self.wanted(new) != self.wanted(old):
+        if self.has_generation and self.desired_state(new) != self.desired_state(old):
             generation += 1
         metadata = trees.ensure(new, "metadata")
         if generation:
@@ -147,7 +147,7 @@ class Strategy:
         else:
             metadata.pop("generation", None)
 
-    def wanted(self, obj: Json) -> Json:
+    def desired_state(self, obj: Json) -> Json:
         """Return the part of an object whose changes increment the generation."""
         return trees.without(obj, "apiVersion", "kind", "metadata", "status")
 

@@ -152,7 +152,7 @@ class CsiDrivers(Strategy):
             )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """attachRequired and volumeLifecycleModes are immutable."""
+        """Forbid changing attachRequired and volumeLifecycleModes."""
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
         # The misspelled field path matches Kubernetes.
         yield from checks.immutable(
@@ -250,6 +250,6 @@ class CsiStorageCapacities(Strategy):
             yield checks.invalid("capacity", capacity, "must be greater than or equal to 0")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """nodeTopology and storageClassName are immutable."""
+        """Forbid changing nodeTopology and storageClassName."""
         for key in ("nodeTopology", "storageClassName"):
             yield from checks.immutable(key, new.get(key), old.get(key))

@@ -76,9 +76,9 @@ class EndpointSlices(Strategy):
         if new.get("endpoints") != old.get("endpoints"):
             _drop_topology(new)
 
-    def wanted(self, obj: Json) -> Json:
+    def desired_state(self, obj: Json) -> Json:
         """Count label changes towards the generation too."""
-        return super().wanted(obj) | {"labels": trees.labels_of(obj)}
+        return super().desired_state(obj) | {"labels": trees.labels_of(obj)}
 
     def validate(self, obj: Json) -> Causes:
         """Validate the addressType, ports and endpoints."""
@@ -93,7 +93,7 @@ class EndpointSlices(Strategy):
             yield from _endpoint(path, endpoint, type_)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """addressType is immutable."""
+        """The addressType is immutable."""
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 

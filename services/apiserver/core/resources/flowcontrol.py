@@ -72,8 +72,8 @@ class FlowSchemas(Strategy):
             yield checks.invalid(field, precedence, detail)
         method = spec.get("distinguisherMethod")
         if method is not None and method.get("type") not in ("ByNamespace", "ByUser"):
-            shown, supported = checks.internal(method, Type="type"), ("ByNamespace", "ByUser")
-            yield checks.not_supported("spec.distinguisherMethod.type", shown, supported)
+            value, supported = checks.internal(method, Type="type"), ("ByNamespace", "ByUser")
+            yield checks.not_supported("spec.distinguisherMethod.type", value, supported)
         field, level = (
             "spec.priorityLevelConfiguration.name",
             trees.text(spec, "priorityLevelConfiguration.name"),
@@ -130,7 +130,7 @@ class PriorityLevels(Strategy):
             if limited is not None:
                 yield checks.forbidden("spec.limited", "must be nil if the type is not Limited")
             shares = trees.at(exempt, "nominalConcurrencyShares")
-            yield from _never_negative("spec.exempt.nominalConcurrencyShares", shares)
+            yield from _non_negative("spec.exempt.nominalConcurrencyShares", shares)
             lendable = trees.at(exempt, "lendablePercent")
             yield from checks.within("spec.exempt.lendablePercent", lendable, 0, 100)
         elif type_ == "Limited":
@@ -160,22 +160,24 @@ def _conditions(obj: Json) -> Causes:
 def _rule(path: str, rule: Json) -> Causes:
     if not rule.get("subjects"):
         yield checks.required(f"{path}.subjects", "subjects must contain at least one value")
-    for place, subject in trees.indexed(rule, "subjects", f"{path}."):
-        yield from _subject(place, subject)
+    for item_path, subject in trees.indexed(rule, "subjects", f"{path}."):
+        yield from _subject(item_path, subject)
     if not trees.items(rule, "resourceRules") and not trees.items(rule, "nonResourceRules"):
         yield checks.required(
             path, "at least one of resourceRules and nonResourceRules has to be non-empty"
         )
-    for place, found in trees.indexed(rule, "resourceRules", f"{path}."):
-        yield from _resources(place, found)
-    for place, found in trees.indexed(rule, "nonResourceRules", f"{path}."):
-        yield from _verbs(place, found)
+    for item_path, found in trees.indexed(rule, "resourceRules", f"{path}."):
+        yield from _resources(item_path, found)
+    for item_path, found in trees.indexed(rule, "nonResourceRules", f"{path}."):
+        yield from _verbs(item_path, found)
         detail = "nonResourceURLs must contain at least one value"
         urls = trees.items(found, "nonResourceURLs")
-        yield from checks.all_or_some(f"{place}.nonResourceURLs", urls, "non-resource URLs", detail)
+        yield from checks.all_or_some(
+            f"{item_path}.nonResourceURLs", urls, "non-resource URLs", detail
+        )
         for index, url in enumerate(urls):
             if url != "*" and (fault := _url_fault(url)):
-                yield checks.invalid(f"{place}.nonResourceURLs[{index}]", url, fault)
+                yield checks.invalid(f"{item_path}.nonResourceURLs[{index}]", url, fault)
 
 
 def _subject(path: str, subject: Json) -> Causes:
@@ -206,17 +208,17 @@ def _subject(path: str, subject: Json) -> Causes:
 
 def _resources(path: str, rule: Json) -> Causes:
     yield from _verbs(path, rule)
-    for key, what, others in (
+    for key, singular, plural in (
         ("apiGroups", "api group", "api groups"),
         ("resources", "resource", "resources"),
     ):
-        detail = f"resource rules must supply at least one {what}"
-        yield from checks.all_or_some(f"{path}.{key}", trees.items(rule, key), others, detail)
-    field, listed = f"{path}.namespaces", trees.items(rule, "namespaces")
-    if listed or not rule.get("clusterScope"):
+        detail = f"resource rules must supply at least one {singular}"
+        yield from checks.all_or_some(f"{path}.{key}", trees.items(rule, key), plural, detail)
+    field, namespaces = f"{path}.namespaces", trees.items(rule, "namespaces")
+    if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
-        yield from checks.all_or_some(field, listed, "namespaces", detail)
-    for index, name in enumerate(listed if "*" not in listed else ()):
+        yield from checks.all_or_some(field, namespaces, "namespaces", detail)
+    for index, name in enumerate(namespaces if "*" not in namespaces else ()):
         for message in names.dns1123_label(name):
             detail = f"each member of this list must be '*' or a DNS-1123 label; {message}"
             yield checks.invalid(f"{field}[{index}]", name, detail)
@@ -240,7 +242,7 @@ def _url_fault(url: str) -> str:
     return next((fault for is_wrong, fault in faults if is_wrong), "")
 
 
-def _never_negative(field: str, value: Any) -> Causes:
+def _non_negative(field: str, value: Any) -> Causes:
     if value is not None and value < 0:
         yield checks.invalid(field, value, "must be a non-negative integer")
 
@@ -248,7 +250,7 @@ def _never_negative(field: str, value: Any) -> Causes:
 def _limited(limited: Json) -> Causes:
     path = "spec.limited"
     shares = limited.get("nominalConcurrencyShares")
-    yield from _never_negative(f"{path}.nominalConcurrencyShares", shares)
+    yield from _non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
     queuing, type_ = response.get("queuing"), response.get("type")
     yield from checks.chosen(f"{path}.limitResponse.type", type_, ("Queue", "Reject"))
@@ -268,7 +270,7 @@ def _limited(limited: Json) -> Causes:
 
 
 def _queuing(queuing: Json) -> Causes:
-    length, queues, hand = (
+    length, queues, hand_size = (
         queuing.get(key) or 0 for key in ("queueLengthLimit", "queues", "handSize")
     )
     if length <= 0:
@@ -278,15 +280,15 @@ def _queuing(queuing: Json) -> Causes:
     elif queues > QUEUES_MAX:
         yield checks.invalid(f"{_QUEUING}.queues", queues, f"must not be greater than {QUEUES_MAX}")
     field = f"{_QUEUING}.handSize"
-    if hand <= 0:
-        yield checks.invalid(field, hand, "must be positive")
-    elif hand > queues:
-        yield checks.invalid(field, hand, f"should not be greater than queues ({queues})")
-    elif math.ceil(math.log2(queues) * hand) > HASH_BITS_MAX:
+    if hand_size <= 0:
+        yield checks.invalid(field, hand_size, "must be positive")
+    elif hand_size > queues:
+        yield checks.invalid(field, hand_size, f"should not be greater than queues ({queues})")
+    elif math.ceil(math.log2(queues) * hand_size) > HASH_BITS_MAX:
         yield checks.invalid(
             field,
-            hand,
-            f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater "
+            hand_size,
+            f"required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater "
             f"than {HASH_BITS_MAX}",
         )
 

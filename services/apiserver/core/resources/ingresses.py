@@ -17,12 +17,12 @@ from ..tables import columns as cols
 from ..tables.columns import Column
 
 CONTROLLER_BYTES_MAX: Final = 250
-OLD_CLASS: Final = "kubernetes.io/ingress.class"
+LEGACY_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 
 _DEFAULT_CLASS: Final = "ingressclass.kubernetes.io/is-default-class"
 _PATH_TYPES: Final = ("Exact", "ImplementationSpecific", "Prefix")
-_UNCLEAR_PARTS: Final = ("//", "/./", "/../", "%2f", "%2F")
-_UNCLEAR_ENDS: Final = ("/..", "/.")
+_INVALID_PATH_SEQUENCES: Final = ("//", "/./", "/../", "%2f", "%2F")
+_INVALID_PATH_SUFFIXES: Final = ("/..", "/.")
 
 
 def _hosts(ingress: Json) -> str:
@@ -31,8 +31,8 @@ def _hosts(ingress: Json) -> str:
 
 
 def _addresses(ingress: Json) -> str:
-    points = trees.items(ingress, "status.loadBalancer.ingress")
-    found = {point.get("ip") or point.get("hostname") or "" for point in points}
+    entries = trees.items(ingress, "status.loadBalancer.ingress")
+    found = {entry.get("ip") or entry.get("hostname") or "" for entry in entries}
     return ",".join(sorted(found - {""}))
 
 
@@ -57,10 +57,13 @@ class Ingresses(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Require the legacy class annotation to match ingressClassName if both are set."""
-        old, new = trees.annotations_of(obj).get(OLD_CLASS), trees.at(obj, "spec.ingressClassName")
+        old, new = (
+            trees.annotations_of(obj).get(LEGACY_CLASS_ANNOTATION),
+            trees.at(obj, "spec.ingressClassName"),
+        )
         if old is not None and new is not None and old != new:
             yield checks.invalid(
-                f"annotations.{OLD_CLASS}",
+                f"annotations.{LEGACY_CLASS_ANNOTATION}",
                 old,
                 "must match `ingressClassName` when both are specified",
             )
@@ -79,11 +82,11 @@ class Ingresses(Strategy):
                 yield from _host(f"{path}.host", host)
             if rule.get("http") is not None and not trees.items(rule, "http.paths"):
                 yield checks.required(f"{path}.http.paths")
-            for place, entry in trees.indexed(rule, "http.paths", f"{path}."):
-                yield from _path(place, entry)
+            for item_path, entry in trees.indexed(rule, "http.paths", f"{path}."):
+                yield from _path(item_path, entry)
         for path, tls in trees.indexed(spec, "tls", "spec."):
-            for place, host in trees.indexed(tls, "hosts", f"{path}."):
-                yield from _host(place, host)
+            for item_path, host in trees.indexed(tls, "hosts", f"{path}."):
+                yield from _host(item_path, host)
             if secret := tls.get("secretName"):
                 yield from checks.named(f"{path}.secretName", secret, names.dns1123_subdomain)
         if spec.get("ingressClassName") is not None:
@@ -94,10 +97,10 @@ class Ingresses(Strategy):
         """Validate the IPs and hostnames in status.loadBalancer."""
         if subresource != "status":
             return
-        known = {point.get("ip") for point in trees.items(old, "status.loadBalancer.ingress")}
-        for path, point in trees.indexed(new, "status.loadBalancer.ingress"):
-            ip, hostname = point.get("ip"), point.get("hostname")
-            if ip and ip not in known:
+        old_ips = {entry.get("ip") for entry in trees.items(old, "status.loadBalancer.ingress")}
+        for path, entry in trees.indexed(new, "status.loadBalancer.ingress"):
+            ip, hostname = entry.get("ip"), entry.get("hostname")
+            if ip and ip not in old_ips:
                 yield from ips.address(f"{path}.ip", ip)
             if hostname:
                 yield from checks.named(f"{path}.hostname", hostname, names.dns1123_subdomain)
@@ -120,10 +123,10 @@ def _path(field: str, entry: Json) -> Causes:
     elif not path.startswith("/") and (path or type_ != "ImplementationSpecific"):
         yield checks.invalid(f"{field}.path", path, "must be an absolute path")
     if type_ in ("Exact", "Prefix"):
-        for part in _UNCLEAR_PARTS:
+        for part in _INVALID_PATH_SEQUENCES:
             if part in path:
                 yield checks.invalid(f"{field}.path", path, f"must not contain '{part}'")
-        for end in _UNCLEAR_ENDS:
+        for end in _INVALID_PATH_SUFFIXES:
             if path.endswith(end):
                 yield checks.invalid(f"{field}.path", path, f"cannot end with '{end}'")
     yield from _backend(f"{field}.backend", trees.members(entry, "backend"))

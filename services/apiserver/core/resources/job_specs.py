@@ -24,8 +24,10 @@ _NUMBERS = (
 )
 _MODES = ("NonIndexed", INDEXED)
 _INDEXES_MAX = 100_000
-_INDEXES_MAX_OF_MANY = 10_000
-_OF_MANY = f"when completions are above {_INDEXES_MAX} and used with backoff limit per index"
+_HIGH_COMPLETIONS_MAX = 10_000
+_HIGH_COMPLETIONS = (
+    f"when completions are above {_INDEXES_MAX} and used with backoff limit per index"
+)
 _MANAGER_BYTES_MAX = 63
 _RULES_MAX = 20
 _EXIT_CODES_MAX = 255
@@ -54,17 +56,17 @@ def validate_job_spec(spec: Json, field: str) -> Causes:
         for key in ("backoffLimitPerIndex", "maxFailedIndexes"):
             if spec.get(key) is not None:
                 yield checks.invalid(f"{field}.{key}", spec[key], _NEEDS_INDEXES)
-    failures, successes = spec.get("podFailurePolicy"), spec.get("successPolicy")
-    if failures is not None:
-        yield from _validate_failures(spec, failures, f"{field}.podFailurePolicy")
-    if successes is not None:
+    failure_policy, success_policy = spec.get("podFailurePolicy"), spec.get("successPolicy")
+    if failure_policy is not None:
+        yield from _validate_failure_policy(spec, failure_policy, f"{field}.podFailurePolicy")
+    if success_policy is not None:
         path = f"{field}.successPolicy"
         if mode != INDEXED:
-            yield checks.invalid(path, successes, _NEEDS_INDEXES)
+            yield checks.invalid(path, success_policy, _NEEDS_INDEXES)
         else:
-            yield from _validate_successes(spec, successes, path)
+            yield from _validate_success_policy(spec, success_policy, path)
     replacement = spec.get("podReplacementPolicy")
-    allowed = _REPLACEMENTS if failures is None else _REPLACEMENTS[:1]
+    allowed = _REPLACEMENTS if failure_policy is None else _REPLACEMENTS[:1]
     if replacement is not None and replacement not in allowed:
         yield checks.not_supported(f"{field}.podReplacementPolicy", replacement, allowed)
     yield from validate_template(trees.members(spec, "template"), f"{field}.template")
@@ -100,20 +102,20 @@ def _validate_indexed(spec: Json, field: str) -> Causes:
         text = f"must be specified when completions is above {_INDEXES_MAX}"
         yield checks.required(failed_path, text)
     for path, number in ((f"{field}.parallelism", parallelism), (failed_path, failed or 0)):
-        if number > _INDEXES_MAX_OF_MANY:
-            text = f"must be less than or equal to {_INDEXES_MAX_OF_MANY} {_OF_MANY}"
+        if number > _HIGH_COMPLETIONS_MAX:
+            text = f"must be less than or equal to {_HIGH_COMPLETIONS_MAX} {_HIGH_COMPLETIONS}"
             yield checks.invalid(path, number, text)
 
 
-def _validate_failures(spec: Json, policy: Json, field: str) -> Causes:
+def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
     found = trees.items(policy, "rules")
     if len(found) > _RULES_MAX:
         yield checks.too_many(f"{field}.rules", len(found), _RULES_MAX)
     pods = trees.members(spec, "template.spec")
     containers = {
         each.get("name")
-        for listed in ("containers", "initContainers")
-        for each in trees.items(pods, listed)
+        for list_name in ("containers", "initContainers")
+        for each in trees.items(pods, list_name)
     }
     for path, rule in trees.indexed(policy, "rules", f"{field}."):
         action, codes = rule.get("action") or "", rule.get("onExitCodes")
@@ -126,10 +128,10 @@ def _validate_failures(spec: Json, policy: Json, field: str) -> Causes:
             yield from _validate_codes(codes, f"{path}.onExitCodes", containers)
         if len(conditions) > _RULES_MAX:
             yield checks.too_many(f"{path}.onPodConditions", len(conditions), _RULES_MAX)
-        for place, condition in trees.indexed(rule, "onPodConditions", f"{path}."):
+        for item_path, condition in trees.indexed(rule, "onPodConditions", f"{path}."):
             type_, status = condition.get("type"), condition.get("status") or ""
-            yield from checks.named(f"{place}.type", type_, names.qualified_name)
-            yield from _one_of(status, f"{place}.status", STATUSES)
+            yield from checks.named(f"{item_path}.type", type_, names.qualified_name)
+            yield from _one_of(status, f"{item_path}.status", STATUSES)
         if (codes is None) == (not conditions):
             text = "specifying one of OnExitCodes and OnPodConditions is required"
             if conditions:
@@ -172,7 +174,7 @@ def _validate_codes(codes: Json, field: str, containers: set[Any]) -> Causes:
         yield checks.invalid(values, found, "must be ordered")
 
 
-def _validate_successes(spec: Json, policy: Json, field: str) -> Causes:
+def _validate_success_policy(spec: Json, policy: Json, field: str) -> Causes:
     found, completions = trees.items(policy, "rules"), spec.get("completions") or 0
     if not found:
         text = "at least one rules must be specified when the successPolicy is specified"
@@ -186,13 +188,13 @@ def _validate_successes(spec: Json, policy: Json, field: str) -> Causes:
             yield checks.required(path, text)
         total = 0
         if indexes is not None:
-            place = f"{path}.succeededIndexes"
+            item_path = f"{path}.succeededIndexes"
             if len(indexes.encode()) > _INDEXES_BYTES_MAX:
-                yield checks.too_long(place, _INDEXES_BYTES_MAX)
+                yield checks.too_long(item_path, _INDEXES_BYTES_MAX)
             try:
                 total = count_indexes(indexes, completions)
             except ValueError as error:
-                yield checks.invalid(place, indexes, f"error parsing succeededIndexes: {error}")
+                yield checks.invalid(item_path, indexes, f"error parsing succeededIndexes: {error}")
         if count is not None:
             yield from _validate_count(count, f"{path}.succeededCount", completions, indexes, total)
 
@@ -203,11 +205,11 @@ def _validate_count(
     yield from checks.at_least(field, count, 0)
     text = "must be less than or equal to"
     if count > completions:
-        shown = f"{text} {completions} (the number of specified completions)"
-        yield checks.invalid(field, count, shown)
+        detail = f"{text} {completions} (the number of specified completions)"
+        yield checks.invalid(field, count, detail)
     if indexes is not None and count > total:
-        shown = f"{text} {total} (the number of indexes in the specified succeededIndexes field)"
-        yield checks.invalid(field, count, shown)
+        detail = f"{text} {total} (the number of indexes in the specified succeededIndexes field)"
+        yield checks.invalid(field, count, detail)
 
 
 def count_indexes(text: str, completions: int) -> int:

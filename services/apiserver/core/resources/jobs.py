@@ -31,23 +31,23 @@ _CRON_NAME_LENGTH_MAX = 52  # the jobs' names add 11 characters
 
 
 def _status(job: Json) -> str:
-    listed = trees.items(job, "status.conditions")
-    for type_, shown in (("Complete", "Complete"), ("Failed", "Failed")):
-        if conditions.is_true(listed, type_):
-            return shown
+    job_conditions = trees.items(job, "status.conditions")
+    for type_, label in (("Complete", "Complete"), ("Failed", "Failed")):
+        if conditions.is_true(job_conditions, type_):
+            return label
     if trees.text(job, "metadata.deletionTimestamp"):
         return "Terminating"
     for type_ in ("Suspended", "FailureTarget", "SuccessCriteriaMet"):
-        if conditions.is_true(listed, type_):
+        if conditions.is_true(job_conditions, type_):
             return type_
     return "Running"
 
 
 def _completions(job: Json) -> str:
     succeeded = trees.count(job, "status.succeeded")
-    wanted = trees.at(job, "spec.completions")
-    if wanted is not None:
-        return f"{succeeded}/{wanted}"
+    desired = trees.at(job, "spec.completions")
+    if desired is not None:
+        return f"{succeeded}/{desired}"
     parallelism = trees.count(job, "spec.parallelism")
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
@@ -104,7 +104,7 @@ class Jobs(Strategy):
         metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
         found = trees.ensure(metadata, "labels")
         inherits = trees.labels_of(obj) == found  # Differs: also if the client set equal labels
-        for key, value in _own_labels(obj).items():
+        for key, value in _generated_labels(obj).items():
             found.setdefault(key, value)
         if inherits:
             obj["metadata"]["labels"] = dict(found)
@@ -152,49 +152,53 @@ class Jobs(Strategy):
         return {**super().selectable_fields(obj), "status.successful": succeeded}
 
 
-def _own_labels(job: Json) -> dict[str, str]:
+def _generated_labels(job: Json) -> dict[str, str]:
     uid, name = trees.text(job, "metadata.uid"), trees.name_of(job)
     return {_OLD_UID_LABEL: uid, _OLD_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
 
 def _validate_generated(job: Json, selector: Json, found: Json) -> Causes:
-    own = _own_labels(job)
-    for key, value in own.items():
+    generated = _generated_labels(job)
+    for key, value in generated.items():
         path, text = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
         if key not in found:
             yield checks.required(path, text)
         elif found[key] != value:
             yield checks.invalid(path, found, text)
-    if workloads.matches(selector, own) is False:
+    if workloads.matches(selector, generated) is False:
         yield checks.invalid("spec.selector", selector, "`selector` not auto-generated")
 
 
 def _validate_template_update(after: Json, old: Json) -> Causes:
     """Allow changes to scheduling directives and resources only while the Job is suspended."""
     template, before = trees.members(after, "template"), trees.members(old, "spec.template")
-    is_halted = conditions.is_true(trees.items(old, "status.conditions"), "Suspended")
-    is_open = (
+    is_suspended = conditions.is_true(trees.items(old, "status.conditions"), "Suspended")
+    is_mutable = (
         bool(trees.at(old, "spec.suspend"))
-        and (is_halted or not trees.text(old, "status.startTime"))
+        and (is_suspended or not trees.text(old, "status.startTime"))
         and not trees.count(old, "status.active")
     )
-    if not is_open:
+    if not is_mutable:
         yield from checks.immutable("spec.template", template, before)
     else:
-        new, kept = (_unscheduled(trees.members(each, "spec")) for each in (template, before))
-        if new != kept:
+        new, immutable = (
+            _immutable_part(trees.members(each, "spec")) for each in (template, before)
+        )
+        if new != immutable:
             path = "spec.template.spec"
             yield checks.invalid(path, trees.members(template, "spec"), checks.IMMUTABLE)
 
 
-def _unscheduled(spec: Json) -> Json:
+def _immutable_part(spec: Json) -> Json:
     """Return a pod spec without the fields that are mutable while a Job is suspended."""
-    kept = trees.without(spec, "affinity", "nodeSelector", "tolerations", "schedulingGates")
-    if to_pods := trees.without(trees.members(spec, "affinity"), "nodeAffinity"):
-        kept["affinity"] = to_pods
-    for listed in ("containers", "initContainers"):
-        kept[listed] = [trees.without(each, "resources") for each in trees.items(spec, listed)]
-    return kept
+    immutable = trees.without(spec, "affinity", "nodeSelector", "tolerations", "schedulingGates")
+    if pod_affinity := trees.without(trees.members(spec, "affinity"), "nodeAffinity"):
+        immutable["affinity"] = pod_affinity
+    for list_name in ("containers", "initContainers"):
+        immutable[list_name] = [
+            trees.without(each, "resources") for each in trees.items(spec, list_name)
+        ]
+    return immutable
 
 
 def _suspended(cron_job: Json) -> str:

@@ -59,23 +59,23 @@ class PodMetrics(Strategy):
     )
 
 
-def of_node(node: Json, window: Window, taken: ResourceUsage) -> Json:
+def of_node(node: Json, window: Window, usage: ResourceUsage) -> Json:
     """Return the NodeMetrics of a node."""
-    return {**_object("NodeMetrics", node, window), "usage": _usage(taken)}
+    return {**_object("NodeMetrics", node, window), "usage": _usage(usage)}
 
 
-def of_pod(pod: Json, window: Window, taken: Mapping[str, ResourceUsage]) -> Json:
+def of_pod(pod: Json, window: Window, usage: Mapping[str, ResourceUsage]) -> Json:
     """Return the PodMetrics of a pod, from the usage of each container."""
-    containers = [{"name": name, "usage": _usage(taken[name])} for name in sorted(taken)]
+    containers = [{"name": name, "usage": _usage(usage[name])} for name in sorted(usage)]
     return {**_object("PodMetrics", pod, window), "containers": containers}
 
 
-def _object(kind: str, measured: Json, window: Window) -> Json:
+def _object(kind: str, obj: Json, window: Window) -> Json:
     now = timestamps.format(window.end)
     metadata = {
-        key: measured["metadata"][key]
+        key: obj["metadata"][key]
         for key in ("name", "namespace", "labels")
-        if key in measured["metadata"]
+        if key in obj["metadata"]
     }
     return {
         "kind": kind,
@@ -86,10 +86,10 @@ def _object(kind: str, measured: Json, window: Window) -> Json:
     }
 
 
-def _usage(taken: ResourceUsage) -> Json:
+def _usage(usage: ResourceUsage) -> Json:
     return {
-        "cpu": quantity.canonical(f"{taken.cpu_nanocores}n"),
-        "memory": quantity.canonical(f"{taken.memory_bytes >> 10}Ki"),
+        "cpu": quantity.canonical(f"{usage.cpu_nanocores}n"),
+        "memory": quantity.canonical(f"{usage.memory_bytes >> 10}Ki"),
     }
 
 

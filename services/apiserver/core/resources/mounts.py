@@ -19,27 +19,29 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Validate volumeMounts and volumeDevices against the pod's `volumes`."""
-    mounts = _places(container, "volumeMounts", "mountPath")
-    devices = _places(container, "volumeDevices", "devicePath")
+    mounts = _paths_by_name(container, "volumeMounts", "mountPath")
+    devices = _paths_by_name(container, "volumeDevices", "devicePath")
     is_privileged = bool(trees.at(container, "securityContext.privileged"))
     seen: set[str] = set()
     for path, mount in trees.indexed(container, "volumeMounts", f"{field}."):
-        name, place = mount.get("name") or "", mount.get("mountPath") or ""
+        name, container_path = mount.get("name") or "", mount.get("mountPath") or ""
         yield from _validate_name(name, f"{path}.name", volumes)
-        yield from _validate_place(place, f"{path}.mountPath", seen)
-        seen.add(place)
+        yield from _validate_path(container_path, f"{path}.mountPath", seen)
+        seen.add(container_path)
         if name in devices:
             yield checks.invalid(f"{path}.name", name, "must not already exist in volumeDevices")
-        if place in devices.values():
+        if container_path in devices.values():
             text = "must not already exist as a path in volumeDevices"
-            yield checks.invalid(f"{path}.mountPath", place, text)
+            yield checks.invalid(f"{path}.mountPath", container_path, text)
         yield from _validate_sub_path(mount, path, f"{field}.volumeMounts")
         yield from _validate_modes(mount, f"{field}.volumeMounts", is_privileged=is_privileged)
     yield from _validate_devices(container, field, volumes, mounts)
 
 
-def _places(container: Json, listed: str, key: str) -> dict[str, str]:
-    return {each.get("name") or "": each.get(key) or "" for each in trees.items(container, listed)}
+def _paths_by_name(container: Json, list_name: str, key: str) -> dict[str, str]:
+    return {
+        each.get("name") or "": each.get(key) or "" for each in trees.items(container, list_name)
+    }
 
 
 def _validate_name(name: str, field: str, volumes: Mapping[str, Json]) -> Causes:
@@ -49,20 +51,20 @@ def _validate_name(name: str, field: str, volumes: Mapping[str, Json]) -> Causes
         yield checks.not_found(field, name)
 
 
-def _validate_place(place: str, field: str, seen: set[str]) -> Causes:
-    if not place:
+def _validate_path(container_path: str, field: str, seen: set[str]) -> Causes:
+    if not container_path:
         yield checks.required(field)
-    if place in seen:
-        yield checks.invalid(field, place, "must be unique")
+    if container_path in seen:
+        yield checks.invalid(field, container_path, "must be unique")
 
 
 def _validate_sub_path(mount: Json, path: str, field: str) -> Causes:
     """Validate subPath and subPathExpr. Path errors are reported at the list, not the mount."""
-    plain, expression = mount.get("subPath") or "", mount.get("subPathExpr") or ""
-    if plain:
-        yield from checks.descending_path(f"{field}.subPath", plain)
+    sub_path, expression = mount.get("subPath") or "", mount.get("subPathExpr") or ""
+    if sub_path:
+        yield from checks.descending_path(f"{field}.subPath", sub_path)
     if expression:
-        if plain:
+        if sub_path:
             text = "subPathExpr and subPath are mutually exclusive"
             yield checks.invalid(f"{path}.subPathExpr", expression, text)
         yield from checks.descending_path(f"{field}.subPathExpr", expression)
@@ -94,9 +96,9 @@ def _validate_devices(
     container: Json, field: str, volumes: Mapping[str, Json], mounts: Mapping[str, str]
 ) -> Causes:
     names: set[str] = set()
-    places: set[str] = set()
+    container_paths: set[str] = set()
     for path, device in trees.indexed(container, "volumeDevices", f"{field}."):
-        name, place = device.get("name") or "", device.get("devicePath") or ""
+        name, container_path = device.get("name") or "", device.get("devicePath") or ""
         if not name:
             yield checks.required(f"{path}.name")
         if name in names:
@@ -106,16 +108,16 @@ def _validate_devices(
         elif not any(source in volumes[name] for source in _BLOCK_SOURCES):
             text = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block"
             yield checks.invalid(f"{path}.name", name, f"{text} mode")
-        yield from _validate_place(place, f"{path}.devicePath", places)
-        if ".." in place.split("/"):
+        yield from _validate_path(container_path, f"{path}.devicePath", container_paths)
+        if ".." in container_path.split("/"):
             text = "can not contain backsteps ('..')"
-            yield checks.invalid(f"{path}.devicePath", place, text)
+            yield checks.invalid(f"{path}.devicePath", container_path, text)
         else:
-            places.add(place)
+            container_paths.add(container_path)
         if name in mounts:
             yield checks.invalid(f"{path}.name", name, "must not already exist in volumeMounts")
-        if place in mounts.values():
+        if container_path in mounts.values():
             text = "must not already exist as a path in volumeMounts"
-            yield checks.invalid(f"{path}.devicePath", place, text)
+            yield checks.invalid(f"{path}.devicePath", container_path, text)
         if name:
             names.add(name)

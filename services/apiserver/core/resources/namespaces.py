@@ -66,8 +66,10 @@ class Namespaces(Strategy):
             for path, finalizer in trees.indexed(new, "spec.finalizers"):
                 yield from checks.finalizer(path, finalizer)
         if subresource == "status":
-            is_going = bool(trees.text(new, "metadata.deletionTimestamp"))
-            expected, state = ("Terminating", "not empty") if is_going else ("Active", "empty")
+            is_terminating = bool(trees.text(new, "metadata.deletionTimestamp"))
+            expected, state = (
+                ("Terminating", "not empty") if is_terminating else ("Active", "empty")
+            )
             if (phase := trees.text(new, "status.phase")) != expected:
                 text = f"may only be '{expected}' if `deletionTimestamp` is {state}"
                 yield checks.invalid("status.Phase", phase, text)

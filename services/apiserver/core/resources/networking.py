@@ -46,10 +46,10 @@ class NetworkPolicies(Strategy):
         yield from checks.label_selector("spec.podSelector", trees.at(obj, "spec.podSelector"))
         for direction, side in _DIRECTIONS:
             for path, rule in trees.indexed(obj, f"spec.{direction}"):
-                for place, port in trees.indexed(rule, "ports", f"{path}."):
-                    yield from _port(place, port)
-                for place, peer in trees.indexed(rule, side, f"{path}."):
-                    yield from _peer(place, peer)
+                for item_path, port in trees.indexed(rule, "ports", f"{path}."):
+                    yield from _port(item_path, port)
+                for item_path, peer in trees.indexed(rule, side, f"{path}."):
+                    yield from _peer(item_path, peer)
         types = trees.items(obj, "spec.policyTypes")
         if len(types) > len(_POLICY_TYPES):
             yield checks.invalid(
@@ -74,8 +74,10 @@ def _port(field: str, entry: Json) -> Causes:
             yield from checks.port(f"{field}.endPort", last)
         return
     if last is not None:
-        why = "not specified" if port is None else "non-numeric"
-        yield checks.invalid(f"{field}.endPort", last, f"may not be specified when `port` is {why}")
+        problem = "not specified" if port is None else "non-numeric"
+        yield checks.invalid(
+            f"{field}.endPort", last, f"may not be specified when `port` is {problem}"
+        )
     if port is not None:
         yield from checks.named(f"{field}.port", port, names.port_name)
 
@@ -86,12 +88,12 @@ def _peer(field: str, peer: Json) -> Causes:
     block = peer.get("ipBlock")
     if block is not None:
         yield from _block(f"{field}.ipBlock", block)
-    given = [
+    peer_fields = [
         key for key in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(key) is not None
     ]
-    if not given:
+    if not peer_fields:
         yield checks.required(field, "must specify a peer")
-    elif len(given) > 1 and block is not None:
+    elif len(peer_fields) > 1 and block is not None:
         yield checks.forbidden(field, "may not specify both ipBlock and another peer")
 
 
@@ -104,15 +106,15 @@ def _block(field: str, block: Json) -> Causes:
     yield from faults
     if faults:
         return
-    whole = ip_network(cidr)
+    network = ip_network(cidr)
     for path, text in trees.indexed(block, "except", f"{field}."):
         faults = list(ips.cidr(path, text))
         yield from faults
         if faults:
             continue
-        part = ip_network(text)
-        is_within = part.version == whole.version and part.network_address in whole
-        if not is_within or part.prefixlen <= whole.prefixlen:
+        excluded = ip_network(text)
+        is_within = excluded.version == network.version and excluded.network_address in network
+        if not is_within or excluded.prefixlen <= network.prefixlen:
             yield checks.invalid(path, text, "must be a strict subset of `cidr`")
 
 
@@ -122,7 +124,7 @@ def _parent(address: Json) -> str:
         return cols.NONE
     group = f".{found['group']}" if found.get("group") else ""
     parts = (f"{found.get('resource', '')}{group}".lower(), found.get("namespace"), found["name"])
-    return "/".join(part for part in parts if part)
+    return "/".join(excluded for excluded in parts if excluded)
 
 
 def _address_name(value: str) -> names.Messages:
@@ -158,10 +160,10 @@ class IpAddresses(Strategy):
         """The parentRef is immutable."""
         parent = trees.members(new, "spec.parentRef")
         if parent != trees.at(old, "spec.parentRef"):
-            shown = checks.internal(
+            value = checks.internal(
                 parent, Group="group", Resource="resource", Namespace="namespace", Name="name"
             )
-            yield checks.invalid("spec.parentRef", shown, checks.IMMUTABLE)
+            yield checks.invalid("spec.parentRef", value, checks.IMMUTABLE)
 
 
 class ServiceCidrs(Strategy):

@@ -22,10 +22,10 @@ _ROLE_LABEL = "kubernetes.io/role"
 def status(node: Json) -> str:
     """Return the STATUS column of `kubectl get nodes`."""
     ready = conditions.get(trees.items(node, "status.conditions"), "Ready")
-    shown = "Unknown"
+    text = "Unknown"
     if ready is not None:
-        shown = "Ready" if ready.get("status") == "True" else "NotReady"
-    return f"{shown},SchedulingDisabled" if trees.at(node, "spec.unschedulable") else shown
+        text = "Ready" if ready.get("status") == "True" else "NotReady"
+    return f"{text},SchedulingDisabled" if trees.at(node, "spec.unschedulable") else text
 
 
 def roles(node: Json) -> str:
@@ -83,7 +83,7 @@ class Nodes(Strategy):
 
     def default(self, obj: Json) -> None:
         """Sync the pod CIDR fields, round quantities, and default allocatable to capacity."""
-        _mirror_ranges(trees.members(obj, "spec"))
+        _sync_pod_cidrs(trees.members(obj, "spec"))
         found = trees.members(obj, "status")
         for key in ("capacity", "allocatable"):
             for name, amount in trees.members(found, key).items():
@@ -106,19 +106,19 @@ class Nodes(Strategy):
                 yield checks.invalid(f"{path}.value", value, ";".join(problems))
             yield from checks.chosen(f"{path}.effect", effect, TAINT_EFFECTS)
             if (key, effect) in seen:
-                shown = {"Key": key, "Value": value, "Effect": effect}
-                shown["TimeAdded"] = taint.get("timeAdded")
-                again = checks.duplicate(path, shown)
-                text = f"{again.message}: taints must be unique by key and effect pair"
-                yield Cause(path, again.reason, text)
+                details = {"Key": key, "Value": value, "Effect": effect}
+                details["TimeAdded"] = taint.get("timeAdded")
+                duplicate = checks.duplicate(path, details)
+                text = f"{duplicate.message}: taints must be unique by key and effect pair"
+                yield Cause(path, duplicate.reason, text)
             seen.add((key, effect))
         yield from _validate_resources(obj)
-        ranges = trees.items(obj, "spec.podCIDRs")
+        cidrs = trees.items(obj, "spec.podCIDRs")
         for path, found in trees.indexed(obj, "spec.podCIDRs"):
             yield from ips.cidr(path, found)
-        if len(ranges) > 1 and not ips.are_dual(ranges):
+        if len(cidrs) > 1 and not ips.are_dual(cidrs):
             text = "may specify no more than one CIDR for each IP family"
-            yield checks.invalid("spec.podCIDRs", ranges, text)
+            yield checks.invalid("spec.podCIDRs", cidrs, text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
@@ -127,22 +127,22 @@ class Nodes(Strategy):
         addresses = trees.items(new, "status.addresses")
         for index, address in enumerate(addresses):
             if address in addresses[:index]:
-                shown = {"Type": address.get("type"), "Address": address.get("address")}
-                yield checks.duplicate(f"status.addresses[{index}]", shown)
-        for key, named in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
+                details = {"Type": address.get("type"), "Address": address.get("address")}
+                yield checks.duplicate(f"status.addresses[{index}]", details)
+        for key, field_name in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
             before, after = trees.at(old, f"spec.{key}"), trees.at(new, f"spec.{key}")
             if before and before != after:
-                text = f'node updates may not change {named} except from "" to valid'
+                text = f'node updates may not change {field_name} except from "" to valid'
                 yield checks.forbidden(f"spec.{key}", text)
         if trees.text(new, "spec.externalID") != trees.text(old, "spec.externalID"):
             yield checks.forbidden("spec.externalID", "may not be updated")
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `spec.unschedulable` field selector."""
-        is_closed = bool(trees.at(obj, "spec.unschedulable"))
+        is_unschedulable = bool(trees.at(obj, "spec.unschedulable"))
         return {
             **super().selectable_fields(obj),
-            "spec.unschedulable": "true" if is_closed else "false",
+            "spec.unschedulable": "true" if is_unschedulable else "false",
         }
 
 
@@ -152,10 +152,10 @@ def _validate_resources(node: Json) -> Causes:
             yield from validate_quantity(name, str(amount), f"status.{key}.{name}")
 
 
-def _mirror_ranges(spec: Json) -> None:
+def _sync_pod_cidrs(spec: Json) -> None:
     """Keep podCIDR and podCIDRs in sync."""
-    ranges = trees.items(spec, "podCIDRs")
-    if spec.get("podCIDR") and ranges[:1] != [spec["podCIDR"]]:
+    cidrs = trees.items(spec, "podCIDRs")
+    if spec.get("podCIDR") and cidrs[:1] != [spec["podCIDR"]]:
         spec["podCIDRs"] = [spec["podCIDR"]]  # older clients know only podCIDR, so it wins
-    elif ranges:
-        spec["podCIDR"] = ranges[0]
+    elif cidrs:
+        spec["podCIDR"] = cidrs[0]

@@ -39,7 +39,7 @@ _SECRETS: Final = (
 )
 _POLICIES = ("Delete", "Recycle", "Retain")
 _ATTRIBUTES = "volumeAttributesClassName"
-_MOVED = "lastPhaseTransitionTime"
+_TRANSITION_TIME = "lastPhaseTransitionTime"
 _BETA_LABELS: Final[Mapping[str, str]] = {
     "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
@@ -64,16 +64,18 @@ class PersistentVolumes(Strategy):
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and record the transition time."""
-        obj["status"] = {"phase": "Pending", _MOVED: timestamps.format(ctx.now)}
+        obj["status"] = {"phase": "Pending", _TRANSITION_TIME: timestamps.format(ctx.now)}
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also set lastPhaseTransitionTime if a status update changes the phase."""
         super().prepare_for_update(new, old, ctx)
         status, before = new.get("status") or {}, trees.members(old, "status")
-        if ctx.subresource != "status" or status.get(_MOVED) != before.get(_MOVED):
+        if ctx.subresource != "status" or status.get(_TRANSITION_TIME) != before.get(
+            _TRANSITION_TIME
+        ):
             return
         if status.get("phase") != before.get("phase"):
-            status[_MOVED] = timestamps.format(ctx.now)
+            status[_TRANSITION_TIME] = timestamps.format(ctx.now)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the identifier formed by the iSCSI portal and the PV's name."""
@@ -116,14 +118,18 @@ class PersistentVolumes(Strategy):
         if subresource:
             return
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
-        source, was = _source(after, before), _source(before, before)
-        if source != was:
+        source, old_source = _source(after, before), _source(before, before)
+        if source != old_source:
             text = "spec.persistentvolumesource is immutable after creation\n"
-            text += diffs.unified(was, source)
+            text += diffs.unified(old_source, source)
             yield checks.forbidden("spec.persistentvolumesource", text)
         yield from checks.immutable("volumeMode", after.get("volumeMode"), before.get("volumeMode"))
-        affinity, had = after.get("nodeAffinity"), before.get("nodeAffinity")
-        if had is not None and affinity != had and affinity != _renamed(had):
+        affinity, old_affinity = after.get("nodeAffinity"), before.get("nodeAffinity")
+        if (
+            old_affinity is not None
+            and affinity != old_affinity
+            and affinity != _with_ga_labels(old_affinity)
+        ):
             text = f"{checks.IMMUTABLE}, except for updating from beta label to GA"
             yield checks.invalid("nodeAffinity", affinity, text)
         if before.get(_ATTRIBUTES) is not None and after.get(_ATTRIBUTES) is None:
@@ -142,11 +148,11 @@ def _validate_capacity(capacity: Json, field: str) -> Causes:
 
 
 def _validate_source(spec: Json) -> Causes:
-    given = [kind for kind in KINDS if spec.get(kind) is not None]
-    if not given:
+    source_kinds = [kind for kind in KINDS if spec.get(kind) is not None]
+    if not source_kinds:
         yield checks.required("spec", sources.NONE)
         return
-    first = given[0]
+    first = source_kinds[0]
     source, field = spec[first], f"spec.{first}"
     if first == "gcePersistentDisk":
         field = "spec.persistentDisk"
@@ -160,7 +166,7 @@ def _validate_source(spec: Json) -> Causes:
         yield checks.required(f"{field}.secretNamespace")
     elif first == "glusterfs" and (namespace := source.get("endpointsNamespace")) is not None:
         yield from checks.named(f"{field}.endpointsNamespace", namespace, names.dns1123_label)
-    for extra in given[1:]:
+    for extra in source_kinds[1:]:
         yield checks.forbidden(f"spec.{extra}", sources.MORE_THAN_ONE)
 
 
@@ -197,13 +203,13 @@ def _source(spec: Json, before: Json) -> Json:
     return found
 
 
-def _renamed(found: Any) -> Any:
+def _with_ga_labels(found: Any) -> Any:
     """Return a node affinity with beta labels replaced by their GA names."""
     if isinstance(found, list):
-        return [_renamed(each) for each in found]
+        return [_with_ga_labels(each) for each in found]
     if not isinstance(found, dict):
         return found
-    renamed = {key: _renamed(value) for key, value in found.items()}
+    renamed = {key: _with_ga_labels(value) for key, value in found.items()}
     if found.get("key") in _BETA_LABELS:
         renamed["key"] = _BETA_LABELS[found["key"]]
     return renamed

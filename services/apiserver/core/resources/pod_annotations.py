@@ -55,7 +55,9 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
                 yield checks.invalid(f"{field}[{key}]", value, text)
 
 
-def validate_agreement(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:
+def validate_annotations_match_fields(
+    annotations: Mapping[str, str], spec: Json, field: str
+) -> Causes:
     """Check that seccomp and AppArmor annotations match the fields of the pod spec at `field`."""
     if not annotations:
         return
@@ -63,16 +65,21 @@ def validate_agreement(annotations: Mapping[str, str], spec: Json, field: str) -
     if SECCOMP_OF_POD in annotations:
         path = f"{field}.securityContext.seccompProfile"
         profile = trees.members(context, "seccompProfile")
-        yield from _agree(annotations[SECCOMP_OF_POD], profile, path, "seccomp")
+        yield from _check_match(annotations[SECCOMP_OF_POD], profile, path, "seccomp")
     for path, container in _containers(spec, field):
-        own, name = trees.members(container, "securityContext"), container.get("name") or ""
+        container_context, name = (
+            trees.members(container, "securityContext"),
+            container.get("name") or "",
+        )
         path = f"{path}.securityContext"
         if (found := annotations.get(SECCOMP + name)) is not None:
-            profile = trees.members(own, "seccompProfile")
-            yield from _agree(found, profile, f"{path}.seccompProfile", "seccomp")
+            profile = trees.members(container_context, "seccompProfile")
+            yield from _check_match(found, profile, f"{path}.seccompProfile", "seccomp")
         if (found := annotations.get(APP_ARMOR + name)) is not None:
-            profile = own.get("appArmorProfile") or trees.members(context, "appArmorProfile")
-            yield from _agree(found, profile, f"{path}.appArmorProfile", "apparmor")
+            profile = container_context.get("appArmorProfile") or trees.members(
+                context, "appArmorProfile"
+            )
+            yield from _check_match(found, profile, f"{path}.appArmorProfile", "apparmor")
 
 
 def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -> Causes:
@@ -89,11 +96,11 @@ def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -
 
 
 def _containers(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    for listed in VISITED:
-        yield from trees.indexed(spec, listed, f"{field}.")
+    for list_name in VISITED:
+        yield from trees.indexed(spec, list_name, f"{field}.")
 
 
-def _agree(annotation: str, profile: Json, field: str, what: str) -> Causes:
+def _check_match(annotation: str, profile: Json, field: str, label: str) -> Causes:
     kind, name = profile.get("type"), profile.get("localhostProfile")
     is_same = {
         "Unconfined": annotation == _UNCONFINED,
@@ -101,8 +108,8 @@ def _agree(annotation: str, profile: Json, field: str, what: str) -> Causes:
         "Localhost": annotation.startswith(_LOCAL),
     }.get(kind or "", True)
     if not is_same:
-        text = f"{what} type in annotation and field must match"
+        text = f"{label} type in annotation and field must match"
         yield checks.forbidden(f"{field}.type", text)
     elif kind == "Localhost" and annotation.removeprefix(_LOCAL) != name:
-        text = f"{what} profile in annotation and field must match"
+        text = f"{label} profile in annotation and field must match"
         yield checks.forbidden(f"{field}.localhostProfile", text)

@@ -36,7 +36,11 @@ def ready(pod: Json) -> str:
         if status.get("name") in sidecars and status.get("started") and status.get("ready")
     )
     if _is_initialized(pod):
-        count += sum(1 for status in trees.items(pod, "status.containerStatuses") if _is_up(status))
+        count += sum(
+            1
+            for status in trees.items(pod, "status.containerStatuses")
+            if _is_running_and_ready(status)
+        )
     return f"{count}/{total}"
 
 
@@ -80,21 +84,21 @@ def _sidecars(pod: Json) -> set[str]:
     }
 
 
-def _is_up(status: Json) -> bool:
+def _is_running_and_ready(status: Json) -> bool:
     return bool(status.get("ready")) and trees.at(status, "state.running") is not None
 
 
 def _initializing(pod: Json) -> str:
     """Return the status of the first unfinished init container, or "" if all are done."""
-    listed = trees.items(pod, "status.initContainerStatuses")
-    sidecars = _sidecars(pod) if listed else ()
-    for index, status in enumerate(listed):
+    statuses = trees.items(pod, "status.initContainerStatuses")
+    sidecars = _sidecars(pod) if statuses else ()
+    for index, status in enumerate(statuses):
         terminated = trees.at(status, "state.terminated")
         waiting = trees.text(status, "state.waiting.reason")
         if terminated is not None:
             if not terminated.get("exitCode"):
                 continue
-            return f"Init:{_ended(terminated)}"
+            return f"Init:{_termination_reason(terminated)}"
         if status.get("name") in sidecars and status.get("started"):
             continue
         if waiting and waiting != "PodInitializing":
@@ -105,11 +109,11 @@ def _initializing(pod: Json) -> str:
 
 def _is_initialized(pod: Json) -> bool:
     """Return whether the pod has been initialized, even if init containers restart later."""
-    listed = trees.items(pod, "status.conditions")
-    return not _initializing(pod) or conditions.is_true(listed, "Initialized")
+    pod_conditions = trees.items(pod, "status.conditions")
+    return not _initializing(pod) or conditions.is_true(pod_conditions, "Initialized")
 
 
-def _ended(terminated: Json) -> str:
+def _termination_reason(terminated: Json) -> str:
     if terminated.get("reason"):
         return str(terminated["reason"])
     if terminated.get("signal"):
@@ -119,23 +123,23 @@ def _ended(terminated: Json) -> str:
 
 def _running(pod: Json, reason: str) -> str:
     """Derive STATUS from the container statuses; the first container takes precedence."""
-    is_any_up, error = False, ""
+    is_any_ready, error = False, ""
     for status in reversed(trees.items(pod, "status.containerStatuses")):
         waiting = trees.text(status, "state.waiting.reason")
         terminated = trees.at(status, "state.terminated")
         if waiting:
             reason = waiting
         elif terminated is not None:
-            reason = _ended(terminated)
+            reason = _termination_reason(terminated)
             if terminated.get("exitCode"):
                 error = reason
-        elif _is_up(status):
-            is_any_up = True
+        elif _is_running_and_ready(status):
+            is_any_ready = True
     if reason != "Completed":
         return reason
-    if is_any_up and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
+    if is_any_ready and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return "Running"
-    return error or ("NotReady" if is_any_up else reason)
+    return error or ("NotReady" if is_any_ready else reason)
 
 
 def _ip(pod: Json) -> str:
@@ -147,8 +151,10 @@ def _gates(pod: Json) -> str:
     gates = trees.items(pod, "spec.readinessGates")
     if not gates:
         return cols.NONE
-    listed = trees.items(pod, "status.conditions")
-    passed = sum(conditions.is_true(listed, gate.get("conditionType") or "") for gate in gates)
+    pod_conditions = trees.items(pod, "status.conditions")
+    passed = sum(
+        conditions.is_true(pod_conditions, gate.get("conditionType") or "") for gate in gates
+    )
     return f"{passed}/{len(gates)}"
 
 

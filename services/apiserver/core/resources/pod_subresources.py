@@ -20,9 +20,9 @@ _METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
     """Drop, in place, every change outside of the ephemeral containers."""
-    wished = trees.members(new, "spec")
+    requested = trees.members(new, "spec")
     new["spec"] = dict(trees.members(old, "spec"))
-    keep(new["spec"], wished, "ephemeralContainers")
+    keep(new["spec"], requested, "ephemeralContainers")
     _keep_metadata(new, old)
 
 
@@ -32,13 +32,14 @@ def keep_all_but_resources(new: Json, old: Json) -> None:
     if any(len(trees.items(after, key)) != len(trees.items(before, key)) for key in _LISTS):
         return
     spec = dict(before)
-    for listed in _LISTS:
-        wished, had = trees.items(after, listed), trees.items(before, listed)
-        if [each.get("name") for each in wished] != [each["name"] for each in had]:
-            spec[listed] = wished
-        elif had:
-            spec[listed] = [
-                _resized(container, wish) for container, wish in zip(had, wished, strict=True)
+    for list_name in _LISTS:
+        requested, previous = trees.items(after, list_name), trees.items(before, list_name)
+        if [each.get("name") for each in requested] != [each["name"] for each in previous]:
+            spec[list_name] = requested
+        elif previous:
+            spec[list_name] = [
+                _resized(container, update)
+                for container, update in zip(previous, requested, strict=True)
             ]
     keep(spec, after, "resources")
     new["spec"] = spec
@@ -71,17 +72,17 @@ def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
         yield checks.invalid("spec", qos[1], "Pod QOS Class may not change as a result of resizing")
     if trees.text(old, "status.phase") in ("Succeeded", "Failed"):
         yield checks.forbidden(checks.WHOLE, "Pod is in terminal state, resize is not supported")
-    yield from _of_pod(trees.members(new, "spec"), trees.members(old, "spec"))
-    moved = list(_moved(new, old))
-    yield from moved
-    if not moved:
-        for listed in ("initContainers", "containers"):
-            yield from _removed(new, old, listed)
-        for listed in _LISTS:
-            yield from _changed(new, old, listed)
+    yield from _validate_pod_level(trees.members(new, "spec"), trees.members(old, "spec"))
+    reorder_errors = list(_validate_order(new, old))
+    yield from reorder_errors
+    if not reorder_errors:
+        for list_name in ("initContainers", "containers"):
+            yield from _validate_not_removed(new, old, list_name)
+        for list_name in _LISTS:
+            yield from _validate_only_resized(new, old, list_name)
 
 
-def _of_pod(new: Json, old: Json) -> Causes:
+def _validate_pod_level(new: Json, old: Json) -> Causes:
     """Validate a resize of pod-level resources."""
     after, before = new.get("resources"), old.get("resources")
     if before is not None and after is None:
@@ -91,47 +92,49 @@ def _of_pod(new: Json, old: Json) -> Causes:
         if trees.members(old, f"resources.{kind}").keys() - trees.members(new, f"resources.{kind}"):
             text = f"pod-level resource {kind} cannot be removed"
             yield checks.forbidden(f"spec.resources.{kind}", text)
-    if _fixed(new)["resources"] != _fixed(old)["resources"]:
+    if _immutable_part(new)["resources"] != _immutable_part(old)["resources"]:
         text = "only cpu and memory resources are mutable at pod-level"
         yield checks.forbidden("spec", text)
 
 
-def _moved(new: Json, old: Json) -> Causes:
-    for listed in _LISTS:
-        path = f"spec.{listed}"
+def _validate_order(new: Json, old: Json) -> Causes:
+    for list_name in _LISTS:
+        path = f"spec.{list_name}"
         after, before = trees.items(new, path), trees.items(old, path)
         if len(after) != len(before):
-            yield checks.forbidden(path, f"{listed} may not be added or removed on resize")
+            yield checks.forbidden(path, f"{list_name} may not be added or removed on resize")
             continue
-        for index, (now, then) in enumerate(zip(after, before, strict=True)):
-            if now.get("name") != then.get("name"):
-                text = f"{listed} may not be renamed or reordered on resize"
+        for index, (new_container, old_container) in enumerate(zip(after, before, strict=True)):
+            if new_container.get("name") != old_container.get("name"):
+                text = f"{list_name} may not be renamed or reordered on resize"
                 yield checks.forbidden(f"{path}[{index}].name", text)
 
 
-def _removed(new: Json, old: Json, listed: str) -> Causes:
-    before = trees.items(old, f"spec.{listed}")
-    for index, (path, now) in enumerate(trees.indexed(new, f"spec.{listed}")):
+def _validate_not_removed(new: Json, old: Json, list_name: str) -> Causes:
+    before = trees.items(old, f"spec.{list_name}")
+    for index, (path, new_container) in enumerate(trees.indexed(new, f"spec.{list_name}")):
         for kind in ("requests", "limits"):
-            had = trees.members(before[index], f"resources.{kind}")
-            if had.keys() - trees.members(now, f"resources.{kind}").keys():
+            previous = trees.members(before[index], f"resources.{kind}")
+            if previous.keys() - trees.members(new_container, f"resources.{kind}").keys():
                 text = f"resource {kind} cannot be removed"
                 yield checks.forbidden(f"{path}.resources.{kind}", text)
 
 
-def _changed(new: Json, old: Json, listed: str) -> Causes:
-    before = trees.items(old, f"spec.{listed}")
-    for (path, now), then in zip(trees.indexed(new, f"spec.{listed}"), before, strict=True):
-        if _fixed(now) == _fixed(then):
+def _validate_only_resized(new: Json, old: Json, list_name: str) -> Causes:
+    before = trees.items(old, f"spec.{list_name}")
+    for (path, new_container), old_container in zip(
+        trees.indexed(new, f"spec.{list_name}"), before, strict=True
+    ):
+        if _immutable_part(new_container) == _immutable_part(old_container):
             continue
-        if listed == "containers":
+        if list_name == "containers":
             yield checks.forbidden("spec", "only cpu and memory resources are mutable")
         else:
             text = "only cpu and memory resources for init or sidecar containers are mutable"
             yield checks.forbidden(path, text)
 
 
-def _fixed(container: Json) -> Json:
+def _immutable_part(container: Json) -> Json:
     """Return a container or pod spec without its resizable resources."""
     resources = trees.members(container, "resources")
     kinds = {
@@ -141,10 +144,10 @@ def _fixed(container: Json) -> Json:
     return {**container, "resources": {**resources, **kinds}}
 
 
-def _resized(container: Json, wish: Json) -> Json:
+def _resized(container: Json, update: Json) -> Json:
     changed = dict(container)
     for key in ("resources", "resizePolicy"):
-        keep(changed, wish, key)
+        keep(changed, update, key)
     return changed
 
 

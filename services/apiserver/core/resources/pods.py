@@ -12,7 +12,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from . import pod_columns, scheduling
 from .containers import validate_images
-from .pod_annotations import validate_agreement, validate_annotations
+from .pod_annotations import validate_annotations, validate_annotations_match_fields
 from .pod_subresources import (
     keep_all_but_ephemeral,
     keep_all_but_resources,
@@ -125,7 +125,7 @@ class Pods(Strategy):
         if spec.get("nodeName") and spec.get("schedulingGates"):
             text = "cannot be set until all schedulingGates have been cleared"
             yield checks.forbidden("spec.nodeName", text)
-        yield from validate_agreement(trees.annotations_of(obj), spec, "spec")
+        yield from validate_annotations_match_fields(trees.annotations_of(obj), spec, "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Almost nothing of a pod's spec may change."""

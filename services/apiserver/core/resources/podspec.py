@@ -14,7 +14,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from . import dns, scheduling, security
 from .containers import validate_containers, validate_files
-from .pod_annotations import validate_agreement, validate_annotations
+from .pod_annotations import validate_annotations, validate_annotations_match_fields
 from .requirements import validate_pod_resources, validate_resources
 from .volumes import validate_volumes
 
@@ -126,7 +126,7 @@ def validate_template(template: Json, field: str) -> Causes:
     yield from checks.annotation_keys(f"{field}.annotations", annotations)
     yield from validate_annotations(annotations, spec, f"{field}.annotations")
     yield from validate_pod_spec(spec, f"{field}.spec")
-    yield from validate_agreement(annotations, spec, f"{field}.spec")
+    yield from validate_annotations_match_fields(annotations, spec, f"{field}.spec")
     if spec.get("ephemeralContainers"):
         text = "ephemeral containers not allowed in pod template"
         yield checks.forbidden(f"{field}.spec.ephemeralContainers", text)

@@ -37,7 +37,7 @@ class PriorityClasses(Strategy):
         cols.at("PreemptionPolicy", "preemptionPolicy"),
     )
 
-    def wanted(self, obj: Json) -> Json:
+    def desired_state(self, obj: Json) -> Json:
         """Nothing makes a new generation."""
         return {}
 

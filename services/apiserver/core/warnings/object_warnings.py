@@ -106,9 +106,9 @@ def _stateful_set(obj: Json) -> Warnings:
 
 
 def _ingress(obj: Json) -> Warnings:
-    if ingresses.OLD_CLASS in trees.annotations_of(obj):
+    if ingresses.LEGACY_CLASS_ANNOTATION in trees.annotations_of(obj):
         yield (
-            f'annotation "{ingresses.OLD_CLASS}" is deprecated, '
+            f'annotation "{ingresses.LEGACY_CLASS_ANNOTATION}" is deprecated, '
             "please use 'spec.ingressClassName' instead"
         )
 
