@@ -1,6 +1,6 @@
 """UDP proxying: each client gets its own socket to its backend, until an idle timeout.
 
-What is between them is a flow. Datagrams may get lost: what a socket does not take at once does.
+Each such pairing is a flow. A datagram that a socket cannot take immediately is dropped.
 """
 
 import asyncio
@@ -17,12 +17,12 @@ from .core.table import UDP, Backend
 from .sockets import HOST, Network, connected_datagram_socket
 
 IDLE_S: Final = 120.0
-"""A flow without datagrams is forgotten after this long, and its client may get another backend."""
+"""An idle flow is closed after this long, and its client may then get another backend."""
 SWEEP_S: Final = 10.0
 FLOWS_MAX: Final = 8_192
-"""A flow is a descriptor; beyond this the one that was idle for longest ends."""
+"""Each flow uses a descriptor; beyond this limit the least recently used one is closed."""
 DATAGRAMS_MAX: Final = 64
-"""Taken from one socket before others get their turn."""
+"""Datagrams read from one socket per callback, for fairness."""
 DATAGRAM_BYTES_MAX: Final = 65_535
 
 Address = tuple[str, int]
@@ -31,7 +31,7 @@ log = get_logger("datagrams")
 
 
 class _Flow:
-    """One client of one front."""
+    """One client's flow through one frontend."""
 
     __slots__ = ("backend", "client", "front", "sock", "used_s")
 
@@ -52,16 +52,16 @@ class Datagrams:
         self._outliers = outliers
         self._fronts: dict[socket.socket, Balancer] = {}
         self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
-        """Whoever was idle for longest first."""
+        """In LRU order."""
         self._sweep: asyncio.TimerHandle | None = None
 
     def open(self, sock: socket.socket, balancer: Balancer) -> None:
-        """Serve a bound socket that does not block; it is ours from now on."""
+        """Take ownership of a bound, non-blocking socket and serve it."""
         self._fronts[sock] = balancer
         self._loop.add_reader(sock, self._from_clients, sock)
 
     def close(self, sock: socket.socket) -> None:
-        """Stop serving it, and end its flows."""
+        """Close a frontend socket and its flows."""
         self._loop.remove_reader(sock)
         del self._fronts[sock]
         for flow in [each for each in self._flows.values() if each.front is sock]:
@@ -74,7 +74,7 @@ class Datagrams:
             self._loop.remove_reader(sock)
 
     def stop(self) -> None:
-        """Let go of every socket."""
+        """Close all sockets."""
         for sock in list(self._fronts):
             self.close(sock)
         if self._sweep is not None:
@@ -90,7 +90,7 @@ class Datagrams:
                 data, client = front.recvfrom(DATAGRAM_BYTES_MAX)
             except BlockingIOError:
                 return
-            except OSError as error:  # of an earlier answer that somebody did not want
+            except OSError as error:  # an ICMP error for an earlier response
                 log.debug("client is unreachable", error=str(error))
                 continue
             flow = self._flow(front, client)
@@ -120,12 +120,12 @@ class Datagrams:
                 log.debug("response dropped", error=str(error))
 
     def _refused(self, flow: _Flow) -> None:
-        """Nobody listens there: the client's next datagram goes to somebody else, if there is."""
+        """Eject a backend that refused a datagram; the client's next one picks a new backend."""
         self._outliers.refused(flow.backend, self._loop.time())
         self._end(flow)
 
     def _flow(self, front: socket.socket, client: Address) -> _Flow | None:
-        """Return a client's flow, a new one if it has none; None: nobody can take it."""
+        """Return a client's flow, creating it if needed; None if no backend is available."""
         balancer = self._fronts[front]
         flow = self._flows.get((front, client))
         if flow is not None:

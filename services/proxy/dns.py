@@ -26,13 +26,13 @@ from .on_demand import first_object
 from .sockets import Network, Place
 
 RECEIVE_BYTES = 4 << 20
-"""Questions that may wait in the kernel while the loop is busy elsewhere."""
+"""The socket's receive buffer, which queues queries while the event loop is busy."""
 
 TCP_CLIENTS_MAX = 256
 TCP_IDLE_S = 10.0
 TCP_QUESTIONS_BYTES_MAX = 128 << 10
 REBIND_S = 1.0
-"""Between two attempts to get an address that somebody else holds."""
+"""Delay between attempts to bind an address that is in use."""
 
 SETTINGS_FILE = "dns.json"
 """The last valid content of the kube-dns ConfigMap."""
@@ -48,7 +48,7 @@ def configure_dns(
     events: EventRecorder,
     tasks: asyncio.TaskGroup,
 ) -> "DnsServer":
-    """Return the zone's server, to be run; follow the kube-dns ConfigMap once there is one."""
+    """Build the DNS server, and start watching the kube-dns ConfigMap once it exists."""
     host = Resolvers(config.resolv_conf, ours=(config.dns_address,))
     forwarder = Forwarder(host, tasks, random.SystemRandom(), network)
     maps = informers.of(ConfigMap, namespace="kube-system", field_selector="metadata.name=kube-dns")
@@ -79,7 +79,7 @@ class DnsServer:
         self.address = address
         self.port = port
         self.bound = asyncio.Event()
-        """Set once both sockets answer."""
+        """Set once both sockets are serving."""
         self._zone = zone
         self._forwarder = forwarder
         self._network = network or Network()
@@ -88,7 +88,7 @@ class DnsServer:
         self._tcp_clients: set[_TcpClient] = set()
 
     async def run(self) -> None:
-        """Bind, retrying for ever, and answer until cancelled or replaced."""
+        """Bind, retrying indefinitely, and serve until cancelled or replaced."""
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
         with udp_sock, tcp_sock, ExitStack() as held:
@@ -163,14 +163,14 @@ class DnsServer:
             self._forwarder.forward(verdict, message, send)
 
     def joined(self, client: "_TcpClient") -> bool:
-        """Count a TCP client in; False: there are too many."""
+        """Register a TCP client; return False if there are too many."""
         if len(self._tcp_clients) >= TCP_CLIENTS_MAX:
             return False
         self._tcp_clients.add(client)
         return True
 
     def left(self, client: "_TcpClient") -> None:
-        """Count it out."""
+        """Unregister a TCP client."""
         self._tcp_clients.discard(client)
 
 
@@ -182,7 +182,7 @@ def _send_datagram(sock: socket.socket, client: tuple[str, int], answer: bytes) 
 
 
 class _TcpClient(asyncio.Protocol):
-    """One asker by TCP: messages with a length before them, until it is idle for too long."""
+    """A DNS-over-TCP connection: length-prefixed messages, with an idle timeout."""
 
     def __init__(self, server: DnsServer) -> None:
         self._server = server
@@ -210,7 +210,7 @@ class _TcpClient(asyncio.Protocol):
             self.end()
 
     def pause_writing(self) -> None:
-        """Who does not read its answers may not ask more."""
+        """Apply backpressure: stop reading queries while the client is not reading responses."""
         self._transport.pause_reading()
 
     def resume_writing(self) -> None:
@@ -222,7 +222,7 @@ class _TcpClient(asyncio.Protocol):
         self._server.left(self)
 
     def end(self) -> None:
-        """Hang up."""
+        """Abort the connection."""
         self._transport.abort()
 
     def _send(self, answer: bytes) -> None:

@@ -1,14 +1,13 @@
 """The TCP data path: copies both ways for all connections, on one epoll inside the asyncio loop.
 
 Rules of this file:
-- Edge-triggered: who stops reading or writing before the kernel says "again" must come back on its
-  own, through `_unfinished`.
-- Nothing is read from a client before a backend took its connection, so a refused or silent backend
-  is replaced by another one and the client never knows.
-- End of stream, resets and back pressure pass through in both directions. What one side could not
-  take (`pending`, or bytes in a pipe) stops reading from the other.
-- Sockets are closed at the end of a turn only: a descriptor's number must not come back while
-  events for its former owner are still in the batch.
+- Edge-triggered: a socket that is left before EAGAIN must be revisited, through `_unfinished`.
+- Nothing is read from a client before a backend has accepted the connection, so a backend that
+  refuses or times out is replaced transparently.
+- EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
+  (`pending`, or bytes in a pipe) stop reading from the other.
+- Sockets are closed only at the end of a turn: a descriptor number must not be reused while events
+  for its former owner are still in the batch.
 """
 
 import asyncio
@@ -30,27 +29,27 @@ from .sides import Chooser, ChooserOf, Listener, Side
 from .sockets import HOST, Network, accept, keep_alive
 
 CONNECT_TIMEOUT_S = 1.0
-"""Silence for this long counts as a refusal, if there is somebody better to ask."""
+"""The connect timeout if another healthy backend is available."""
 
 CONNECT_PATIENCE_S = 10.0
-"""Otherwise we wait: the kernel repeats its SYN after 1, 3 and 7 s, a crowded backlog drains."""
+"""The connect timeout otherwise: SYNs are resent after 1, 3 and 7 s, and a backlog can drain."""
 
 TRIES_MAX = 5
 """Backends tried for one connection."""
 
 BUFFER_BYTES = 256 << 10
-"""The buffer that all connections share; also the most that one stalled reader can leave behind."""
+"""The buffer that all connections share; also the most that is held for one stalled reader."""
 
 BULK_BYTES = 64 << 10
 """A read this large changes to splicing, a splice of less than a quarter changes back."""
 
 ROUNDS_MAX = 8
-"""Reads from one socket before others get their turn."""
+"""Reads from one socket per turn, for fairness."""
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
 REST_S = 0.1
-"""Without descriptors or memory a listener rests this long; the backlog keeps its clients."""
+"""How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
 IN, OUT, RDHUP = select.EPOLLIN, select.EPOLLOUT, select.EPOLLRDHUP
 ERR, HUP = select.EPOLLERR, select.EPOLLHUP
@@ -68,7 +67,7 @@ log = get_logger("engine")
 
 
 class Engine:
-    """Moves the bytes. `run` is its task; sockets are handed over by `open`, taken by `close`."""
+    """The TCP relay. `run` is its task; `open` and `close` add and remove listening sockets."""
 
     def __init__(
         self,
@@ -92,14 +91,14 @@ class Engine:
         self._again: asyncio.Handle | None = None
         self._to_close: list[socket.socket] = []
         self._pipes = Pipes()
-        self._view = memoryview(mmap(-1, BUFFER_BYTES))  # takes memory once it is used
+        self._view = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
         self._idle = asyncio.Event()
         self._idle.set()
         self._crashed: asyncio.Future[None] = self._loop.create_future()
 
     @property
     def connections(self) -> int:
-        """How many sockets are in use, of clients and backends."""
+        """The number of open client and backend sockets."""
         return len(self._sides)
 
     def choosers(self) -> Iterator[Chooser]:
@@ -116,7 +115,7 @@ class Engine:
             self._stop()
 
     def open(self, sock: socket.socket, chooser: Chooser) -> None:
-        """Accept connections from a listening, non-blocking socket, which is ours from now on."""
+        """Take ownership of a non-blocking listening socket and accept its connections."""
         self.open_transparent(sock, lambda _: chooser)
 
     def open_transparent(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
@@ -125,7 +124,7 @@ class Engine:
         self._epoll.register(sock.fileno(), IN)
 
     def close(self, sock: socket.socket) -> None:
-        """Accept what waits, then stop listening; established connections go on."""
+        """Accept pending connections, then stop listening; established ones stay open."""
         self._accept(self._listeners[sock.fileno()])
         self._close_listener(sock)
         self._close_sockets()
@@ -136,10 +135,10 @@ class Engine:
             self.close(listener.sock)
         await self._idle.wait()
 
-    # -- the turn
+    # -- event dispatch
 
     def _turn(self) -> None:
-        """Handle what is ready now. A bug in here is a crash of the task, thus of the process."""
+        """Handle all ready events. An exception here fails the task, and so the process."""
         if self._crashed.done() or self._epoll.closed:
             return
         try:
@@ -173,7 +172,7 @@ class Engine:
                 return
             self._connected(side)
         if events & ERR and side.eof:
-            self._reset(side)  # otherwise the next read meets the error, after what it still holds
+            self._reset(side)  # otherwise a read reports the error, after the buffered data
             return
         if events & OUT and (side.pending is not None or side.piped):
             self._flush(side)
@@ -181,7 +180,7 @@ class Engine:
             side.is_ending = events & (RDHUP | ERR) == RDHUP
             self._pump(side, until_empty=bool(events & (RDHUP | HUP | ERR)))
 
-    # -- how a connection begins
+    # -- connection setup
 
     def _accept(self, listener: Listener) -> None:
         for _ in range(ACCEPTS_MAX):
@@ -193,7 +192,7 @@ class Engine:
                 if error.errno in _EXHAUSTED:
                     self._pause(listener, error)
                     return
-                continue  # this client is gone already; accept(2) lists a dozen reasons
+                continue  # the client has already disconnected; see accept(2)
             side = self._sides[sock.fileno()] = Side(sock)
             side.chooser = listener.chooser_of(sock)
             side.client_ip = client_ip
@@ -257,7 +256,7 @@ class Engine:
         self._copy(client, side, until_empty=False)
         if side.peer is not None:
             side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
-            self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once for what is there
+            self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once if data is waiting
 
     def _refused(self, side: Side, code: int) -> None:
         client, backend = side.peer, side.backend
@@ -279,7 +278,7 @@ class Engine:
             self._crashed.set_exception(error)
 
     def _give_up(self) -> None:
-        """Turn from backends that have been silent for too long to others."""
+        """Fail over from backends whose connect has timed out."""
         now_s = self._loop.time()
         waiting = self._connecting
         while waiting and (waiting[0][0] <= now_s or waiting[0][1].up or not waiting[0][1].peer):
@@ -300,15 +299,15 @@ class Engine:
         self._close_sockets()
 
     def _has_better(self, client: Side, now_s: float) -> bool:
-        """Tell whether a client that waits could go to a backend of good repute."""
+        """Return whether a waiting client has an untried backend that is not ejected."""
         assert client.chooser is not None
         other = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
         return other is not None and not self._outliers.rests(other, now_s)
 
-    # -- how bytes move
+    # -- data transfer
 
     def _pump(self, src: Side, *, until_empty: bool) -> None:
-        """Move what `src` has to its peer; a short read ends it, unless `until_empty`."""
+        """Relay data from `src` to its peer; stop at a short read, unless `until_empty`."""
         dst = src.peer
         if dst is None or not dst.up or src.eof or dst.pending is not None:
             return
@@ -387,7 +386,7 @@ class Engine:
         self._release(dst)
 
     def _flush(self, dst: Side) -> None:
-        """Write what was left over, then read on."""
+        """Write the unsent bytes, then resume reading."""
         src = dst.peer
         if src is None:
             return
@@ -402,10 +401,10 @@ class Engine:
             dst.pending = dst.pending[sent:] or None
         self._pump(src, until_empty=True)
 
-    # -- how a connection ends
+    # -- connection teardown
 
     def _finish(self, src: Side, dst: Side) -> None:
-        """End the stream to `dst`: `src` has ended, and all of it was written."""
+        """Pass on EOF to `dst`, after all of the data from `src` was written."""
         src.eof = dst.shut = True
         if dst.eof and src.shut:
             self._close_side(src)
@@ -417,7 +416,7 @@ class Engine:
             self._reset(dst)
 
     def _broken(self, side: Side, peer: Side) -> None:
-        """Writing to `side` failed: pass on its last words, as a kernel would, then reset."""
+        """After a failed write to `side`, relay its unread data, as a kernel would, then reset."""
         if not side.eof and peer.pending is None and not peer.piped:
             for _ in range(ROUNDS_MAX):
                 try:
@@ -425,7 +424,7 @@ class Engine:
                     if not got or peer.sock.send(self._view[:got]) < got:
                         break
                 except OSError:
-                    break  # nothing left, or nobody to tell
+                    break  # no more data, or the peer is closed too
         self._reset(side)
 
     def _reset(self, side: Side) -> None:
@@ -439,7 +438,7 @@ class Engine:
                 self._close_side(each)
 
     def _close_side(self, side: Side) -> None:
-        """Forget one side; its socket closes at the end of the turn."""
+        """Unregister one side; its socket closes at the end of the turn."""
         if self._sides.get(side.fd) is not side:
             return
         del self._sides[side.fd]
@@ -463,7 +462,7 @@ class Engine:
         sock.close()
 
     def _stop(self) -> None:
-        """Let go of every descriptor."""
+        """Close every descriptor."""
         for listener in list(self._listeners.values()):
             self._close_listener(listener.sock)
         for side in list(self._sides.values()):

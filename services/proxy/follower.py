@@ -31,19 +31,19 @@ from .sockets import is_here
 from .syncs import Syncs
 
 PAUSE_MIN_S = 0.02
-"""Between two syncs."""
+"""Minimum pause between syncs."""
 
 PAUSE_FACTOR = 4
-"""And this many times as long as the last sync took: at most a fifth of the loop's time."""
+"""The pause is at least this multiple of the last sync's duration: at most 20 % of loop time."""
 
 MACHINES = f"!{SIMULATED}"
-"""Selects the nodes at which somebody may call."""
+"""Selects the real nodes; simulated ones receive no traffic."""
 
 SAVE_PAUSE_MIN_S = 0.1
 SAVE_PAUSE_FACTOR = 50
-"""Between two writes of the table: this many times as long as the last one took."""
+"""The pause between table writes, as a multiple of the last write's duration."""
 SAVE_RETRY_S = 2.0
-"""After a write that failed; also the longest pause."""
+"""The pause after a failed write; also the maximum pause."""
 
 BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
@@ -54,7 +54,7 @@ log = get_logger("follower")
 
 
 class Follower:
-    """Keeps listeners and DNS at what the API server says, or at what it said last."""
+    """Keeps the listeners and DNS in sync with the API server's last known state."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class Follower:
         syncs: Syncs,
     ) -> None:
         self.synced = asyncio.Event()
-        """Set once a table made from whole lists is being served."""
+        """Set once a table built from fully synced informers is being served."""
         self._services: Informer[Service] = informers.of(Service)
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
@@ -80,7 +80,7 @@ class Follower:
         self._served: dict[Key, Entry] = {}
         self._served_nodes = Observed()
         self._judged_claims: list[NodeClaims] = []
-        """Those of this machine at the last sync of nodes, served or rejected."""
+        """This machine's host ports at the last node sync, served or rejected."""
         self._dirty: set[Key] = set()
         self._are_nodes_dirty = True
         self._unsaved: dict[Key, Entry] = {}
@@ -97,12 +97,12 @@ class Follower:
     name = "table"
 
     def left(self) -> Iterator[str]:
-        """Say whether something has changed that is not served yet."""
+        """Yield a description if there are changes that are not served yet."""
         if self._changed.is_set() or not self.synced.is_set():
             yield "of services and their endpoints"
 
     def restore(self) -> None:
-        """Serve the last known table, if there is one. Blocks: nothing is more urgent."""
+        """Serve the saved table, if there is one. Blocks, as nothing is more urgent at startup."""
         saved = None if self._data_dir is None else snapshot.load(self._data_dir)
         if saved is not None:
             self._serve(saved)
@@ -110,7 +110,7 @@ class Follower:
             log.info("serving the last known table", services=len(self._served))
 
     async def run(self) -> None:
-        """Follow the API server until cancelled."""
+        """Sync on every change, until cancelled."""
         loop = asyncio.get_running_loop()
         for informer in (self._services, self._slices, self._nodes):
             await informer.synced.wait()
@@ -122,7 +122,7 @@ class Follower:
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))
 
     def sync(self) -> None:
-        """Serve what has changed in the caches."""
+        """Apply the changes in the informer caches."""
         self._changed.clear()
         self._syncs.begin()
         update = self._observe()
@@ -135,7 +135,7 @@ class Follower:
             self._to_save.set()
 
     async def save(self) -> None:
-        """Write what is served to disk, for ever; does nothing without a directory."""
+        """Persist the served table until cancelled; does nothing without a data directory."""
         if self._data_dir is None:
             return
         loop, last_error = asyncio.get_running_loop(), ""
@@ -172,13 +172,15 @@ class Follower:
         self._changed.set()
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
-        """Nodes change with every heartbeat; only where they are and what they forward matters."""
+        """Ignore heartbeats: only a node's addresses, zone and host ports matter."""
         if old is None or new is None or _place(old) != _place(new) or self._has_arrived(new):
             self._are_nodes_dirty = True
             self._changed.set()
 
     def _has_arrived(self, node: Node) -> bool:
-        """Say whether a node with host ports got its address after the last sync, as after `up`."""
+        """Return whether a node with host ports got its address after the last sync, as
+        after `up`.
+        """
         return any(each not in self._judged_claims for each in claims_here([node]))
 
     def _observe(self) -> Update:
@@ -242,7 +244,7 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
 
 
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
-    """Return this machine's addresses at which ports of its nodes answer."""
+    """Return this machine's addresses on which its nodes' ports are served."""
     named = sorted({external_ip(node) for node in nodes} - {""})
     return (LOOPBACK, *(each for each in named if is_here(each)))
 

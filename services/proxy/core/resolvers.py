@@ -12,11 +12,11 @@ ROOT = b"\0"
 DNS_PORT = 53
 
 RESOLVERS_MAX = 3
-"""As the C library. Source: resolv.conf(5), MAXNS."""
+"""The same limit as the C library. Source: resolv.conf(5), MAXNS."""
 
 
 def parse(text: str, ours: Iterable[str]) -> tuple[str, ...]:
-    """Return the name servers of a resolv.conf, without those that are us."""
+    """Return the name servers of a resolv.conf, excluding this proxy's own addresses."""
     own = set(ours)
     found = []
     for line in text.splitlines():

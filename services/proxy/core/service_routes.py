@@ -1,6 +1,7 @@
-"""One Service → the routes that it asks for.
+"""Compiles one Service into its routes.
 
 Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
+
 Differs: one proxy serves all nodes of a machine. It knows a pod's node by the pod's IP; for any
 other client, all these nodes count as local. Addresses that the cluster needs are refused.
 """
@@ -38,7 +39,7 @@ SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", 
 
 
 class Rank(IntEnum):
-    """Who gets a contested front: the lowest rank, and then the older Service."""
+    """Priority in a frontend conflict: the lowest rank wins, then the older Service."""
 
     ALLOCATED = 0
     LOAD_BALANCER = 1
@@ -53,7 +54,7 @@ class Networks(NamedTuple):
     services: IPv4Network = IPv4Network("10.96.0.0/16")
     pods: IPv4Network = IPv4Network("10.244.0.0/16")
     load_balancers: IPv4Network | None = None
-    """If they are outside the Service network."""
+    """Set only if the range is outside the Service CIDR."""
 
 
 class ServiceRoutes:
@@ -73,7 +74,7 @@ class ServiceRoutes:
         self._found: list[Request | Refusal] = []
 
     def compile(self, slices: tuple[EndpointSlice, ...]) -> list[Request | Refusal]:
-        """Return the routes, and why some are missing."""
+        """Return the route requests, and a refusal for each route that cannot be served."""
         spec = self._service.spec
         if not _is_proxied(self._service):
             return []
@@ -217,7 +218,7 @@ def _is_proxied(service: Service) -> bool:
 
 
 def _parsed(text: str) -> IPv4Address:
-    """Return 0.0.0.0 for what is not an IPv4 address."""
+    """Parse an IPv4 address; return 0.0.0.0 if it is invalid."""
     try:
         return IPv4Address(text)
     except ValueError:
@@ -225,7 +226,7 @@ def _parsed(text: str) -> IPv4Address:
 
 
 def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
-    """Return who may use the load balancer address; None: everybody."""
+    """Return the Service's loadBalancerSourceRanges, or None if it is unrestricted."""
     annotation = service.metadata.annotations.get(SOURCE_RANGES_ANNOTATION, "").strip()
     texts = service.spec.load_balancer_source_ranges or (annotation and annotation.split(","))
     if not texts:
@@ -234,7 +235,7 @@ def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
     for text in texts:
         try:
             network = ip_network(text.strip(), strict=False)
-        except ValueError:  # the API server refuses these; one that got by admits nobody
+        except ValueError:  # the API server rejects these; an invalid range matches no client
             continue
         if isinstance(network, IPv4Network):
             found.append(network)

@@ -1,4 +1,4 @@
-"""The routing table: which route has each front. An update costs only the fronts that it names."""
+"""The routing table: one route per frontend. An update costs only the frontends that it changes."""
 
 import ipaddress
 from collections.abc import Hashable, Iterable, Mapping
@@ -15,22 +15,22 @@ TCP, UDP = "TCP", "UDP"
 PROTOCOLS = (TCP, UDP)
 
 ADDRESSES_MAX = 16_384
-"""Known to be right or wrong: those of a large Service come again with each of its changes."""
+"""Size of the address validation cache: a large Service's addresses recur with each change."""
 
 
 class Inconsistent(ValueError):
-    """A route or table that must not be served; the text says why."""
+    """A route or table is invalid; the message gives the reason."""
 
 
 class Backend(NamedTuple):
-    """Where a connection may go; also a socket address."""
+    """The socket address of an endpoint."""
 
     address: str
     port: int
 
 
 class Front(NamedTuple):
-    """Where clients connect: a cluster IP or node address, and a port."""
+    """A frontend, which clients connect to: a cluster IP or node address, and a port."""
 
     address: str
     port: int
@@ -46,7 +46,7 @@ Backends = tuple[Backend, ...]
 
 
 class Origin(Enum):
-    """Where a front's address comes from."""
+    """The source of a frontend's address."""
 
     CLUSTER = "the Service network or a node: it is local, or will be"
     HOST = "the user says that this machine has it"
@@ -62,7 +62,7 @@ class Clients:
     """For the pods of this machine's nodes, and for HOST."""
     others: Backends
     source_ranges: tuple[ipaddress.IPv4Network, ...] | None = None
-    """Clients outside them get none."""
+    """Clients outside these ranges get no backends."""
 
     def backends(self, client_ip: str, front: Front) -> Backends:
         """Return the backends of one client."""
@@ -84,18 +84,18 @@ class Clients:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One front and who stands behind it."""
+    """One frontend and its backends."""
 
     service: str
-    """namespace/name, for people."""
+    """namespace/name, for logs and events."""
     port_name: str
     front: Front
     backends: Backends
-    """Of all clients; empty: connections are refused."""
+    """The backends of all clients; if empty, connections are refused."""
     affinity_s: int = 0
     """A client keeps its backend this long after its last connection; 0: no affinity."""
     pod_uid: str = ""
-    """Of the pod whose host port this is; then `service` is its name."""
+    """For a host port, the pod's UID; `service` is then the pod's name."""
     clients: Clients | None = None
     """None: every client gets every backend."""
     origin: Origin = Origin.CLUSTER
@@ -108,7 +108,7 @@ class Route:
         return bool(self.backends) or self.local_endpoints is not None
 
     def __post_init__(self) -> None:
-        """Refuse what no socket could serve."""
+        """Reject invalid addresses and ports, and a route that is its own backend."""
         itself = Backend(self.front.address, self.front.port)
         for address, port in (itself, *self.backends):
             if not 0 < port < 65_536:
@@ -130,26 +130,26 @@ def _fault_of(address: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Something a service or a pod asked for and does not get."""
+    """A route that a Service or pod requested and that cannot be served."""
 
     service: str
     reason: str
     pod_uid: str = ""
-    """As of a route."""
+    """As in `Route`."""
 
 
 class Request(NamedTuple):
-    """A route that wants its front. Of several, the lowest rank gets it."""
+    """A route's claim on its frontend. In a conflict the lowest rank wins."""
 
     rank: tuple[int, str]
     route: Route
 
 
 class Changes(NamedTuple):
-    """What has changed in a table."""
+    """The changes of one table commit."""
 
     routes: Mapping[Front, Route | None]
-    """None: the front was removed."""
+    """None: the frontend was removed."""
     refusals: list[Refusal]
     """Only new ones."""
 
@@ -158,18 +158,18 @@ class Table:
     """Collects the requests of owners, such as Services, and resolves their conflicts."""
 
     def __init__(self, reserved: Iterable[Front] = ()) -> None:
-        """No route gets a `reserved` front, such as that of cluster DNS."""
+        """No route gets a `reserved` frontend, such as that of cluster DNS."""
         self.routes: dict[Front, Route] = {}
         self._reserved = frozenset(reserved)
         self._requests: dict[Front, dict[Hashable, Request]] = {}
         self._fronts: dict[Hashable, list[Front]] = {}
         self._refusals: dict[Hashable, set[Refusal]] = {}
-        """By owner, and by front for conflicts."""
+        """By owner, and by frontend for conflicts."""
         self._stale: dict[Front, None] = {}
         self._new_refusals: list[Refusal] = []
 
     def put(self, owner: Hashable, wanted: Iterable[Request | Refusal]) -> None:
-        """Replace everything that an owner has asked for. Its first request for a front counts."""
+        """Replace all of an owner's requests. Only its first request for each frontend counts."""
         for front in self._fronts.pop(owner, ()):
             del self._requests[front][owner]
             self._stale[front] = None
@@ -184,7 +184,7 @@ class Table:
         self._refuse(owner, refusals)
 
     def commit(self) -> Changes:
-        """Update `routes`, and return what has changed since the last commit."""
+        """Update `routes`, and return the changes since the last commit."""
         changed: dict[Front, Route | None] = {}
         for front in self._stale:
             route = self._resolve(front)

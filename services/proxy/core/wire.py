@@ -1,8 +1,8 @@
-"""The DNS wire format, as much of it as a small authoritative server needs.
+"""The subset of the DNS wire format that a small authoritative server needs.
 
-Names are kept in wire form and lower case (RFC 4343); the question is echoed as it was asked, so
-that a resolver that mixes cases against forgery (0x20) recognises its answer.
-Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 2782 (SRV).
+Names are kept in wire form and lower case (RFC 4343). The question is echoed in its original case,
+for resolvers that randomize case against spoofing (0x20). Source: RFC 1035 (messages), RFC 6891
+(EDNS), RFC 2782 (SRV).
 """
 
 import struct
@@ -24,10 +24,10 @@ DNSSEC_OK = 0x8000
 IPV4_BYTES = 4
 HEADER_BYTES = 12
 UDP_BYTES_MIN = 512
-"""What every resolver takes. Source: RFC 1035, 4.2.1."""
+"""The UDP size that every resolver accepts. Source: RFC 1035, 4.2.1."""
 
 UDP_BYTES_MAX = 1232
-"""The most we send by UDP: fits unfragmented everywhere. Source: DNS flag day 2020."""
+"""Maximum UDP response size, which avoids fragmentation. Source: DNS flag day 2020."""
 
 TCP_BYTES_MAX = 65_535
 LABEL_BYTES_MAX = 63
@@ -83,14 +83,14 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """What a response says of itself."""
+    """The header fields of a response."""
 
     code: int
     is_truncated: bool
 
 
 def encode_name(name: str) -> bytes:
-    """Return `a.b.c` in wire form, lower case. Raises ValueError for what is no name."""
+    """Return `a.b.c` in lower-case wire form. Raises ValueError for an invalid name."""
     labels = [label.encode("ascii") for label in name.rstrip(".").lower().split(".") if name]
     if any(not 0 < len(label) <= LABEL_BYTES_MAX for label in labels):
         raise ValueError(f"not a domain name: {name!r}")
@@ -155,14 +155,14 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
 
 
 def parse_header(message: bytes) -> Header:
-    """Return what the header of a response says. Raises Malformed."""
+    """Parse the header of a response. Raises Malformed."""
     if len(message) < HEADER_BYTES:
         raise Malformed("message shorter than a DNS header")
     return Header(message[3] & 0x0F, bool(message[2] << 8 & TRUNCATED))
 
 
 def responds_to(query: bytes, message: bytes) -> bool:
-    """Tell whether a message is a response with the ID of that query."""
+    """Return whether a message is a response with the query's ID."""
     is_response = len(message) >= HEADER_BYTES and bool(message[2] << 8 & RESPONSE)
     return is_response and message[:2] == query[:2]
 
@@ -251,7 +251,7 @@ def build_answer(
 
 
 def build_error(message: bytes, code: int) -> bytes | None:
-    """Return an answer to a message that could not be parsed; None if nobody should get one."""
+    """Return an error response to an unparsable message, or None if it must be dropped."""
     if len(message) < HEADER_BYTES or message[2] & 0x80:
         return None
     flags = bytes((0x80 | message[2] & 0x79, 0x80 | code))

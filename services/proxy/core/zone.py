@@ -35,14 +35,16 @@ class Missing(Enum):
 
 
 class Zone:
-    """Everything that cluster DNS knows."""
+    """The records of cluster DNS."""
 
     def __init__(self, domain: str, server_address: str) -> None:
-        """`domain`: as `cluster.local`; `server_address`: where we answer, for the NS record."""
+        """`domain` is e.g. `cluster.local`; `server_address` is the DNS server's, for the NS
+        record.
+        """
         self.serial = 0
         """Counts updates; 0 while the Services are unknown."""
         self.soa = b""
-        """The record that goes with a negative response."""
+        """The SOA record for negative responses."""
         self.responses: dict[bytes, bytes] = {}
         """UDP query → response, both without their ID. Filled by `answers.decide`, emptied here."""
         self._domain = domain.rstrip(".")
@@ -136,7 +138,7 @@ class Zone:
 
 
 def _address_in(labels: list[str]) -> bytes:
-    """Return the address that a reverse name stands for; empty if it is no such name."""
+    """Return the address in a reverse lookup name, or empty bytes for any other name."""
     match labels:
         case [d, c, b, a, "in-addr", "arpa"]:
             return packed(f"{a}.{b}.{c}.{d}")

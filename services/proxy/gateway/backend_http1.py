@@ -21,7 +21,7 @@ class IdleConnections(list["Http1Backend"]):
 
 
 class Http1Backend(asyncio.Protocol):
-    """Carries one request at a time, and returns to its pool in between."""
+    """Carries one request at a time, and returns to its pool between requests."""
 
     def __init__(self, pool: IdleConnections, connections: set[Connection], idle_s: float) -> None:
         self._pool = pool
@@ -64,7 +64,7 @@ class Http1Backend(asyncio.Protocol):
         self._transport.write(http1.format_request(request, body, is_end=is_end))
 
     def send(self, data: bytes) -> None:
-        """Send a piece of the body."""
+        """Send a chunk of the body."""
         if self.is_usable:
             self._transport.write(http1.format_chunk(data) if self._is_chunked else data)
 
@@ -81,20 +81,20 @@ class Http1Backend(asyncio.Protocol):
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Go on reading the response."""
+        """Resume reading the response."""
         if self._is_paused and self.is_usable:
             self._is_paused = False
             self._transport.resume_reading()
 
     def cancel(self) -> None:
-        """Give up the request."""
+        """Abort the request."""
         self._exchange = None
         self._transport.abort()
 
     # --- Connection ---
 
     def check(self, now_s: float) -> None:
-        """Close after a long time in the pool."""
+        """Close the connection if it has been idle in the pool for too long."""
         if self._released_s and now_s - self._released_s > self._idle_s:
             self.drain()
 
@@ -117,7 +117,7 @@ class Http1Backend(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Forward the response."""
         exchange, reader = self._exchange, self._reader
-        if exchange is None:  # it belongs to no request, and must not be taken for the next one's
+        if exchange is None:  # unsolicited data must not be read as the next response
             self._transport.abort()
             return
         reader.pending = data
@@ -166,7 +166,7 @@ class Http1Backend(asyncio.Protocol):
             self._transport.abort()
 
     def eof_received(self) -> None:
-        """End a body that has no length; anything else is cut short."""
+        """End a close-delimited body; any other response is truncated."""
         exchange, self._exchange = self._exchange, None
         # A FIN acknowledges all that was received, so this one was sent before the request arrived.
         is_unread = exchange is not None and tcp.has_unacknowledged_bytes(self._transport)
@@ -179,19 +179,19 @@ class Http1Backend(asyncio.Protocol):
             exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
 
     def pause_writing(self) -> None:
-        """Stop the client."""
+        """Pause reading the request from the client."""
         self._is_blocked = True
         if self._exchange is not None:
             self._exchange.pause_request()
 
     def resume_writing(self) -> None:
-        """Let the client go on."""
+        """Resume reading the request from the client."""
         self._is_blocked = False
         if self._exchange is not None:
             self._exchange.resume_request()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Leave the pool, or tell the exchange."""
+        """Remove the connection from the pool, or notify the exchange."""
         self._connections.discard(self)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:

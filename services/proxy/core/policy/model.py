@@ -1,4 +1,4 @@
-"""NetworkPolicies and pods, reduced to what decides about a connection.
+"""NetworkPolicies and pods, reduced to the fields that decide whether a connection is allowed.
 
 A namespace's name and labels are treated as further labels of its pods. Every combination of
 `podSelector` and `namespaceSelector` is then a single label selector.
@@ -68,7 +68,7 @@ class Endpoint:
 
     address: str
     labels: Mapping[str, str] | None = None
-    """Including those of the namespace. None: it is not a pod."""
+    """Including the namespace's labels. None for an endpoint that is not a pod."""
     ports: tuple[NamedPort, ...] = ()
     uid: str = ""
     """Empty for our built-in servers, which can be peers but are never isolated."""
@@ -84,10 +84,10 @@ class Member:
     ports: tuple[NamedPort, ...] = ()
     uid: str = ""
     precedence: tuple[bool, str] = (True, "")
-    """If several pods report one address, the one with the highest value has it."""
+    """If several pods report one address, the one with the highest precedence owns it."""
 
     def endpoint(self, namespace_labels: Mapping[str, str]) -> Endpoint:
-        """Return the pod as selectors see it."""
+        """Return the pod's endpoint, with its namespace's labels merged in."""
         inherited = {NAMESPACE + key: value for key, value in namespace_labels.items()}
         merged = {**self.labels, **inherited, NAMESPACE: self.namespace}
         return Endpoint(self.address, merged, self.ports, self.uid)
@@ -104,7 +104,7 @@ def cluster_dns(address: str) -> Member:
 
 
 def member(pod: Pod) -> Member | None:
-    """Return None for a pod that has no address of its own."""
+    """Convert a Pod; return None if it has no IPv4 address of its own."""
     meta, spec, status = pod.metadata, pod.spec, pod.status
     is_ipv4 = status.pod_ip and ":" not in status.pod_ip
     if not is_ipv4 or spec.host_network or status.phase in ("Succeeded", "Failed"):
@@ -126,7 +126,7 @@ def node_addresses(node: Node) -> tuple[str, ...]:
 
 
 def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
-    """Return where the gateway listens, if this is a Service that provides it an address."""
+    """Return the gateway's frontends if the Service belongs to the gateway, else None."""
     if service.metadata.labels.get(_PROXY_NAME_LABEL) != _GATEWAY_NAME:
         return None
     found = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
@@ -214,7 +214,7 @@ def prefixes(first: int, last: int, bits: int) -> Iterator[Prefix]:
 
 
 def packed(address: str) -> bytes:
-    """Return a valid IPv4 address as it is in a packet."""
+    """Return a valid IPv4 address in network byte order."""
     return bytes(map(int, address.split(".")))
 
 

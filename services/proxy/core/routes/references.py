@@ -67,7 +67,7 @@ class Cluster(Protocol):
         ...
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
-        """Return a Secret's certificate, or why there is none."""
+        """Return a Secret's certificate, or an error message."""
         ...
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
@@ -125,7 +125,7 @@ def checked_path(text: str) -> str:
 
 
 def checked_host(text: str) -> str:
-    """Return the value of a Host header, or nothing. Raises Invalid."""
+    """Return a Host header value, which may be empty. Raises Invalid."""
     if text and not _HOST.fullmatch(text):
         raise Invalid(f"{text!r} is not a host name")
     return text
