@@ -65,7 +65,7 @@ class Datagrams:
         self._loop.remove_reader(sock)
         del self._fronts[sock]
         for flow in [each for each in self._flows.values() if each.front is sock]:
-            self._end(flow)
+            self._close_flow(flow)
         sock.close()
 
     def stop_receiving(self) -> None:
@@ -113,7 +113,7 @@ class Datagrams:
             except OSError:
                 self._refused(flow)
                 return
-            self._outliers.worked(flow.backend)
+            self._outliers.record_success(flow.backend)
             try:
                 flow.front.sendto(data, flow.client)
             except OSError as error:
@@ -122,7 +122,7 @@ class Datagrams:
     def _refused(self, flow: _Flow) -> None:
         """Eject a backend that refused a datagram; the client's next one picks a new backend."""
         self._outliers.refused(flow.backend, self._loop.time())
-        self._end(flow)
+        self._close_flow(flow)
 
     def _flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
@@ -132,12 +132,12 @@ class Datagrams:
             if balancer.has(flow.backend):
                 self._touch(flow)
                 return flow
-            self._end(flow)
+            self._close_flow(flow)
         backend = self._network.pick(balancer, client[0], self._loop.time(), protocol=UDP)
         if backend is None:
             return None
         if len(self._flows) >= FLOWS_MAX:
-            self._end(next(iter(self._flows.values())))
+            self._close_flow(next(iter(self._flows.values())))
         try:
             sock = connected_datagram_socket(self._network, backend, client[0])
         except OSError as error:
@@ -153,17 +153,17 @@ class Datagrams:
         flow.used_s = self._loop.time()
         self._flows.move_to_end((flow.front, flow.client))
         if self._sweep is None:
-            self._sweep = self._loop.call_later(SWEEP_S, self._end_idle)
+            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
 
-    def _end_idle(self) -> None:
+    def _close_idle_flows(self) -> None:
         self._sweep = None
         until_s = self._loop.time() - IDLE_S
         while self._flows and next(iter(self._flows.values())).used_s <= until_s:
-            self._end(next(iter(self._flows.values())))
+            self._close_flow(next(iter(self._flows.values())))
         if self._flows:
-            self._sweep = self._loop.call_later(SWEEP_S, self._end_idle)
+            self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
 
-    def _end(self, flow: _Flow) -> None:
+    def _close_flow(self, flow: _Flow) -> None:
         del self._flows[flow.front, flow.client]
         self._loop.remove_reader(flow.sock)
         flow.sock.close()

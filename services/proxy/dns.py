@@ -30,7 +30,7 @@ RECEIVE_BYTES = 4 << 20
 
 TCP_CLIENTS_MAX = 256
 TCP_IDLE_S = 10.0
-TCP_QUESTIONS_BYTES_MAX = 128 << 10
+TCP_BUFFER_BYTES_MAX = 128 << 10
 REBIND_S = 1.0
 """Delay between attempts to bind an address that is in use."""
 
@@ -84,18 +84,18 @@ class DnsServer:
         self._forwarder = forwarder
         self._network = network or Network()
         self._is_replaced = asyncio.Event()
-        self._turn = 0
+        self._rotation = 0
         self._tcp_clients: set[_TcpClient] = set()
 
     async def run(self) -> None:
         """Bind, retrying indefinitely, and serve until cancelled or replaced."""
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
-        with udp_sock, tcp_sock, ExitStack() as held:
+        with udp_sock, tcp_sock, ExitStack() as resources:
             loop.add_reader(udp_sock.fileno(), self._read_datagrams, udp_sock)
-            held.callback(loop.remove_reader, udp_sock.fileno())
+            resources.callback(loop.remove_reader, udp_sock.fileno())
             server = await loop.create_server(lambda: _TcpClient(self), sock=tcp_sock)
-            held.callback(server.close)
+            resources.callback(server.close)
             log.info("serving DNS", address=self.address, port=self.port)
             self.bound.set()
             try:
@@ -127,7 +127,7 @@ class DnsServer:
                 log.debug("response dropped", error=str(error))
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
-        complained, network = "", self._network
+        last_error, network = "", self._network
         place = Place(self.address, self.port, partial(network.socket_for, self.address))
         while True:
             try:
@@ -143,26 +143,26 @@ class DnsServer:
                 self.port = port
                 return udp_sock, tcp_sock
             except OSError as error:
-                if str(error) != complained:
-                    complained = str(error)
+                if str(error) != last_error:
+                    last_error = str(error)
                     log.error(
                         "cannot serve DNS, will retry",
                         address=self.address,
                         port=self.port,
-                        error=complained,
+                        error=last_error,
                     )
             await asyncio.sleep(REBIND_S)
 
     def receive(self, message: bytes, send: Send, *, by_tcp: bool) -> None:
         """Respond through `send`, now or later."""
-        self._turn += 1
-        verdict = decide(self._zone, message, by_tcp=by_tcp, turn=self._turn)
+        self._rotation += 1
+        verdict = decide(self._zone, message, by_tcp=by_tcp, rotation=self._rotation)
         if isinstance(verdict, bytes):
             send(verdict)
         elif verdict is not None:
             self._forwarder.forward(verdict, message, send)
 
-    def joined(self, client: "_TcpClient") -> bool:
+    def add_client(self, client: "_TcpClient") -> bool:
         """Register a TCP client; return False if there are too many."""
         if len(self._tcp_clients) >= TCP_CLIENTS_MAX:
             return False
@@ -174,9 +174,9 @@ class DnsServer:
         self._tcp_clients.discard(client)
 
 
-def _send_datagram(sock: socket.socket, client: tuple[str, int], answer: bytes) -> None:
+def _send_datagram(sock: socket.socket, client: tuple[str, int], response: bytes) -> None:
     try:
-        sock.sendto(answer, client)
+        sock.sendto(response, client)
     except OSError as error:  # the client retries
         log.debug("response dropped", error=str(error))
 
@@ -192,13 +192,13 @@ class _TcpClient(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        if not self._server.joined(self):
+        if not self._server.add_client(self):
             self._transport.abort()
             return
-        self._await_question()
+        self._reset_idle_timer()
 
     def data_received(self, data: bytes) -> None:
-        self._await_question()
+        self._reset_idle_timer()
         self._buffer += data
         while len(self._buffer) >= 2:
             end = 2 + int.from_bytes(self._buffer[:2], "big")
@@ -206,7 +206,7 @@ class _TcpClient(asyncio.Protocol):
                 break
             message, self._buffer = self._buffer[2:end], self._buffer[end:]
             self._server.receive(message, self._send, by_tcp=True)
-        if len(self._buffer) > TCP_QUESTIONS_BYTES_MAX:
+        if len(self._buffer) > TCP_BUFFER_BYTES_MAX:
             self.end()
 
     def pause_writing(self) -> None:
@@ -225,11 +225,11 @@ class _TcpClient(asyncio.Protocol):
         """Abort the connection."""
         self._transport.abort()
 
-    def _send(self, answer: bytes) -> None:
+    def _send(self, response: bytes) -> None:
         if not self._transport.is_closing():
-            self._transport.write(struct.pack(">H", len(answer)) + answer)
+            self._transport.write(struct.pack(">H", len(response)) + response)
 
-    def _await_question(self) -> None:
+    def _reset_idle_timer(self) -> None:
         if self._idle is not None:
             self._idle.cancel()
         self._idle = self._loop.call_later(TCP_IDLE_S, self.end)

@@ -31,7 +31,7 @@ from .sockets import HOST, Network, accept, keep_alive
 CONNECT_TIMEOUT_S = 1.0
 """The connect timeout if another healthy backend is available."""
 
-CONNECT_PATIENCE_S = 10.0
+CONNECT_TIMEOUT_MAX_S = 10.0
 """The connect timeout otherwise: SYNs are resent after 1, 3 and 7 s, and a backlog can drain."""
 
 TRIES_MAX = 5
@@ -48,7 +48,7 @@ ROUNDS_MAX = 8
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
-REST_S = 0.1
+ACCEPT_PAUSE_S = 0.1
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
 IN, OUT, RDHUP = select.EPOLLIN, select.EPOLLOUT, select.EPOLLRDHUP
@@ -61,7 +61,7 @@ MORE = int(socket.MSG_MORE)
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
 _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_OUR_FAULT = _EXHAUSTED | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
+_LOCAL_ERRORS = _EXHAUSTED | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
 
 log = get_logger("engine")
 
@@ -88,7 +88,7 @@ class Engine:
         self._connecting: deque[tuple[float, Side]] = deque()
         self._connect_timer: asyncio.TimerHandle | None = None
         self._unfinished: dict[Side, None] = {}
-        self._again: asyncio.Handle | None = None
+        self._next_turn: asyncio.Handle | None = None
         self._to_close: list[socket.socket] = []
         self._pipes = Pipes()
         self._view = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
@@ -142,9 +142,9 @@ class Engine:
         if self._crashed.done() or self._epoll.closed:
             return
         try:
-            if self._again is not None:
-                self._again.cancel()
-                self._again = None
+            if self._next_turn is not None:
+                self._next_turn.cancel()
+                self._next_turn = None
             for fd, events in self._epoll.poll(0, EVENTS_MAX):
                 self._dispatch(fd, events)
             if self._unfinished:
@@ -153,7 +153,7 @@ class Engine:
                     self._pump(side, until_empty=True)
             self._close_sockets()
             if self._unfinished:
-                self._again = self._loop.call_soon(self._turn)
+                self._next_turn = self._loop.call_soon(self._turn)
         except Exception as error:
             self._crashed.set_exception(error)
 
@@ -208,7 +208,7 @@ class Engine:
             if self._listeners.get(fd) is listener:
                 self._epoll.modify(fd, IN)
 
-        self._loop.call_later(REST_S, resume)
+        self._loop.call_later(ACCEPT_PAUSE_S, resume)
 
     def _connect(self, client: Side) -> None:
         """Try the next backend, or reset the client if there is none."""
@@ -252,7 +252,7 @@ class Engine:
         assert client is not None
         assert side.backend is not None
         side.up = True
-        self._outliers.worked(side.backend)
+        self._outliers.record_success(side.backend)
         self._copy(client, side, until_empty=False)
         if side.peer is not None:
             side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
@@ -263,7 +263,7 @@ class Engine:
         assert client is not None
         assert backend is not None
         self._close_side(side)
-        if code not in _OUR_FAULT:
+        if code not in _LOCAL_ERRORS:
             self._outliers.refused(backend, self._loop.time())
         log.debug(
             "backend refused", backend=f"{backend.address}:{backend.port}", error=os.strerror(code)
@@ -273,11 +273,11 @@ class Engine:
     def _expire(self) -> None:
         self._connect_timer = None
         try:
-            self._give_up()
+            self._time_out_connects()
         except Exception as error:
             self._crashed.set_exception(error)
 
-    def _give_up(self) -> None:
+    def _time_out_connects(self) -> None:
         """Fail over from backends whose connect has timed out."""
         now_s = self._loop.time()
         waiting = self._connecting
@@ -287,10 +287,10 @@ class Engine:
                 continue
             if side.up:
                 keep_alive(side.sock)  # only now: most connections end before it matters
-            elif self._has_better(side.peer, now_s):
+            elif self._has_alternative(side.peer, now_s):
                 side.peer.silent = side.backend
                 self._refused(side, errno.ETIMEDOUT)
-            elif now_s - side.began_s >= CONNECT_PATIENCE_S:
+            elif now_s - side.began_s >= CONNECT_TIMEOUT_MAX_S:
                 self._refused(side, errno.ETIMEDOUT)
             else:
                 waiting.append((now_s + self._connect_timeout_s, side))
@@ -298,11 +298,11 @@ class Engine:
             self._connect_timer = self._loop.call_later(waiting[0][0] - now_s, self._expire)
         self._close_sockets()
 
-    def _has_better(self, client: Side, now_s: float) -> bool:
+    def _has_alternative(self, client: Side, now_s: float) -> bool:
         """Return whether a waiting client has an untried backend that is not ejected."""
         assert client.chooser is not None
         other = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
-        return other is not None and not self._outliers.rests(other, now_s)
+        return other is not None and not self._outliers.is_ejected(other, now_s)
 
     # -- data transfer
 
@@ -320,26 +320,26 @@ class Engine:
         view = self._view
         for _ in range(ROUNDS_MAX):
             try:
-                got = src.sock.recv_into(view)
+                received = src.sock.recv_into(view)
             except BlockingIOError:
                 return
             except OSError:
                 self._reset(src)
                 return
-            if not got:
+            if not received:
                 self._finish(src, dst)
                 return
             try:
-                sent = dst.sock.send(view[:got], MORE if src.is_ending else 0)
+                sent = dst.sock.send(view[:received], MORE if src.is_ending else 0)
             except BlockingIOError:
                 sent = 0
             except OSError:
-                self._broken(dst, src)
+                self._on_write_error(dst, src)
                 return
-            if sent < got:
-                dst.pending = memoryview(bytes(view[sent:got]))
+            if sent < received:
+                dst.pending = memoryview(bytes(view[sent:received]))
                 return
-            if got >= BULK_BYTES:
+            if received >= BULK_BYTES:
                 src.bulk = True
                 self._splice(src, dst)
                 return
@@ -378,7 +378,7 @@ class Engine:
                     return
                 except OSError:
                     dst.piped = piped
-                    self._broken(dst, src)
+                    self._on_write_error(dst, src)
                     return
             dst.piped = 0
         else:
@@ -396,7 +396,7 @@ class Engine:
             except BlockingIOError:
                 return
             except OSError:
-                self._broken(dst, src)
+                self._on_write_error(dst, src)
                 return
             dst.pending = dst.pending[sent:] or None
         self._pump(src, until_empty=True)
@@ -415,13 +415,13 @@ class Engine:
         except OSError:
             self._reset(dst)
 
-    def _broken(self, side: Side, peer: Side) -> None:
+    def _on_write_error(self, side: Side, peer: Side) -> None:
         """After a failed write to `side`, relay its unread data, as a kernel would, then reset."""
         if not side.eof and peer.pending is None and not peer.piped:
             for _ in range(ROUNDS_MAX):
                 try:
-                    got = side.sock.recv_into(self._view)
-                    if not got or peer.sock.send(self._view[:got]) < got:
+                    received = side.sock.recv_into(self._view)
+                    if not received or peer.sock.send(self._view[:received]) < received:
                         break
                 except OSError:
                     break  # no more data, or the peer is closed too
@@ -468,7 +468,7 @@ class Engine:
         for side in list(self._sides.values()):
             self._reset(side)
         self._close_sockets()
-        for timer in (self._connect_timer, self._again):
+        for timer in (self._connect_timer, self._next_turn):
             if timer is not None:
                 timer.cancel()
         self._pipes.close()

@@ -79,7 +79,7 @@ class Follower:
         self._data_dir = data_dir
         self._served: dict[Key, Entry] = {}
         self._served_nodes = Observed()
-        self._judged_claims: list[NodeClaims] = []
+        self._synced_claims: list[NodeClaims] = []
         """This machine's host ports at the last node sync, served or rejected."""
         self._dirty: set[Key] = set()
         self._are_nodes_dirty = True
@@ -87,7 +87,9 @@ class Follower:
         self._changed = asyncio.Event()
         self._to_save = asyncio.Event()
         self._syncs = syncs
-        self._slices.add_index(BY_SERVICE, lambda part: map("/".join, _service_of(part)))
+        self._slices.add_index(
+            BY_SERVICE, lambda endpoint_slice: map("/".join, _service_of(endpoint_slice))
+        )
         self._services.add_handler(self._service_changed)
         self._slices.add_handler(self._slice_changed)
         self._nodes.add_handler(self._node_changed)
@@ -117,9 +119,9 @@ class Follower:
         self._changed.set()
         while True:
             await self._changed.wait()
-            began_s = loop.time()
+            started_s = loop.time()
             self.sync()
-            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))
+            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))
 
     def sync(self) -> None:
         """Apply the changes in the informer caches."""
@@ -143,7 +145,7 @@ class Follower:
         while True:
             await self._to_save.wait()
             self._to_save.clear()
-            began_s = loop.time()
+            started_s = loop.time()
             nodes = self._served_nodes
             update = Update(tuple(self._unsaved.values()), None if nodes is saved_nodes else nodes)
             self._unsaved, saved_nodes = {}, nodes
@@ -158,7 +160,7 @@ class Follower:
                 last_error, pause_s = str(error), SAVE_RETRY_S
                 self._to_save.set()
             else:
-                last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - began_s)
+                last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - started_s)
             await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
@@ -173,22 +175,27 @@ class Follower:
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Ignore heartbeats: only a node's addresses, zone and host ports matter."""
-        if old is None or new is None or _place(old) != _place(new) or self._has_arrived(new):
+        if (
+            old is None
+            or new is None
+            or _routing_fields(old) != _routing_fields(new)
+            or self._has_new_claims(new)
+        ):
             self._are_nodes_dirty = True
             self._changed.set()
 
-    def _has_arrived(self, node: Node) -> bool:
+    def _has_new_claims(self, node: Node) -> bool:
         """Return whether a node with host ports got its address after the last sync, as
         after `up`.
         """
-        return any(each not in self._judged_claims for each in claims_here([node]))
+        return any(each not in self._synced_claims for each in local_claims([node]))
 
     def _observe(self) -> Update:
         dirty, self._dirty = self._dirty, set()
         are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
         nodes = None
         if are_nodes_dirty:
-            self._judged_claims = list(claims_here(self._nodes.list()))
+            self._synced_claims = list(local_claims(self._nodes.list()))
             nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods)
         return Update(tuple(map(self._entry, dirty)), nodes)
 
@@ -214,16 +221,18 @@ class Follower:
             self._refused(refusal)
 
 
-def _service_of(part: EndpointSlice | None) -> list[Key]:
-    if part is None or not (name := part.metadata.labels.get(SERVICE_NAME_LABEL)):
+def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
+    if endpoint_slice is None or not (
+        name := endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
+    ):
         return []
-    return [(part.metadata.namespace, name)]
+    return [(endpoint_slice.metadata.namespace, name)]
 
 
 def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
     return Observed(
         nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
-        host_ports=tuple(claims_here(nodes_with_valid_ip(nodes, pods))),
+        host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
         machine=machine(nodes),
     )
 
@@ -245,11 +254,11 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
 
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return this machine's addresses on which its nodes' ports are served."""
-    named = sorted({external_ip(node) for node in nodes} - {""})
-    return (LOOPBACK, *(each for each in named if is_here(each)))
+    external_ips = sorted({external_ip(node) for node in nodes} - {""})
+    return (LOOPBACK, *(each for each in external_ips if is_here(each)))
 
 
-def claims_here(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
+def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
     """Yield the host ports of this machine's nodes, the oldest node's first."""
     claiming = [node for node in nodes if host_ports.ANNOTATION in node.metadata.annotations]
     addresses = node_addresses(claiming)
@@ -260,7 +269,7 @@ def claims_here(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
             yield NodeClaims(address, host_ports.decode(text))
 
 
-def _place(node: Node) -> object:
+def _routing_fields(node: Node) -> object:
     return _info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
 
 

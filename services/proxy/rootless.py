@@ -103,7 +103,9 @@ class _OriginalDestination:
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return it once."""
         if tried:
-            self._outliers.worked(*tried)  # forget it: a pod may try any number of addresses
+            self._outliers.record_success(
+                *tried
+            )  # forget it: a pod may try any number of addresses
             return None
         try:
             raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)

@@ -32,7 +32,7 @@ class Chase:
 Verdict = bytes | Forward | Chase | None
 
 
-def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
+def decide(zone: Zone, message: bytes, *, by_tcp: bool, rotation: int) -> Verdict:
     """Return the response, or the query to forward, or None to drop the message.
 
     `rotation` rotates the addresses. A small UDP response that does not depend on it is cached in
@@ -44,7 +44,7 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, turn: int) -> Verdict:
         return wire.build_error(message, wire.FORMAT_ERROR)
     if code := _error_code(zone, query):
         return wire.build_answer(query, code)
-    verdict, rotates = _resolve(zone, query, turn)
+    verdict, rotates = _resolve(zone, query, rotation)
     if by_tcp or rotates or not isinstance(verdict, bytes):
         return verdict
     if max(len(message), len(verdict)) <= wire.UDP_BYTES_MIN:

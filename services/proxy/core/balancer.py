@@ -89,7 +89,7 @@ class Balancer:
         if not tried and not self._outliers:
             return backends
         untried = [backend for backend in backends if backend not in tried]
-        healthy = [backend for backend in untried if not self._outliers.rests(backend, now_s)]
+        healthy = [backend for backend in untried if not self._outliers.is_ejected(backend, now_s)]
         return healthy or untried
 
     def _less_loaded(self, candidates: Sequence[Backend]) -> Backend:

@@ -4,8 +4,8 @@ from collections.abc import Collection
 
 from .table import Backend
 
-REST_INITIAL_S = 0.25
-REST_MAX_S = 30.0
+EJECTION_INITIAL_S = 0.25
+EJECTION_MAX_S = 30.0
 """About three probe periods: by then a dead backend is marked not ready in its EndpointSlice."""
 
 _DOUBLINGS_MAX = 16
@@ -23,14 +23,14 @@ class Outliers:
 
     def refused(self, backend: Backend, now_s: float) -> float:
         """Record a failed connection; return the time until which the backend is ejected."""
-        failures, rests_until_s = self._failures.get(backend, (0, 0.0))
-        if now_s < rests_until_s:
-            return rests_until_s  # one failure, seen by several connections at once
-        rest_s = min(REST_INITIAL_S * (1 << min(failures, _DOUBLINGS_MAX)), REST_MAX_S)
-        self._failures[backend] = (failures + 1, now_s + rest_s)
-        return now_s + rest_s
+        failures, ejected_until_s = self._failures.get(backend, (0, 0.0))
+        if now_s < ejected_until_s:
+            return ejected_until_s  # one failure, seen by several connections at once
+        ejection_s = min(EJECTION_INITIAL_S * (1 << min(failures, _DOUBLINGS_MAX)), EJECTION_MAX_S)
+        self._failures[backend] = (failures + 1, now_s + ejection_s)
+        return now_s + ejection_s
 
-    def worked(self, backend: Backend) -> None:
+    def record_success(self, backend: Backend) -> None:
         """Record a successful connection, which clears the backend's failures."""
         self._failures.pop(backend, None)
 
@@ -38,12 +38,12 @@ class Outliers:
         """Return whether the last connection to the backend failed."""
         return backend in self._failures
 
-    def rests(self, backend: Backend, now_s: float) -> bool:
+    def is_ejected(self, backend: Backend, now_s: float) -> bool:
         """Return whether the backend is currently ejected."""
         entry = self._failures.get(backend)
         return entry is not None and now_s < entry[1]
 
     def retain(self, backends: Collection[Backend]) -> None:
         """Drop the state of backends that are no longer in the table."""
-        for backend in [known for known in self._failures if known not in backends]:
+        for backend in [each for each in self._failures if each not in backends]:
             del self._failures[backend]

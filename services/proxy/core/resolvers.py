@@ -17,13 +17,13 @@ RESOLVERS_MAX = 3
 
 def parse(text: str, ours: Iterable[str]) -> tuple[str, ...]:
     """Return the name servers of a resolv.conf, excluding this proxy's own addresses."""
-    own = set(ours)
+    excluded = set(ours)
     found = []
     for line in text.splitlines():
         words = line.split()
         if len(words) >= 2 and words[0] == "nameserver":
             address = words[1]
-            if address not in own and address not in found:
+            if address not in excluded and address not in found:
                 found.append(address)
     return tuple(found[:RESOLVERS_MAX])
 

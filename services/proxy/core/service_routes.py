@@ -70,8 +70,8 @@ class ServiceRoutes:
         meta = service.metadata
         created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
         self._name = f"{meta.namespace}/{meta.name}"
-        self._seniority = f"{created} {self._name}"
-        self._found: list[Request | Refusal] = []
+        self._age_key = f"{created} {self._name}"
+        self._results: list[Request | Refusal] = []
 
     def compile(self, slices: tuple[EndpointSlice, ...]) -> list[Request | Refusal]:
         """Return the route requests, and a refusal for each route that cannot be served."""
@@ -98,13 +98,13 @@ class ServiceRoutes:
                 ready.setdefault(name, set()).update(x.address for x in endpoints.ready_on([name]))
         if spec.health_check_node_port:
             self._health_checks(ready)
-        return self._found
+        return self._results
 
     def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
         spec, clients = self._service.spec, endpoints.cluster(self._nodes.here)
         is_local = spec.internal_traffic_policy == "Local"
-        is_further = _parsed(spec.cluster_ip) not in self._networks.services
-        origin = Origin.EXTERNAL if is_further else Origin.CLUSTER
+        is_outside_service_cidr = _parse_ipv4(spec.cluster_ip) not in self._networks.services
+        origin = Origin.EXTERNAL if is_outside_service_cidr else Origin.CLUSTER
         if is_local or endpoints.has_hints:
             self.uses_nodes = True
             by_client = self._by_client(endpoints.local if is_local else endpoints.cluster)
@@ -125,19 +125,19 @@ class ServiceRoutes:
 
     def _external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
         ingress = self._service.status.load_balancer.ingress
-        balanced = [each.ip for each in ingress if each.ip and each.ip_mode != "Proxy"]
+        load_balancer_ips = [each.ip for each in ingress if each.ip and each.ip_mode != "Proxy"]
         clients = self._external_clients(endpoints)
         restricted = replace(clients, source_ranges=_source_ranges(self._service))
-        for address in dict.fromkeys((*balanced, *self._service.spec.external_ips)):
-            rank = Rank.LOAD_BALANCER if address in balanced else Rank.EXTERNAL_IP
-            if fault := self._fault_of(address, rank):
-                self._found.append(Refusal(self._name, f"cannot serve {address}: {fault}"))
+        for address in dict.fromkeys((*load_balancer_ips, *self._service.spec.external_ips)):
+            rank = Rank.LOAD_BALANCER if address in load_balancer_ips else Rank.EXTERNAL_IP
+            if problem := self._address_problem(address, rank):
+                self._results.append(Refusal(self._name, f"cannot serve {address}: {problem}"))
             else:
-                allowed = restricted if address in balanced else clients
+                allowed = restricted if address in load_balancer_ips else clients
                 self._add(rank, port, address, port.port, allowed, Origin.EXTERNAL)
 
-    def _fault_of(self, text: str, rank: Rank) -> str:
-        address, networks = _parsed(text), self._networks
+    def _address_problem(self, text: str, rank: Rank) -> str:
+        address, networks = _parse_ipv4(text), self._networks
         if text in self._nodes.addresses:
             return ""
         if address.is_unspecified:
@@ -163,11 +163,11 @@ class ServiceRoutes:
         try:
             found = [] if text is None else published_ports.parse(text)
         except ValueError as error:
-            self._found.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
+            self._results.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
             return []
         for missing in {x.port for x in found} - {x.port for x in self._service.spec.ports}:
-            why = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
-            self._found.append(Refusal(self._name, why))
+            reason = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
+            self._results.append(Refusal(self._name, reason))
         return found
 
     def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
@@ -193,21 +193,27 @@ class ServiceRoutes:
     ) -> None:
         front = Front(address, number, port.protocol or TCP)
         if rank is not Rank.ALLOCATED and (address, number) in self._nodes.agents:
-            self._found.append(Refusal(self._name, f"{front} is the port of a node agent"))
+            self._results.append(Refusal(self._name, f"{front} is the port of a node agent"))
             return
-        backends, differing = clients.split() if isinstance(clients, Clients) else (clients, None)
-        more = {"affinity_s": _affinity_s(self._service), "clients": differing, "origin": origin}
-        self._request(rank, port.name, front, backends, **more)
+        backends, client_rules = (
+            clients.split() if isinstance(clients, Clients) else (clients, None)
+        )
+        options = {
+            "affinity_s": _affinity_s(self._service),
+            "clients": client_rules,
+            "origin": origin,
+        }
+        self._request(rank, port.name, front, backends, **options)
 
     def _request(
-        self, rank: Rank, port_name: str, front: Front, backends: Backends, **more: Any
+        self, rank: Rank, port_name: str, front: Front, backends: Backends, **options: Any
     ) -> None:
         try:
-            route = Route(self._name, port_name, front, backends, **more)
+            route = Route(self._name, port_name, front, backends, **options)
         except Inconsistent as error:
-            self._found.append(Refusal(self._name, str(error)))
+            self._results.append(Refusal(self._name, str(error)))
         else:
-            self._found.append(Request((rank, self._seniority), route))
+            self._results.append(Request((rank, self._age_key), route))
 
 
 def _is_proxied(service: Service) -> bool:
@@ -217,7 +223,7 @@ def _is_proxied(service: Service) -> bool:
     return PROXY_NAME_LABEL not in labels and HEADLESS_LABEL not in labels
 
 
-def _parsed(text: str) -> IPv4Address:
+def _parse_ipv4(text: str) -> IPv4Address:
     """Parse an IPv4 address; return 0.0.0.0 if it is invalid."""
     try:
         return IPv4Address(text)
@@ -247,5 +253,5 @@ def _affinity_s(service: Service) -> int:
         return 0
     config = service.spec.session_affinity_config
     client_ip = config.client_ip if config is not None else None
-    given = client_ip.timeout_seconds if client_ip is not None else None
-    return AFFINITY_DEFAULT_S if given is None else given
+    timeout_s = client_ip.timeout_seconds if client_ip is not None else None
+    return AFFINITY_DEFAULT_S if timeout_s is None else timeout_s

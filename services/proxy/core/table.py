@@ -109,18 +109,18 @@ class Route:
 
     def __post_init__(self) -> None:
         """Reject invalid addresses and ports, and a route that is its own backend."""
-        itself = Backend(self.front.address, self.front.port)
-        for address, port in (itself, *self.backends):
+        frontend = Backend(self.front.address, self.front.port)
+        for address, port in (frontend, *self.backends):
             if not 0 < port < 65_536:
                 raise Inconsistent(f"{self.service}: port {port} is out of range")
-            if fault := _fault_of(address):
-                raise Inconsistent(f"{self.service}: {fault}")
-        if itself in self.backends:
+            if problem := _address_problem(address):
+                raise Inconsistent(f"{self.service}: {problem}")
+        if frontend in self.backends:
             raise Inconsistent(f"{self.service}: {self.front} is its own backend")
 
 
 @lru_cache(maxsize=ADDRESSES_MAX)
-def _fault_of(address: str) -> str:
+def _address_problem(address: str) -> str:
     try:
         ipaddress.IPv4Address(address)
     except ValueError as error:
@@ -168,13 +168,13 @@ class Table:
         self._stale: dict[Front, None] = {}
         self._new_refusals: list[Refusal] = []
 
-    def put(self, owner: Hashable, wanted: Iterable[Request | Refusal]) -> None:
+    def put(self, owner: Hashable, items: Iterable[Request | Refusal]) -> None:
         """Replace all of an owner's requests. Only its first request for each frontend counts."""
         for front in self._fronts.pop(owner, ()):
             del self._requests[front][owner]
             self._stale[front] = None
         refusals = set()
-        for each in wanted:
+        for each in items:
             if isinstance(each, Refusal):
                 refusals.add(each)
             elif owner not in (requests := self._requests.setdefault(each.route.front, {})):

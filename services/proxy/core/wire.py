@@ -102,10 +102,10 @@ def encode_name(name: str) -> bytes:
 
 def labels_of(name: bytes) -> list[str]:
     """Split a name in wire form."""
-    labels, place, text = [], 0, name.decode("latin-1")
-    while length := name[place]:
-        labels.append(text[place + 1 : place + 1 + length])
-        place += 1 + length
+    labels, offset, text = [], 0, name.decode("latin-1")
+    while length := name[offset]:
+        labels.append(text[offset + 1 : offset + 1 + length])
+        offset += 1 + length
     return labels
 
 
@@ -171,46 +171,46 @@ def parse_answers(message: bytes) -> list[Record]:
     """Return the answer section of a response. Raises Malformed."""
     try:
         questions, answers = struct.unpack_from(">4xHH", message)
-        place = HEADER_BYTES
+        offset = HEADER_BYTES
         for _ in range(questions):
-            place = decode_name(message, place)[1] + 4
+            offset = decode_name(message, offset)[1] + 4
         records = []
         for _ in range(answers):
-            name, place = decode_name(message, place)
-            rtype, _, ttl_s, length = RECORD_HEAD.unpack_from(message, place)
-            place += RECORD_HEAD.size
-            if place + length > len(message):
+            name, offset = decode_name(message, offset)
+            rtype, _, ttl_s, length = RECORD_HEAD.unpack_from(message, offset)
+            offset += RECORD_HEAD.size
+            if offset + length > len(message):
                 raise Malformed("truncated record")
-            data = _expanded(message, rtype, place, place + length)
+            data = _expanded(message, rtype, offset, offset + length)
             records.append(Record(name.lower(), rtype, ttl_s, data))
-            place += length
+            offset += length
     except struct.error as error:
         raise Malformed(str(error)) from error
     return records
 
 
-def decode_name(message: bytes, place: int) -> tuple[bytes, int]:
-    """Return the name at `place` without compression, and where it ends. Raises Malformed."""
+def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
+    """Return the name at `position` without compression, and where it ends. Raises Malformed."""
     wire = bytearray()
     end = 0
     for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):
-        if place >= len(message):
+        if offset >= len(message):
             break
-        length = message[place]
+        length = message[offset]
         if length & 0xC0 == 0xC0:
-            if place + 1 >= len(message):
+            if offset + 1 >= len(message):
                 break
-            end = end or place + 2
-            place = (length & 0x3F) << 8 | message[place + 1]
+            end = end or offset + 2
+            offset = (length & 0x3F) << 8 | message[offset + 1]
             continue
         if length > LABEL_BYTES_MAX:
             break
-        wire += message[place : place + 1 + length]
-        place += 1 + length
+        wire += message[offset : offset + 1 + length]
+        offset += 1 + length
         if len(wire) > NAME_BYTES_MAX:
             break
         if not length:
-            return bytes(wire), end or place
+            return bytes(wire), end or offset
     raise Malformed("bad name")
 
 
@@ -265,8 +265,8 @@ def _opt(code: int, flags: int) -> bytes:
 def _expanded(message: bytes, rtype: int, start: int, end: int) -> bytes:
     """Return a record's data without compression pointers. Raises Malformed."""
     offset, count = _NAMES_IN_DATA.get(rtype, (0, 0))
-    data, place = message[start : start + offset], start + offset
+    data, position = message[start : start + offset], start + offset
     for _ in range(count):
-        name, place = decode_name(message, place)
+        name, position = decode_name(message, position)
         data += name
-    return data + message[place:end]
+    return data + message[position:end]

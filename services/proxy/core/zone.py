@@ -102,7 +102,7 @@ class Zone:
 
     def _names(self, key: Key) -> dict[bytes, RecordSets]:
         if key not in self._built and key in self._sources:
-            self._built[key] = names_of(*self._sources[key], self._own(key))
+            self._built[key] = names_of(*self._sources[key], self._fqdn(key))
         return self._built.get(key, {})
 
     def _reverse(self, labels: list[str]) -> RecordSets | Missing:
@@ -114,9 +114,9 @@ class Zone:
     def _add(self, key: Key, source: Source) -> None:
         self._sources[key] = source
         self._namespaces[key[0]] += 1
-        own = self._own(key)
-        for address, host in pointers_of(*source, own):
-            self._hosts.setdefault(address, {})[host] = host == own
+        fqdn = self._fqdn(key)
+        for address, host in pointers_of(*source, fqdn):
+            self._hosts.setdefault(address, {})[host] = host == fqdn
 
     def _remove(self, key: Key) -> None:
         if (source := self._sources.pop(key, None)) is None:
@@ -125,12 +125,12 @@ class Zone:
         self._namespaces[key[0]] -= 1
         if not self._namespaces[key[0]]:
             del self._namespaces[key[0]]
-        for address, host in set(pointers_of(*source, self._own(key))):
+        for address, host in set(pointers_of(*source, self._fqdn(key))):
             del self._hosts[address][host]
             if not self._hosts[address]:
                 del self._hosts[address]
 
-    def _own(self, key: Key) -> str:
+    def _fqdn(self, key: Key) -> str:
         return f"{key[1]}.{key[0]}.svc.{self._domain}"
 
     def _name(self, prefix: str) -> bytes:

@@ -131,7 +131,7 @@ class Endpoints:
         port.route = route
         port.balancer.swap(route)
         for backend in removed:
-            self.outliers.worked(backend)  # forget it
+            self.outliers.record_success(backend)  # forget it
             for protocol in POOLS:
                 if (pool := port.pools.pop((backend, protocol), None)) is not None:
                     pool.close()

@@ -144,7 +144,7 @@ class Exchange:
         if self._backend is None:
             upstream.cancel()
             return
-        self._gateway.endpoints.outliers.worked(self._backend)
+        self._gateway.endpoints.outliers.record_success(self._backend)
         self.resume_request()
         self._send(upstream)
 

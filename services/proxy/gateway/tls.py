@@ -97,7 +97,7 @@ async def open_tunnel(
                 tried.append(backend)
                 endpoints.refused(backend, error, monotonic())
             else:
-                endpoints.outliers.worked(backend)
+                endpoints.outliers.record_success(backend)
                 return tunnel
     except HttpError:  # there is no way to tell the client why
         return None

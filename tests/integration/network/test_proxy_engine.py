@@ -309,7 +309,7 @@ async def test_a_silent_backend_is_given_up(proxy: Proxy) -> None:
                 assert client.recv(10) == b"hello"
 
     await asyncio.to_thread(scenario)
-    assert proxy.outliers.rests(silent, asyncio.get_running_loop().time())
+    assert proxy.outliers.is_ejected(silent, asyncio.get_running_loop().time())
     for sock in (full, *waiting):
         sock.close()
 

@@ -90,7 +90,7 @@ async def test_flows_end_when_they_are_idle_or_too_many(
         await world.ask(b, b"2")
         assert world.load.of(world.one.backend) == 1
         monkeypatch.setattr(datagrams, "IDLE_S", 0.0)
-        world.relay._end_idle()
+        world.relay._close_idle_flows()
         assert world.load.of(world.one.backend) == 0
         assert await world.ask(a, b"3") == b"one 3"
 

@@ -200,7 +200,9 @@ def port_names(policy: Policy, direction: str) -> set[PortName]:
     """Return the named ports that the selected pods resolve, and UNNAMED if there are rules."""
     rules = policy.rules[direction]
     ports = (each for rule in rules for each in rule.ports if direction == INGRESS)
-    return {UNNAMED, *((it.name, it.protocol) for it in ports if it.name)} if rules else set()
+    return (
+        {UNNAMED, *((item.name, item.protocol) for item in ports if item.name)} if rules else set()
+    )
 
 
 def prefixes(first: int, last: int, bits: int) -> Iterator[Prefix]:
@@ -232,7 +234,7 @@ def _rule(
 ) -> tuple[Rule, int]:
     """Return a rule and its entries. Raises _TooLarge as soon as they exceed the budget."""
     ports = tuple(map(_ports, listed_ports))
-    expanded = (it for each in ports for it in prefixes(each.first, each.last, PORT_BITS))
+    expanded = (item for each in ports for item in prefixes(each.first, each.last, PORT_BITS))
     port_count = sum(1 for _ in islice(expanded, budget + 1)) or 1
     selectors = tuple(_selector(namespace, each) for each in peers if each.ip_block is None)
     blocks = (each.ip_block for each in peers if each.ip_block is not None)
@@ -248,8 +250,8 @@ def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
     if peer.namespace_selector is None:
         scope = [Requirement(NAMESPACE, "=", (namespace,))]
     else:
-        wanted = labels.from_label_selector(peer.namespace_selector).requirements
-        scope = [replace(each, key=NAMESPACE + each.key) for each in wanted]
+        requirements = labels.from_label_selector(peer.namespace_selector).requirements
+        scope = [replace(each, key=NAMESPACE + each.key) for each in requirements]
     return Selector((*labels.from_label_selector(peer.pod_selector).requirements, *scope))
 
 

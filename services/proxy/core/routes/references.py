@@ -87,15 +87,15 @@ def age(metadata: ObjectMeta) -> Age:
 
 def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -> ServicePort:
     """Return a Service's TCP port, by number or by name. Raises Invalid."""
-    service, what = cluster.service(namespace, name), f"Service {namespace}/{name}"
+    service, subject = cluster.service(namespace, name), f"Service {namespace}/{name}"
     if service is None:
-        raise Invalid(f"{what} not found", "BackendNotFound")
+        raise Invalid(f"{subject} not found", "BackendNotFound")
     if service.spec.type == "ExternalName":
-        raise Invalid(f"{what} is of type ExternalName, which is not supported", "InvalidKind")
+        raise Invalid(f"{subject} is of type ExternalName, which is not supported", "InvalidKind")
     for each in service.spec.ports:
         if port in (each.port, each.name) and each.protocol in ("", "TCP"):
             return each
-    raise Invalid(f"{what} has no TCP port {port!r}", "BackendNotFound")
+    raise Invalid(f"{subject} has no TCP port {port!r}", "BackendNotFound")
 
 
 def checked_regex(pattern: str) -> str:

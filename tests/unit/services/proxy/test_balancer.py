@@ -5,7 +5,7 @@ from collections import Counter
 
 from pybernetes.services.proxy.core import balancer as module
 from pybernetes.services.proxy.core.balancer import Balancer, Load
-from pybernetes.services.proxy.core.outliers import REST_INITIAL_S, REST_MAX_S, Outliers
+from pybernetes.services.proxy.core.outliers import EJECTION_INITIAL_S, EJECTION_MAX_S, Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
 
 A, B, C = (Backend(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
@@ -83,15 +83,15 @@ def test_rest_doubles_with_each_failure_up_to_a_limit() -> None:
         until_s = outliers.refused(A, now_s)
         rests.append(until_s - now_s)
         now_s = until_s
-    assert rests[:3] == [REST_INITIAL_S, 2 * REST_INITIAL_S, 4 * REST_INITIAL_S]
-    assert rests[-1] == REST_MAX_S
-    outliers.worked(A)
+    assert rests[:3] == [EJECTION_INITIAL_S, 2 * EJECTION_INITIAL_S, 4 * EJECTION_INITIAL_S]
+    assert rests[-1] == EJECTION_MAX_S
+    outliers.record_success(A)
     assert not outliers
 
 
 def test_failures_seen_at_once_count_as_one() -> None:
     outliers = Outliers()
-    assert [outliers.refused(A, 1.0) for _ in range(4)] == [1.0 + REST_INITIAL_S] * 4
+    assert [outliers.refused(A, 1.0) for _ in range(4)] == [1.0 + EJECTION_INITIAL_S] * 4
 
 
 def test_who_left_the_table_is_forgotten() -> None:
