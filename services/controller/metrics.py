@@ -24,7 +24,7 @@ PERCENT: Final = 100
 
 
 class ControllerMetrics:
-    """The figures of one controller, read when asked for."""
+    """Collects the controller manager's metrics at scrape time."""
 
     def __init__(
         self,
@@ -33,14 +33,13 @@ class ControllerMetrics:
         nodes: Informer[Node],
         elected: Elected | None,
     ) -> None:
-        """`elected` is None for one that always acts."""
+        """`elected` is None if leader election is disabled."""
         self._client = client
         self._apiserver = apiserver
         self._nodes = nodes
         self._elected = elected
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield every metric."""
         loops = controllers_of(self._client.progress)
         yield from queue_metrics((loop.name, loop.queue) for loop in loops)
         yield from self._zones()
@@ -63,7 +62,7 @@ class ControllerMetrics:
 
 
 def _zone(node: Node) -> str:
-    """Return where a node is, as Kubernetes writes it; "" if nobody says."""
+    """Return a node's zone key in Kubernetes' format; "" without topology labels."""
     region, zone = (node.metadata.labels.get(label, "") for label in (REGION, ZONE))
     return f"{region}:\0:{zone}" if region or zone else ""
 

@@ -30,11 +30,11 @@ from .core.namespaces.namespace import FINALIZER
 from .core.ownership import adoption_patch
 
 TOGETHER_MAX = 64
-"""Calls of one batch in flight at the same time: so many creates, and so many others."""
+"""The most concurrent requests of one batch, counted separately for creates and other writes."""
 
 
 class ContentsRemain(errors.Internal):
-    """Some contents of a namespace could not be deleted; `failures` says why, one each."""
+    """Some content of a namespace could not be deleted; `failures` has one message per resource."""
 
     def __init__(self, failures: Sequence[str]) -> None:
         super().__init__(", ".join(failures))
@@ -42,15 +42,15 @@ class ContentsRemain(errors.Internal):
 
 
 class Note(Protocol):
-    """Takes down a write that succeeded, so that the caller can wait to see it."""
+    """Records a successful write, so that the caller can wait for it to reach the cache."""
 
     def __call__(self, obj: Kind, gone: bool) -> None:
-        """`obj` is as written; `gone`: it was deleted, or marked as being deleted."""
+        """`obj` is the written object; `gone` means that it was deleted or marked for deletion."""
         ...
 
 
 class Performer:
-    """Carries out actions for one control loop, and tells humans."""
+    """Performs one controller's actions, and records their Events."""
 
     def __init__(self, name: str, client: ObjectsClient, events: EventRecorder) -> None:
         self._client = client
@@ -58,9 +58,9 @@ class Performer:
         self._log = get_logger(name)
 
     async def __call__(self, action: Action, note: Note) -> None:
-        """Perform one action; raises the ApiError of a call that failed.
+        """Perform one action; raises the ApiError of a failed request.
 
-        That a namespace which ends takes nothing new is no failure.
+        A rejection because the namespace is terminating is ignored.
         """
         try:
             await self._perform(action, note)
@@ -87,7 +87,7 @@ class Performer:
             case RecordEvent(about, type_, reason, message):
                 self._events.event(about, type_, reason, message)
             case RecheckAt():
-                pass  # the shell's business
+                pass  # handled by Controller in shell.py
             case _:
                 assert_never(action)
 
@@ -149,7 +149,7 @@ class Performer:
         self._succeeded(action.events, meta.name)
 
     async def _adopt(self, action: Adopt, note: Note) -> None:
-        """Adopt, if the owner is still the one we know: caches tell late of deletions."""
+        """Adopt after a live read confirms the owner: the cache may not show its deletion yet."""
         seen = action.owner.metadata
         live: Object = await self._client.get(type(action.owner), seen.name, seen.namespace)
         if live.metadata.uid != seen.uid or live.metadata.deletion_timestamp is not None:
@@ -159,10 +159,10 @@ class Performer:
         await self._patch(adoption_patch(action), note)
 
     async def _batch(self, batch: Batch, note: Note) -> None:
-        """Perform; what is begun is ended, then the first failure is raised.
+        """Perform a batch; wait for the requests in flight, then raise the first failure.
 
-        Creates begin with one call, and each that succeeds lets one more run beside it: what is
-        refused is asked for once, not for each object.
+        Creates use slow start: one request at first, and one more concurrent request for each
+        success. A create that is rejected is thus sent once, not once per object.
         """
         creates = iter([action for action in batch.actions if isinstance(action, Create)])
         others = [action for action in batch.actions if not isinstance(action, Create)]
@@ -200,7 +200,7 @@ class Performer:
                 await self._client.delete_collection_raw(
                     content, namespace, propagation="Background"
                 )
-            except errors.NotFound:  # the resource itself has just vanished
+            except errors.NotFound:  # the resource was just removed
                 continue
             except errors.ApiError as error:
                 failures.append(error.message)
@@ -233,6 +233,6 @@ class Performer:
 
 
 def _is_ending(error: errors.ApiError) -> bool:
-    """Whether something is refused because its namespace ends."""
+    """Whether a request was rejected because its namespace is terminating."""
     causes = error.details.get("causes") or ()
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)

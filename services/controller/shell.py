@@ -1,7 +1,7 @@
 """The runtime shared by all controllers: informers → queue → observe → reconcile → perform.
 
-A key in the queue means "look again", never "do this". A key that fails is retried with back-off
-and does not hold up others; a crash outside of a pass is a crash of the process.
+The queue is level-triggered: it holds keys to reconcile, never operations. A failing key is retried
+with backoff and does not block others; an exception outside a reconcile crashes the process.
 """
 
 import asyncio
@@ -26,25 +26,29 @@ K = TypeVar("K", bound=Hashable)
 S = TypeVar("S")
 
 UNSETTLED_RECHECK_S = 1.0
-"""When our own last write is not in the cache yet, its event brings the key back; or this does."""
+"""The fallback requeue delay while the last write is not in the cache; its event normally
+requeues.
+"""
 
 REST_S_PER_OBJECT = 100e-6
-"""Between two passes that read many objects: a tenth of a core or so for each key in a burst."""
+"""The cooldown between large reconciles, which limits a key to about a tenth of a core in a
+burst.
+"""
 REST_MIN_S = 0.01
-"""Shorter rests are not worth a timer."""
+"""Shorter cooldowns are not worth a timer."""
 
 _RACES = (errors.Conflict, errors.AlreadyExists, errors.NotFound)
-"""Somebody wrote first, or our cache is behind: look again."""
+"""Another writer won, or the cache is stale: retry."""
 _OUTAGES = (errors.Unavailable, errors.Timeout)
-"""Nobody said no."""
+"""The API server did not respond, as opposed to rejecting the request."""
 RACES_TOLERATED = 3
-"""Lost races are routine; only more than so many in a row are reported as an error."""
+"""Conflicts are routine; only more consecutive ones than this are reported as an error."""
 ERROR_CHARACTERS_MAX = 1_024
 
 
 @dataclass(frozen=True, slots=True)
 class SyncError:
-    """A pass that failed."""
+    """A failed reconcile."""
 
     key: str
     message: str
@@ -52,25 +56,25 @@ class SyncError:
 
 
 class Caches(Protocol):
-    """Where writes will be seen."""
+    """Finds the informer in which a write will appear."""
 
     def find(self, kind: type[Kind]) -> Informer[Kind] | None:
-        """Return the cache of a kind, if we keep one."""
+        """Return the informer for a kind, if there is one."""
         ...
 
 
 class Perform(Protocol):
-    """Carries out one action."""
+    """Performs one action."""
 
     async def __call__(self, action: Action, note: Note) -> None:
-        """Perform; tell `note` of each write that succeeded."""
+        """Perform the action, and call `record_write` for each successful write."""
         ...
 
 
 class Controller(Generic[K, S]):
-    """Turns "something about KEY changed" into one observe–reconcile–perform pass.
+    """Runs observe, reconcile and perform for each queued key.
 
-    The queue hands a key to one worker at a time, however many changes arrive meanwhile.
+    The queue gives a key to one worker at a time, however many changes arrive meanwhile.
     """
 
     def __init__(
@@ -88,7 +92,7 @@ class Controller(Generic[K, S]):
         size: Callable[[S], int] = lambda seen: 0,
         workers_min: int = 1,
     ) -> None:
-        """`size` says how many objects a pass reads; so much longer the next one waits for more."""
+        """`size` returns how many objects a reconcile reads; the cooldown is proportional to it."""
         self.name = name
         self.queue: WorkQueue[K] = WorkQueue(moved=progress.moved)
         self.last_error: SyncError | None = None
@@ -106,13 +110,13 @@ class Controller(Generic[K, S]):
         self._log = get_logger(name)
 
     def left(self) -> Iterator[str]:
-        """Name the keys that are not done with, and what went wrong with them."""
+        """Yield the pending keys, each with its last error."""
         for key in self.queue.left():
             name, failure = _name(key), self.queue.failure(key)
             yield name if failure is None else f"{name} ({failure})"
 
     async def run(self, workers: int) -> None:
-        """Keep everything true, for ever; begins with a look at everything there is."""
+        """Wait for the caches to sync, enqueue all keys, and run the workers until cancelled."""
         for informer in self._needs:
             await informer.synced.wait()
         for key in self._keys():
@@ -150,9 +154,9 @@ class Controller(Generic[K, S]):
         self.last_error = SyncError(_name(key), message[:ERROR_CHARACTERS_MAX], self._clock.now())
 
     def refusal(self, key: K) -> str:
-        """Return with which words the server refused a write of the last pass; empty: it did not.
+        """Return the API server's message if it rejected a write of the last reconcile, else "".
 
-        That somebody was quicker, or that nobody answered, is no refusal.
+        Conflicts and outages do not count as rejections.
         """
         failure = self.queue.failure(key)
         if isinstance(failure, errors.ApiError) and not isinstance(failure, (*_RACES, *_OUTAGES)):
@@ -160,7 +164,7 @@ class Controller(Generic[K, S]):
         return ""
 
     async def _sync(self, key: K) -> bool:
-        """Make one pass, if the caches have seen the last one; whether it was made."""
+        """Reconcile a key if the caches show its previous writes; return whether it ran."""
         if not self._writes.settled(key):
             self.queue.add_after(key, UNSETTLED_RECHECK_S)
             return False

@@ -11,7 +11,7 @@ from ..parts import ControllerContext, Loop
 
 
 def attacher(parts: ControllerContext, _: Config) -> Loop:
-    """Ask drivers to attach and detach, by VolumeAttachments."""
+    """Create and delete VolumeAttachments, which the CSI drivers act on."""
     caches = parts.caches
     claims, volumes = caches.of(PersistentVolumeClaim), caches.of(PersistentVolume)
     attachments, drivers = caches.of(VolumeAttachment), caches.of(CSIDriver)

@@ -1,6 +1,6 @@
 """The PersistentVolume binder controller: binds PVCs to PVs, provisions and reclaims PVs.
 
-Claims and volumes share its queue: a volume has no namespace, a claim always has one.
+PVCs and PVs share one queue: a PV's key has no namespace, a PVC's always has one.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ from .observing import OF_NONE, Observer, Seen
 
 
 def binder(parts: ControllerContext, _: Config) -> Loop:
-    """Keep both sides of every binding as they should be."""
+    """Keep the PV and PVC of every binding consistent."""
     caches = parts.caches
     world = Observer(parts)
     loop: Controller[Key, Seen] = parts.controller(
@@ -62,7 +62,7 @@ def binder(parts: ControllerContext, _: Config) -> Loop:
             loop.queue.add(key_of(claim))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """Emptying a volume waits for pods to end, and is done by one."""
+        """Enqueue PVs whose recycling waits for this pod, or is done by it."""
         pod = new or old
         if pod is None or (new is not None and not pods.is_terminal(new)):
             return

@@ -10,7 +10,7 @@ from ..parts import ControllerContext, Loop
 
 
 def ephemeral_volumes(parts: ControllerContext, _: Config) -> Loop:
-    """Make a claim for each of them."""
+    """Create a PVC for each generic ephemeral volume."""
     caches = parts.caches
     claims = caches.of(PersistentVolumeClaim)
 
@@ -37,7 +37,7 @@ def ephemeral_volumes(parts: ControllerContext, _: Config) -> Loop:
             loop.queue.add(key_of(new))
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        """A claim that is gone may have been in the way, or is missed."""
+        """Enqueue the pods of a deleted PVC: it must be recreated, or no longer blocks the name."""
         if old is not None and new is None:
             for pod in caches.pods.by_index("claim", "/".join(key_of(old))):
                 if _has_any(pod):

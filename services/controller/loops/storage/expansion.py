@@ -9,7 +9,7 @@ from ..parts import ControllerContext, Loop
 
 
 def expander(parts: ControllerContext, _: Config) -> Loop:
-    """Give bound claims the size that they ask for."""
+    """Expand bound PVCs to their requested size."""
     claims = parts.caches.of(PersistentVolumeClaim)
     volumes = parts.caches.of(PersistentVolume)
 

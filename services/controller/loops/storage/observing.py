@@ -14,11 +14,11 @@ from ..parts import ControllerContext
 Seen = claims.Observed | reclaiming.Observed
 
 OF_NONE = "/"
-"""Key of the pending claims that do not say of which class they are. No class has this name."""
+"""The index key of pending PVCs without a storageClassName; not a valid StorageClass name."""
 
 
 class Observer:
-    """The caches of claims, volumes and classes, indexed as the binder looks for them."""
+    """The PVC, PV and StorageClass caches, with the binder's indexes."""
 
     def __init__(self, parts: ControllerContext) -> None:
         self._client = parts.client
@@ -33,12 +33,12 @@ class Observer:
         self.volumes.add_index("node", lambda v: (v.metadata.labels.get(local_volumes.NODE, ""),))
 
     def keys(self) -> Iterator[Key]:
-        """Yield the keys of everything there is."""
+        """Yield the keys of all PVCs and PVs."""
         yield from map(key_of, self.claims.list())
         yield from map(key_of, self.volumes.list())
 
     async def observe(self, key: Key) -> Seen | None:
-        """Return all that a pass depends on; None if the object is gone."""
+        """Return the inputs of one reconcile; None if the object does not exist."""
         if key[0]:
             claim = self.claims.get(*key)
             return None if claim is None else await self._claim(claim)
@@ -90,7 +90,7 @@ class Observer:
         )
 
     async def _live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
-        """Ask the server: data depends on whether the object is really gone."""
+        """Read from the API server: acting on a stale cache miss could lose data."""
         try:
             return await self._client.get(kind, name, namespace)
         except errors.NotFound:
@@ -106,7 +106,7 @@ class Observer:
     def _nodes(
         self, claim: PersistentVolumeClaim, storage_class: StorageClass | None
     ) -> Iterator[Node]:
-        """Yield the nodes that may have to make a directory."""
+        """Yield the candidate nodes for provisioning a local directory."""
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
         selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)

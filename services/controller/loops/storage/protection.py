@@ -13,7 +13,7 @@ from ..parts import ControllerContext, Loop
 
 
 def claim_protection(parts: ControllerContext, _: Config) -> Loop:
-    """Let deleted claims go when no pod uses them."""
+    """Remove the finalizer of a deleted PVC once no pod uses it."""
     caches = parts.caches
     claims = caches.of(PersistentVolumeClaim)
 
@@ -24,7 +24,9 @@ def claim_protection(parts: ControllerContext, _: Config) -> Loop:
         return protection.Observed(claim, protection.PVC_FINALIZER, await is_used(claim))
 
     async def is_used(claim: PersistentVolumeClaim) -> bool:
-        """Ask the server before data may go: the cache may not know the newest pod yet."""
+        """Whether a pod uses the PVC; confirmed by a live list, since the cache may miss a
+        new pod.
+        """
         if claim.metadata.deletion_timestamp is None:
             return True
         known = caches.pods.by_index("claim", "/".join(key_of(claim)))
@@ -60,7 +62,7 @@ def claim_protection(parts: ControllerContext, _: Config) -> Loop:
 
 
 def volume_protection(parts: ControllerContext, _: Config) -> Loop:
-    """Let deleted volumes go when no claim has them."""
+    """Remove the finalizer of a deleted PV once it is not bound."""
     volumes = parts.caches.of(PersistentVolume)
 
     async def observe(key: Key) -> protection.Observed | None:
@@ -87,7 +89,7 @@ def volume_protection(parts: ControllerContext, _: Config) -> Loop:
 
 
 def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
-    """Let deleted classes of attributes go when no volume has them, and no claim wants them."""
+    """Remove the finalizer of a deleted VolumeAttributesClass once no PV or PVC references it."""
     caches = parts.caches
     classes = caches.of(VolumeAttributesClass)
     users: tuple[Informer[Any], ...] = (
@@ -127,6 +129,6 @@ def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
 
 
 def _needs_look(held: Any, finalizer: str) -> bool:
-    """Whether the finalizer is missing, or may have to go."""
+    """Whether the finalizer must be added, or may have to be removed."""
     meta = held.metadata
     return (finalizer in meta.finalizers) == (meta.deletion_timestamp is not None)

@@ -21,7 +21,7 @@ _OWNER = "daemonset"
 
 
 def daemonsets(parts: ControllerContext, _: Config) -> Loop:
-    """Keep a pod of each DaemonSet on every node that should have one."""
+    """Keep a pod of each DaemonSet on every eligible node."""
     caches, clock = parts.caches, parts.clock
     owners = caches.of(DaemonSet)
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
@@ -70,7 +70,7 @@ def _follow(
     revisions: Informer[ControllerRevision],
     queue: WorkQueue[Key],
 ) -> None:
-    """Say which change wakes which DaemonSet."""
+    """Register the event handlers that enqueue DaemonSets."""
 
     def owner_changed(old: DaemonSet | None, new: DaemonSet | None) -> None:
         if new is not None:
@@ -90,7 +90,7 @@ def _follow(
                         queue.add(key_of(owner))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        """Wake those to whom the node means something else now."""
+        """Enqueue the DaemonSets for which the node's eligibility changed."""
         if old is not None and new is not None and _looks_the_same(old, new):
             return
         for owner in owners.list():
@@ -110,10 +110,10 @@ def _looks_the_same(old: Node, new: Node) -> bool:
 
 
 def _is_given(revision: ControllerRevision, owner: DaemonSet) -> bool:
-    """Whether somebody else made a revision for the owner.
+    """Whether another client created this ControllerRevision for the owner.
 
-    As with Kubernetes that is no reason to look: a second one of the same template stays until
-    something else changes, and the official suite counts it.
+    As in Kubernetes, that does not trigger a reconcile: a duplicate revision stays until something
+    else changes, and the conformance suite counts it.
     """
     is_owned = controller_of(revision.metadata) is not None
     return is_owned and revision.metadata.name != history.name_of(owner)

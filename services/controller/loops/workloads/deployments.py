@@ -12,7 +12,7 @@ from ..parts import ControllerContext, Loop
 
 
 def deployments(parts: ControllerContext, _: Config) -> Loop:
-    """Roll each Deployment over to its template."""
+    """Roll out each Deployment's template."""
     caches = parts.caches
 
     async def observe(key: Key) -> deployment.Observed | None:
@@ -48,7 +48,9 @@ def deployments(parts: ControllerContext, _: Config) -> Loop:
                     loop.queue.add(key_of(owner))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """With Recreate the new pods wait until the last old one is gone."""
+        """With Recreate, enqueue the Deployment when an old pod terminates: the new pods wait for
+        it.
+        """
         if old is None or (new is not None and not pods.is_terminal(new)):
             return
         for rs in owners_of(caches.replicasets, old):

@@ -19,13 +19,11 @@ O = TypeVar("O", ReplicaSet, ReplicationController)  # noqa: E741 (an owner)
 
 
 def replicasets(parts: ControllerContext, _: Config) -> Loop:
-    """Keep as many pods as each ReplicaSet says."""
     caches = parts.caches
     return _keeping_replicas(parts, "replicaset", "replicaset-controller", caches.replicasets)
 
 
 def replicationcontrollers(parts: ControllerContext, _: Config) -> Loop:
-    """Keep as many pods as each ReplicationController says."""
     owners = parts.caches.of(ReplicationController)
     owners.add_index("selector", lambda rc: (selector_key(rc, replicaset.selector_of(rc)),))
     return _keeping_replicas(parts, "replicationcontroller", "replication-controller", owners)

@@ -18,7 +18,7 @@ _OWNER = "statefulset"
 
 
 def statefulsets(parts: ControllerContext, _: Config) -> Loop:
-    """Keep the pods of each StatefulSet, one for each ordinal."""
+    """Keep one pod for each ordinal of each StatefulSet."""
     caches = parts.caches
     sets = caches.of(StatefulSet)
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
@@ -90,7 +90,7 @@ def statefulsets(parts: ControllerContext, _: Config) -> Loop:
 
 
 def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
-    """Return the pods that may be the owner's, and those that have the names of its pods."""
+    """Return the owner's candidate pods, and any other pods that have its pod names."""
     found = candidates(caches.pods, owner, owner.spec.selector)
     pods = {pod.metadata.name: pod for pod in found}
     for ordinal in desired_ordinals(owner):
@@ -101,14 +101,14 @@ def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
 
 
 def _set_names(claim: str) -> Iterator[str]:
-    """Return the names of all sets that may have made a claim: `<template>-<set>-<ordinal>`."""
+    """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`."""
     rest = claim.rpartition("-")[0]
     while rest := rest.partition("-")[2]:
         yield rest
 
 
 def _claim_names(owner: StatefulSet, pods: Iterable[str]) -> Iterator[str]:
-    """Return the names of the claims of all pods that there are or should be."""
+    """Yield the PVC names of all existing and desired pods."""
     there = {ordinal_of(owner, name) for name in pods}
     for ordinal in there.union(desired_ordinals(owner)):
         if ordinal is not None:

@@ -1,4 +1,4 @@
-"""How far and how fast an autoscaler may go; the numbers are Kubernetes' own answers."""
+"""HPA scaling policies and stabilization windows; the expected values come from Kubernetes."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -34,7 +34,7 @@ DOWN = rules("100 Percent/15")
 
 
 def marks(*given: tuple[float, int]) -> TimedCounts:
-    """Minutes ago, and how many."""
+    """Build timestamped counts from (minutes ago, count) pairs."""
     return tuple((NOW - timedelta(minutes=minutes), count) for minutes, count in given)
 
 

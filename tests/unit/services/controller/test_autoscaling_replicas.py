@@ -1,4 +1,4 @@
-"""How many replicas a measurement asks for. The numbers are what Kubernetes answers to the same."""
+"""The HPA replica calculator; the expected values come from Kubernetes."""
 
 import math
 from datetime import UTC, datetime, timedelta
@@ -27,7 +27,9 @@ TENTH = Tolerance(0.1, 0.1)
 
 
 def pod(name: str, state: str = "ready") -> Pod:
-    """A pod that asks for one core: `ready` for long, `unready`, `hot` (young), `Pending` …"""
+    """A pod that requests one core; `state` is `ready`, `unready`, `hot` (just started), `Pending`
+    …
+    """
     age_s = 30 if state == "hot" else 3_600
     started = NOW - timedelta(seconds=age_s)
     ready = {
@@ -59,16 +61,16 @@ def pods(states: str, count: int) -> list[Pod]:
         (3, "", (300, 500, 700), 30, 5),
         (5, "", (100, 300, 500, 250, 250), 50, 3),
         (3, "", (1010, 1030, 1020), 100, 3),
-        # Unready pods, and those that have just started, are taken to use nothing …
+        # Unready and just-started pods count as zero usage on scale-up …
         (3, "unready", (300, 500, 700), 30, 4),
         (3, "hot", (300, 500, 700), 30, 4),
         (3, "ready unready unready", (400, 500, 700), 30, 3),
-        # … and do not count where there is less to do.
+        # … and are ignored on scale-down.
         (5, "ready ready ready unready unready", (100, 300, 500, 250, 250), 50, 2),
         (5, "ready ready ready Pending Pending", (100, 300, 500, None, None), 50, 2),
         (2, "ready ready Failed Failed", (500, 700, None, None), 30, 4),
         (2, "ready ready going going", (500, 700, 900, 900), 30, 4),
-        # Pods without figures use all or nothing, whichever means less of a change.
+        # Pods without metrics count as full or zero usage, whichever dampens the change.
         (4, "", (400, 95, None, None), 100, 3),
         (2, "", (1000, None), 100, 2),
         (2, "", (1900, None), 100, 2),

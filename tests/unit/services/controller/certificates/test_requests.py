@@ -1,4 +1,4 @@
-"""Requests for certificates: who may ask for what, what is signed, and when it goes."""
+"""CSRs: signer validation, auto-approval, signing and cleanup."""
 
 import base64
 from datetime import UTC, datetime, timedelta

@@ -1,4 +1,4 @@
-"""Bootstrap tokens and tokens in Secrets: what they hold, what they vouch for, when they go."""
+"""Bootstrap tokens and ServiceAccount token Secrets: signing, population and deletion."""
 
 import base64
 from datetime import UTC, datetime, timedelta
@@ -45,7 +45,7 @@ def test_a_token_goes_when_its_time_is_up() -> None:
 
 
 def test_every_good_token_signs_what_newcomers_are_told() -> None:
-    """The signature is that of Kubernetes' own tests."""
+    """The expected signature comes from Kubernetes' own tests."""
     content = "Hello from the other side. I must have called a thousand times."
     good = token("joshua", key="my voice is my passcode")
     others = (

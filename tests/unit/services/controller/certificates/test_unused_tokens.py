@@ -1,4 +1,4 @@
-"""Tokens that nobody has used for a year are marked, and go a year later."""
+"""Legacy ServiceAccount tokens: invalidated after an unused year, and deleted a year later."""
 
 from datetime import UTC, date, datetime
 from typing import Any

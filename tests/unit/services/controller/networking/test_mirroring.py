@@ -1,4 +1,4 @@
-"""Endpoints that people write are mirrored to slices, and nothing else is."""
+"""Mirroring of user-managed Endpoints to EndpointSlices."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""ClusterRoles that are made of others."""
+"""ClusterRole aggregation."""
 
 from typing import Any
 

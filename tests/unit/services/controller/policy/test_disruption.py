@@ -1,4 +1,4 @@
-"""PodDisruptionBudget: what is counted, what may go, and what humans are told."""
+"""The PDB reconciler: status counts, allowed disruptions and Events."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,4 +1,4 @@
-"""ResourceQuota: what is used, and when it was charged last."""
+"""The ResourceQuota reconciler: usage, and the revision of the last charge."""
 
 from datetime import UTC, datetime
 from typing import Any
