@@ -52,11 +52,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
-    parts = ControllerContext(
+    context = ControllerContext(
         client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)
     )
     controllers = [
-        make(parts.acting_as(user_of(name)), config)
+        make(context.acting_as(user_of(name)), config)
         for name, make in LOOPS.items()
         if config.is_enabled(name)
     ]

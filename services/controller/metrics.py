@@ -40,8 +40,8 @@ class ControllerMetrics:
         self._elected = elected
 
     def collect(self) -> "Iterator[Metric]":
-        loops = controllers_of(self._client.progress)
-        yield from queue_metrics((loop.name, loop.queue) for loop in loops)
+        controllers = controllers_of(self._client.progress)
+        yield from queue_metrics((controller.name, controller.queue) for controller in controllers)
         yield from self._zones()
         yield from self._client.requests.metrics(self._apiserver)
         if self._elected is not None:
@@ -50,11 +50,15 @@ class ControllerMetrics:
     def _zones(self) -> "Iterator[Metric]":
         nodes = self._nodes.list()
         sizes = Counter(map(_zone, nodes))
-        silent = Counter(_zone(node) for node in nodes if not _is_ready(node))
-        healths = {zone: PERCENT * (1 - silent[zone] / size) for zone, size in sizes.items()}
+        unready = Counter(_zone(node) for node in nodes if not _is_ready(node))
+        healths = {zone: PERCENT * (1 - unready[zone] / size) for zone, size in sizes.items()}
         for name, help, values in (
             ("zone_size", "Nodes.", sizes),
-            ("unhealthy_nodes_in_zone", "Nodes that are not ready.", {z: silent[z] for z in sizes}),
+            (
+                "unhealthy_nodes_in_zone",
+                "Nodes that are not ready.",
+                {z: unready[z] for z in sizes},
+            ),
             ("zone_health", "Percentage of nodes that are ready.", healths),
         ):
             found = [((zone,), float(value)) for zone, value in values.items()]

@@ -29,7 +29,7 @@ from .core.actions import (
 from .core.namespaces.namespace import FINALIZER
 from .core.ownership import adoption_patch
 
-TOGETHER_MAX = 64
+CONCURRENCY_MAX = 64
 """The most concurrent requests of one batch, counted separately for creates and other writes."""
 
 
@@ -41,7 +41,7 @@ class ContentsRemain(errors.Internal):
         self.failures = tuple(failures)
 
 
-class Note(Protocol):
+class RecordWrite(Protocol):
     """Records a successful write, so that the caller can wait for it to reach the cache."""
 
     def __call__(self, obj: Kind, gone: bool) -> None:
@@ -57,33 +57,33 @@ class Performer:
         self._events = events
         self._log = get_logger(name)
 
-    async def __call__(self, action: Action, note: Note) -> None:
+    async def __call__(self, action: Action, record_write: RecordWrite) -> None:
         """Perform one action; raises the ApiError of a failed request.
 
         A rejection because the namespace is terminating is ignored.
         """
         try:
-            await self._perform(action, note)
+            await self._perform(action, record_write)
         except errors.Forbidden as error:
-            if not _is_ending(error):
+            if not _is_namespace_terminating(error):
                 raise
 
-    async def _perform(self, action: Action, note: Note) -> None:
+    async def _perform(self, action: Action, record_write: RecordWrite) -> None:
         match action:
             case Create():
-                await self._create(action, note)
+                await self._create(action, record_write)
             case Delete():
-                await self._delete(action, note)
+                await self._delete(action, record_write)
             case Patch():
-                await self._patch(action, note)
+                await self._patch(action, record_write)
             case Adopt():
-                await self._adopt(action, note)
+                await self._adopt(action, record_write)
             case Batch():
-                await self._batch(action, note)
+                await self._batch(action, record_write)
             case DeleteContents(contents, namespace):
                 await self._delete_contents(contents, namespace)
             case Finalize(namespace):
-                await self._finalize(namespace, note)
+                await self._finalize(namespace, record_write)
             case RecordEvent(about, type_, reason, message):
                 self._events.event(about, type_, reason, message)
             case RecheckAt():
@@ -91,22 +91,22 @@ class Performer:
             case _:
                 assert_never(action)
 
-    async def _create(self, action: Create, note: Note) -> None:
+    async def _create(self, action: Create, record_write: RecordWrite) -> None:
         meta: Json = action.tree["metadata"]
         namespace = meta.get("namespace", "")
         kind = action.kind
         try:
-            made = await self._client.create(kind, action.tree, namespace)
+            created = await self._client.create(kind, action.tree, namespace)
         except errors.ApiError as error:
-            if not _is_ending(error):
+            if not _is_namespace_terminating(error):
                 self._failed(action.events, error)
             raise
-        note(made, False)
-        name = made.metadata.name
+        record_write(created, False)
+        name = created.metadata.name
         self._log.info("created", kind=kind.resource.kind, namespace=namespace, name=name)
         self._succeeded(action.events, name)
 
-    async def _delete(self, action: Delete, note: Note) -> None:
+    async def _delete(self, action: Delete, record_write: RecordWrite) -> None:
         meta = action.obj.metadata
         try:
             await self._client.delete(
@@ -123,22 +123,22 @@ class Performer:
         except errors.ApiError as error:
             self._failed(action.events, error)
             raise
-        note(action.obj, True)
+        record_write(action.obj, True)
         self._log.info(
             "deleted", kind=action.obj.resource.kind, namespace=meta.namespace, name=meta.name
         )
         self._succeeded(action.events, meta.name)
 
-    async def _patch(self, action: Patch, note: Note) -> None:
+    async def _patch(self, action: Patch, record_write: RecordWrite) -> None:
         meta = action.obj.metadata
-        guard: Json = {"uid": meta.uid}
+        preconditions: Json = {"uid": meta.uid}
         if action.is_versioned:
-            guard["resourceVersion"] = meta.resource_version
-        tree = {**action.tree, "metadata": {**action.tree.get("metadata", {}), **guard}}
+            preconditions["resourceVersion"] = meta.resource_version
+        tree = {**action.tree, "metadata": {**action.tree.get("metadata", {}), **preconditions}}
         written = await self._client.patch(
             type(action.obj), meta.name, tree, meta.namespace, subresource=action.subresource
         )
-        note(written, False)
+        record_write(written, False)
         self._log.debug(
             "patched",
             kind=action.obj.resource.kind,
@@ -148,17 +148,17 @@ class Performer:
         )
         self._succeeded(action.events, meta.name)
 
-    async def _adopt(self, action: Adopt, note: Note) -> None:
+    async def _adopt(self, action: Adopt, record_write: RecordWrite) -> None:
         """Adopt after a live read confirms the owner: the cache may not show its deletion yet."""
-        seen = action.owner.metadata
-        live: Object = await self._client.get(type(action.owner), seen.name, seen.namespace)
-        if live.metadata.uid != seen.uid or live.metadata.deletion_timestamp is not None:
+        cached = action.owner.metadata
+        live: Object = await self._client.get(type(action.owner), cached.name, cached.namespace)
+        if live.metadata.uid != cached.uid or live.metadata.deletion_timestamp is not None:
             raise errors.Conflict(
-                f"{seen.namespace}/{seen.name} is deleted or terminating and cannot adopt"
+                f"{cached.namespace}/{cached.name} is deleted or terminating and cannot adopt"
             )
-        await self._patch(adoption_patch(action), note)
+        await self._patch(adoption_patch(action), record_write)
 
-    async def _batch(self, batch: Batch, note: Note) -> None:
+    async def _batch(self, batch: Batch, record_write: RecordWrite) -> None:
         """Perform a batch; wait for the requests in flight, then raise the first failure.
 
         Creates use slow start: one request at first, and one more concurrent request for each
@@ -175,19 +175,19 @@ class Performer:
             nonlocal creating
             for action in actions:
                 try:
-                    await self._perform(action, note)
+                    await self._perform(action, record_write)
                 except errors.ApiError as error:
                     failures.append(error)
                 if failures:
                     break
-                if actions is creates and creating < TOGETHER_MAX:
+                if actions is creates and creating < CONCURRENCY_MAX:
                     creating += 1
                     tasks.create_task(work(actions, tasks))
 
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(work(creates, tasks))
             rest = iter(others)
-            for _ in others[:TOGETHER_MAX]:
+            for _ in others[:CONCURRENCY_MAX]:
                 tasks.create_task(work(rest, tasks))
         if failures:
             raise failures[0]
@@ -209,30 +209,30 @@ class Performer:
         if failures:
             raise ContentsRemain(failures)
 
-    async def _finalize(self, namespace: Namespace, note: Note) -> None:
+    async def _finalize(self, namespace: Namespace, record_write: RecordWrite) -> None:
         name = namespace.metadata.name
         tree = await self._client.get_raw(Namespace.resource, name)
         if tree["metadata"]["uid"] != namespace.metadata.uid:
             return
-        held = tree.get("spec", {}).get("finalizers") or []
-        kept = [found for found in held if found != FINALIZER]
-        tree["spec"] = {**tree.get("spec", {}), "finalizers": kept}
+        finalizers = tree.get("spec", {}).get("finalizers") or []
+        remaining = [found for found in finalizers if found != FINALIZER]
+        tree["spec"] = {**tree.get("spec", {}), "finalizers": remaining}
         await self._client.update(Namespace, tree, subresource="finalize")
-        note(namespace, True)
+        record_write(namespace, True)
         self._log.info("namespace finalized", name=name)
 
-    def _succeeded(self, said: WriteEvents | None, name: str) -> None:
-        if said is not None and said.reason:
-            text = said.message.replace("{name}", name)
-            self._events.event(said.about, "Normal", said.reason, text)
+    def _succeeded(self, events: WriteEvents | None, name: str) -> None:
+        if events is not None and events.reason:
+            text = events.message.replace("{name}", name)
+            self._events.event(events.about, "Normal", events.reason, text)
 
-    def _failed(self, said: WriteEvents | None, error: errors.ApiError) -> None:
-        if said is not None and said.reason_failed:
-            text = said.message_failed.replace("{error}", error.message)
-            self._events.event(said.about, "Warning", said.reason_failed, text)
+    def _failed(self, events: WriteEvents | None, error: errors.ApiError) -> None:
+        if events is not None and events.reason_failed:
+            text = events.message_failed.replace("{error}", error.message)
+            self._events.event(events.about, "Warning", events.reason_failed, text)
 
 
-def _is_ending(error: errors.ApiError) -> bool:
+def _is_namespace_terminating(error: errors.ApiError) -> bool:
     """Whether a request was rejected because its namespace is terminating."""
     causes = error.details.get("causes") or ()
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)

@@ -20,7 +20,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 
 from .core.actions import Action, RecheckAt
-from .perform import Note
+from .perform import RecordWrite
 
 K = TypeVar("K", bound=Hashable)
 S = TypeVar("S")
@@ -30,11 +30,11 @@ UNSETTLED_RECHECK_S = 1.0
 requeues.
 """
 
-REST_S_PER_OBJECT = 100e-6
+COOLDOWN_S_PER_OBJECT = 100e-6
 """The cooldown between large reconciles, which limits a key to about a tenth of a core in a
 burst.
 """
-REST_MIN_S = 0.01
+COOLDOWN_MIN_S = 0.01
 """Shorter cooldowns are not worth a timer."""
 
 _RACES = (errors.Conflict, errors.AlreadyExists, errors.NotFound)
@@ -66,7 +66,7 @@ class Caches(Protocol):
 class Perform(Protocol):
     """Performs one action."""
 
-    async def __call__(self, action: Action, note: Note) -> None:
+    async def __call__(self, action: Action, record_write: RecordWrite) -> None:
         """Perform the action, and call `record_write` for each successful write."""
         ...
 
@@ -137,20 +137,20 @@ class Controller(Generic[K, S]):
             except _RACES as error:
                 self._log.debug("requeueing", key=key, reason=error.reason)
                 if self.queue.retries(key) >= RACES_TOLERATED:
-                    self._record(key, error.message)
+                    self._record_error(key, error.message)
                 self.queue.retry(key, error)
             except errors.ApiError as error:
                 self._log.warning("sync failed", key=key, reason=error.reason, error=error.message)
-                self._record(key, error.message)
+                self._record_error(key, error.message)
                 self.queue.retry(key, error)
             except Exception as error:  # boundary: one bad object must not stop the rest
                 self._log.exception("sync failed", key=key)
-                self._record(key, repr(error))
+                self._record_error(key, repr(error))
                 self.queue.retry(key, error)
             finally:
                 self.queue.done(key)
 
-    def _record(self, key: K, message: str) -> None:
+    def _record_error(self, key: K, message: str) -> None:
         self.last_error = SyncError(_name(key), message[:ERROR_CHARACTERS_MAX], self._clock.now())
 
     def refusal(self, key: K) -> str:
@@ -168,21 +168,21 @@ class Controller(Generic[K, S]):
         if not self._writes.settled(key):
             self.queue.add_after(key, UNSETTLED_RECHECK_S)
             return False
-        seen = await self._observe(key)
-        if seen is None:
+        observed = await self._observe(key)
+        if observed is None:
             self._writes.forget(key)
             return True
-        if (rest_s := self._size(seen) * REST_S_PER_OBJECT) >= REST_MIN_S:
-            self.queue.rest(key, rest_s)
-        for action in self._reconcile(seen):
+        if (cooldown_s := self._size(observed) * COOLDOWN_S_PER_OBJECT) >= COOLDOWN_MIN_S:
+            self.queue.rest(key, cooldown_s)
+        for action in self._reconcile(observed):
             if isinstance(action, RecheckAt):
                 wait = action.when - self._clock.now()
                 self.queue.recheck_after(key, wait.total_seconds())
             else:
-                await self._perform(action, lambda obj, gone: self._note(key, obj, gone))
+                await self._perform(action, lambda obj, gone: self._record_write(key, obj, gone))
         return True
 
-    def _note(self, key: K, obj: Kind, gone: bool) -> None:
+    def _record_write(self, key: K, obj: Kind, gone: bool) -> None:
         cache = self._caches.find(type(obj))
         if cache is None:
             return

@@ -48,8 +48,8 @@ log = get_logger("garbage-collector")
 class GarbageCollector:
     """Watches every deletable resource, and deletes objects whose owners no longer exist."""
 
-    def __init__(self, parts: ControllerContext) -> None:
-        self._parts = parts
+    def __init__(self, context: ControllerContext) -> None:
+        self._context = context
         self._graph = Graph()
         self._informers: dict[GroupResource, Informer[Kind]] = {}
         self._crds_changed = asyncio.Event()
@@ -57,11 +57,11 @@ class GarbageCollector:
         """Whether new resources are being discovered and added to the graph."""
         self._unconfirmed: dict[Uid, None] = {}
         """Objects whose owners were found only by a live read."""
-        parts.discovery.add_handler(self._crds_changed.set)
+        context.discovery.add_handler(self._crds_changed.set)
         self._absent: OrderedDict[Uid, None] = OrderedDict()
-        self._progress = parts.client.progress
+        self._progress = context.client.progress
         self._progress.add(self)
-        self._controller = parts.controller(
+        self._controller = context.controller(
             "garbage-collector",
             observe=self._observe,
             reconcile=garbage.reconcile,
@@ -109,13 +109,13 @@ class GarbageCollector:
             if key not in _IGNORED and entry.verbs >= _REQUIRED_VERBS
         }
         for key, informer in [*self._informers.items()]:
-            if key not in deletable or not self._parts.discovery.has(informer.kind.resource):
+            if key not in deletable or not self._context.discovery.has(informer.kind.resource):
                 del self._informers[key]
-                for obj in self._parts.caches.drop(informer.kind.resource):
+                for obj in self._context.caches.drop(informer.kind.resource):
                     self._changed(obj, None)
         for key, resource in deletable.items():
             if key not in self._informers:
-                self._informers[key] = informer = self._parts.caches.of_resource(resource)
+                self._informers[key] = informer = self._context.caches.of_resource(resource)
                 informer.add_handler(cast("Any", self._changed))
         for informer in self._informers.values():
             with suppress(TimeoutError):  # a resource that was removed again never syncs
@@ -128,7 +128,7 @@ class GarbageCollector:
         attempt = 0
         while True:
             try:
-                return await self._parts.discovery.all()
+                return await self._context.discovery.all()
             except errors.ApiError as error:
                 log.warning("discovery failed", error=error.message)
                 await asyncio.sleep(
@@ -140,7 +140,7 @@ class GarbageCollector:
         for uid in self._graph.change(old, new):
             self._controller.queue.add(uid)
         if old is not None and new is None:
-            for handler in self._parts.removal_handlers:
+            for handler in self._context.removal_handlers:
                 handler(old.metadata.namespace)
 
     async def _observe(self, uid: Uid) -> garbage.Observed | None:
@@ -157,7 +157,7 @@ class GarbageCollector:
                 if state is Owner.SOLID:
                     self._unconfirmed[uid] = None
             owners.append(state)
-        when = self._parts.clock.now() + RECHECK_AFTER if recheck else None
+        when = self._context.clock.now() + RECHECK_AFTER if recheck else None
         return garbage.Observed(item, tuple(owners), self._graph.dependents(uid), when)
 
     def _cached_owner_state(self, item: Object, ref: OwnerReference) -> Owner | None:
@@ -173,12 +173,12 @@ class GarbageCollector:
 
     async def _live_owner_state(self, item: Object, ref: OwnerReference) -> Owner:
         """Get an owner's state from the API server. An owner of an unknown kind counts as solid."""
-        resource = await self._parts.discovery.of_version(ref.api_version, ref.kind)
+        resource = await self._context.discovery.of_version(ref.api_version, ref.kind)
         if resource is None or (resource.namespaced and not item.metadata.namespace):
             log.debug("owner cannot be resolved", kind=ref.kind, name=ref.name)
             return Owner.SOLID
         try:
-            found = await self._parts.client.get_raw(resource, ref.name, item.metadata.namespace)
+            found = await self._context.client.get_raw(resource, ref.name, item.metadata.namespace)
         except errors.NotFound:
             found = {}
         if found.get("metadata", {}).get("uid") == ref.uid:

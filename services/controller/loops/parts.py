@@ -46,7 +46,7 @@ class ControllerContext:
     removal_handlers: list[Callable[[str], None]] = field(default_factory=list)
     """Called with the namespace of each deleted object, of any kind."""
 
-    def acting_as(self, user: str | None) -> "Parts":
+    def acting_as(self, user: str | None) -> "ControllerContext":
         """Return a context whose client impersonates `user`; None keeps this component's
         identity.
         """

@@ -41,26 +41,26 @@ class _NoAddress(Exception):
     """The text says why."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Reserve an address, show it in the Service, and release all others, in this order."""
-    service, address = seen.service, ""
+    service, address = observed.service, ""
     if service is not None:
-        reserved = {each.metadata.name for each in seen.reserved}
+        reserved = {each.metadata.name for each in observed.reserved}
         shown = [each.ip for each in service.status.load_balancer.ingress]
-        owned = reserved | _lost_reservation(seen, service, shown)
+        owned = reserved | _lost_reservation(observed, service, shown)
         is_foreign = not owned.issuperset(shown)
         is_deleted = service.metadata.deletion_timestamp is not None
         if is_ours(service) and not is_foreign and not is_deleted:
             try:
-                address = _choose(seen, service, owned)
+                address = _choose(observed, service, owned)
             except _NoAddress as error:
                 yield RecordEvent(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
         # Other load balancers use the same finalizer, so we leave it on what was never ours.
-        if address or owned or (is_deleted and is_ours(service) and seen.pool and not shown):
+        if address or owned or (is_deleted and is_ours(service) and observed.pool and not shown):
             yield from _show(service, address, is_foreign=is_foreign)
-    for each in seen.reserved:
+    for each in observed.reserved:
         if each.metadata.name != address:
             yield Delete(each)
 
@@ -86,23 +86,23 @@ def is_in(pool: IPv4Network | None, text: str) -> bool:
         return False
 
 
-def _lost_reservation(seen: Observed, service: Service, shown: list[str]) -> set[str]:
+def _lost_reservation(observed: Observed, service: Service, shown: list[str]) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
     if len(shown) != 1 or not is_ours(service) or FINALIZER not in service.metadata.finalizers:
         return set()
-    return {each for each in shown if is_in(seen.pool, each) and not seen.is_taken(each)}
+    return {each for each in shown if is_in(observed.pool, each) and not observed.is_taken(each)}
 
 
-def _choose(seen: Observed, service: Service, owned: set[str]) -> str:
-    pool = seen.pool
+def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
+    pool = observed.pool
     if pool is None:
         return ""
-    if seen.is_contested:
+    if observed.is_contested:
         raise _NoAddress("another controller keeps removing the address; leaving the Service to it")
     if requested := service.spec.load_balancer_ip:
         if not is_in(pool, requested):
             raise _NoAddress(f"loadBalancerIP {requested} is not in the load balancer range {pool}")
-        if requested not in owned and seen.is_taken(requested):
+        if requested not in owned and observed.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
     shown = (each.ip for each in service.status.load_balancer.ingress)
@@ -115,7 +115,7 @@ def _choose(seen: Observed, service: Service, owned: set[str]) -> str:
     start = zlib.crc32(f"{service.metadata.namespace}/{service.metadata.name}".encode())
     for step in range(len(numbers)):
         address = str(IPv4Address(numbers[(start + step) % len(numbers)]))
-        if not seen.is_taken(address):
+        if not observed.is_taken(address):
             return address
     raise _NoAddress(f"no address is free in the load balancer range {pool}")
 

@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Json
 
 from ...core.actions import Action
 from ...core.autoscaling.attempts import TryEvict, TryPatch
-from ...perform import Note
+from ...perform import RecordWrite
 from ...shell import Perform
 
 log = get_logger("autoscaling")
@@ -21,13 +21,13 @@ class Attempts:
         self._perform = perform
         self._client = client
 
-    async def __call__(self, action: Action, note: Note) -> None:
+    async def __call__(self, action: Action, record_write: RecordWrite) -> None:
         """Perform one action; raises when the server cannot be reached."""
         try:
             if isinstance(action, TryEvict):
-                await self._evict(action, note)
+                await self._evict(action, record_write)
             else:
-                await self._perform(action, note)
+                await self._perform(action, record_write)
         except (errors.Unavailable, errors.Timeout):
             raise
         except errors.ApiError as error:
@@ -35,7 +35,7 @@ class Attempts:
                 raise
             action.outcome.error = error.message
 
-    async def _evict(self, action: TryEvict, note: Note) -> None:
+    async def _evict(self, action: TryEvict, record_write: RecordWrite) -> None:
         meta = action.obj.metadata
         eviction: Json = {
             "apiVersion": "policy/v1",
@@ -46,5 +46,5 @@ class Attempts:
         await self._client.create_raw(
             Pod.resource, eviction, meta.namespace, subresource="eviction", name=meta.name
         )
-        note(action.obj, True)
+        record_write(action.obj, True)
         log.info("evicted", namespace=meta.namespace, name=meta.name)

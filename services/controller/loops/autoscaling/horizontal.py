@@ -33,16 +33,16 @@ NAME = "horizontal-pod-autoscaler"
 class HpaObserver:
     """Gathers the inputs for HPA reconciles, and keeps each HPA's history between them."""
 
-    def __init__(self, parts: ControllerContext, config: Config) -> None:
-        self.hpas = parts.caches.of(HorizontalPodAutoscaler)
+    def __init__(self, context: ControllerContext, config: Config) -> None:
+        self.hpas = context.caches.of(HorizontalPodAutoscaler)
         self.hpas.add_index("target", _target_keys)
-        self.pods = parts.caches.pods
-        self._scales = Scales(parts.client, parts.discovery)
-        self._metrics = MetricsClient(parts.client, self._scales)
+        self.pods = context.caches.pods
+        self._scales = Scales(context.client, context.discovery)
+        self._metrics = MetricsClient(context.client, self._scales)
         self._selections = Selections()
         self._histories: dict[Key, History] = {}
         self._settings = _settings(config)
-        self._clock = parts.clock
+        self._clock = context.clock
 
     async def observe(self, key: Key) -> horizontal.Observed | None:
         """Read the target's Scale and, if they are needed, the metrics."""
@@ -90,23 +90,23 @@ class HpaObserver:
         return pods_of(self.pods, key[0], selector)
 
 
-def horizontal_pod_autoscalers(parts: ControllerContext, config: Config) -> Loop:
+def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:
     """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
-    observer = HpaObserver(parts, config)
+    observer = HpaObserver(context, config)
     hpas = observer.hpas
     needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
-    events = EventRecorder(parts.client, component=NAME, clock=parts.clock, ids=parts.ids)
-    parts.tasks.create_task(events.run(), name=f"events-{NAME}")
+    events = EventRecorder(context.client, component=NAME, clock=context.clock, ids=context.ids)
+    context.tasks.create_task(events.run(), name=f"events-{NAME}")
     controller: Controller[Key, horizontal.Observed] = Controller(
         NAME,
         observe=observer.observe,
         reconcile=observer.reconcile,
-        perform=Attempts(Performer(NAME, parts.client, events), parts.client),
+        perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, hpas.list()),
         needs=needs,
-        caches=parts.caches,
-        clock=parts.clock,
-        progress=parts.client.progress,
+        caches=context.caches,
+        clock=context.clock,
+        progress=context.client.progress,
     )
 
     def target_changed(old: Any, new: Any) -> None:
@@ -124,7 +124,7 @@ def horizontal_pod_autoscalers(parts: ControllerContext, config: Config) -> Loop
 
     hpas.add_handler(on_spec_change(controller.queue.add))
     for kind in (Deployment, StatefulSet):
-        parts.caches.of(kind).add_handler(target_changed)
+        context.caches.of(kind).add_handler(target_changed)
     return controller
 
 

@@ -41,17 +41,17 @@ log = get_logger(NAME)
 class VpaObserver:
     """Gathers the inputs for VPA reconciles, and keeps each VPA's usage history."""
 
-    def __init__(self, parts: ControllerContext, config: Config) -> None:
-        self.vpas = parts.caches.of(VerticalPodAutoscaler)
-        self.checkpoints = parts.caches.of(VerticalPodAutoscalerCheckpoint)
+    def __init__(self, context: ControllerContext, config: Config) -> None:
+        self.vpas = context.caches.of(VerticalPodAutoscaler)
+        self.checkpoints = context.caches.of(VerticalPodAutoscalerCheckpoint)
         self.checkpoints.add_index("autoscaler", _autoscaler_keys)
-        self.ranges = parts.caches.of(LimitRange)
-        self.pods = parts.caches.pods
-        self._client = parts.client
-        self._scales = Scales(parts.client, parts.discovery)
+        self.ranges = context.caches.of(LimitRange)
+        self.pods = context.caches.pods
+        self._client = context.client
+        self._scales = Scales(context.client, context.discovery)
         self._histories: dict[Key, UsageHistory] = {}
         self._period_s = config.vertical_pod_autoscaler_sync_period_s
-        self._clock = parts.clock
+        self._clock = context.clock
 
     async def observe(self, key: Key) -> vertical.Observed | None:
         """Fetch the metrics of the target's pods and add them to the history."""
@@ -100,31 +100,31 @@ class VpaObserver:
         return found.items
 
 
-def vertical_pod_autoscalers(parts: ControllerContext, config: Config) -> Loop:
+def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:
     """Build the VPA controller; it syncs periodically, and when a VPA's spec changes."""
-    observer = VpaObserver(parts, config)
+    observer = VpaObserver(context, config)
     needs: tuple[Informer[Any], ...] = (
         observer.vpas,
         observer.checkpoints,
         observer.ranges,
         observer.pods,
     )
-    events = EventRecorder(parts.client, component=UPDATER, clock=parts.clock, ids=parts.ids)
-    parts.tasks.create_task(events.run(), name=f"events-{NAME}")
-    loop: Controller[Key, vertical.Observed] = Controller(
+    events = EventRecorder(context.client, component=UPDATER, clock=context.clock, ids=context.ids)
+    context.tasks.create_task(events.run(), name=f"events-{NAME}")
+    controller: Controller[Key, vertical.Observed] = Controller(
         NAME,
         observe=observer.observe,
         reconcile=vertical.reconcile,
-        perform=Attempts(Performer(NAME, parts.client, events), parts.client),
+        perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, observer.vpas.list()),
         needs=needs,
-        caches=parts.caches,
-        clock=parts.clock,
-        progress=parts.client.progress,
+        caches=context.caches,
+        clock=context.clock,
+        progress=context.client.progress,
     )
 
-    observer.vpas.add_handler(on_spec_change(loop.queue.add))
-    return loop
+    observer.vpas.add_handler(on_spec_change(controller.queue.add))
+    return controller
 
 
 def _autoscaler_keys(checkpoint: VerticalPodAutoscalerCheckpoint) -> Iterator[str]:

@@ -13,8 +13,8 @@ from ...core.ownership import controller_of
 from ..parts import ControllerContext, Loop
 
 
-def cronjobs(parts: ControllerContext, _: Config) -> Loop:
-    cronjobs, jobs, clock = parts.caches.of(CronJob), parts.caches.of(Job), parts.clock
+def cronjobs(context: ControllerContext, _: Config) -> Loop:
+    cronjobs, jobs, clock = context.caches.of(CronJob), context.caches.of(Job), context.clock
     jobs.add_index("cronjob", controller_uid)
     schedule_changed_at: dict[str, datetime] = {}
 
@@ -27,7 +27,7 @@ def cronjobs(parts: ControllerContext, _: Config) -> Loop:
         existing_job = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
         return cronjob.Observed(owner, tuple(owned), existing_job, now, since)
 
-    loop = parts.controller(
+    controller = context.controller(
         "cronjob",
         observe=observe,
         reconcile=cronjob.reconcile,
@@ -38,7 +38,7 @@ def cronjobs(parts: ControllerContext, _: Config) -> Loop:
     def cronjob_changed(old: CronJob | None, new: CronJob | None) -> None:
         for found in (old, new):
             if found is not None:
-                loop.queue.add(key_of(found))
+                controller.queue.add(key_of(found))
         if new is None and old is not None:
             schedule_changed_at.pop(old.metadata.uid, None)
         elif new is not None and old is not None and _schedule_fields(old) != _schedule_fields(new):
@@ -48,11 +48,11 @@ def cronjobs(parts: ControllerContext, _: Config) -> Loop:
         for job in (old, new):
             if job is not None and controller_of(job.metadata) is not None:
                 for owner in owners_of(cronjobs, job):
-                    loop.queue.add(key_of(owner))
+                    controller.queue.add(key_of(owner))
 
     cronjobs.add_handler(cronjob_changed)
     jobs.add_handler(job_changed)
-    return loop
+    return controller
 
 
 def _schedule_fields(owner: CronJob) -> Iterable[str | None]:

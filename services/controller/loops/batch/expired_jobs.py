@@ -8,15 +8,15 @@ from ...core.batch import ttl
 from ..parts import ControllerContext, Loop
 
 
-def expired_jobs(parts: ControllerContext, _: Config) -> Loop:
+def expired_jobs(context: ControllerContext, _: Config) -> Loop:
     """Build the controller that deletes each finished Job when its TTL expires."""
-    jobs, clock = parts.caches.of(Job), parts.clock
+    jobs, clock = context.caches.of(Job), context.clock
 
     async def observe(key: Key) -> ttl.Observed | None:
         job = jobs.get(*key)
         return None if job is None else ttl.Observed(job, clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "ttl-after-finished",
         observe=observe,
         reconcile=ttl.reconcile,
@@ -26,7 +26,7 @@ def expired_jobs(parts: ControllerContext, _: Config) -> Loop:
 
     def job_changed(old: Job | None, new: Job | None) -> None:
         if new is not None and new.spec.ttl_seconds_after_finished is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     jobs.add_handler(job_changed)
-    return loop
+    return controller

@@ -30,22 +30,22 @@ class JobController:
     Otherwise a pod whose finalizer is already removed would be counted again.
     """
 
-    def __init__(self, parts: ControllerContext) -> None:
-        self._parts = parts
-        self._caches = parts.caches
-        self._jobs = parts.caches.of(Job)
+    def __init__(self, context: ControllerContext) -> None:
+        self._context = context
+        self._caches = context.caches
+        self._jobs = context.caches.of(Job)
         self._failures: dict[str, Failures] = {}
         self._start_revision: int | None = None
         self._jobs.add_index("selector", lambda job: (selector_key(job, job.spec.selector),))
         self._caches.pods.add_index("job", _job_uids)
-        self._controller = parts.controller(
+        self._controller = context.controller(
             "job",
             observe=self._observe,
             reconcile=job.reconcile,
             keys=lambda: map(key_of, self._jobs.list()),
             needs=(self._jobs, self._caches.pods),
         )
-        self._orphans = orphan_pods(parts)
+        self._orphans = orphan_pods(context)
         self._jobs.add_handler(self._job_changed)
         self._caches.pods.add_handler(self._pod_changed)
 
@@ -58,10 +58,10 @@ class JobController:
 
     async def _observe(self, key: Key) -> job.Observed | None:
         if self._start_revision is None:
-            self._start_revision = int(await self._parts.client.request_progress())
+            self._start_revision = int(await self._context.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
             if self._controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
-                await self._parts.client.request_progress()
+                await self._context.client.request_progress()
             raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
         if owner is None:
@@ -69,7 +69,7 @@ class JobController:
         owned = self._caches.pods.by_index("job", owner.metadata.uid)
         orphans = self._caches.pods.by_index("orphan", selector_key(owner, owner.spec.selector))
         failures = self._failures.get(owner.metadata.uid, Failures())
-        return job.Observed(owner, (*owned, *orphans), failures, self._parts.clock.now())
+        return job.Observed(owner, (*owned, *orphans), failures, self._context.clock.now())
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
         if new is None or job_conditions.finished(new) is not None:
@@ -101,8 +101,8 @@ class JobController:
         self._failures[uid] = self._failures.get(uid, Failures()).with_pod(owner.spec, pod)
 
 
-def jobs(parts: ControllerContext, _: Config) -> Loop:
-    return JobController(parts)
+def jobs(context: ControllerContext, _: Config) -> Loop:
+    return JobController(context)
 
 
 def _job_uids(pod: Pod) -> Iterable[str]:

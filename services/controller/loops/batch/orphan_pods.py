@@ -11,9 +11,9 @@ from ...core.ownership import controller_of
 from ..parts import ControllerContext, Loop
 
 
-def orphan_pods(parts: ControllerContext) -> Loop:
+def orphan_pods(context: ControllerContext) -> Loop:
     """Remove the tracking finalizer from the pods of deleted or finished Jobs."""
-    pods, jobs = parts.caches.pods, parts.caches.of(Job)
+    pods, jobs = context.caches.pods, context.caches.of(Job)
 
     async def observe(key: Key) -> orphan.Observed | None:
         pod = pods.get(*key)
@@ -29,12 +29,12 @@ def orphan_pods(parts: ControllerContext) -> Loop:
         found = jobs.get(pod.metadata.namespace, ref.name)
         if found is None or found.metadata.uid != ref.uid:
             try:
-                found = await parts.client.get(Job, ref.name, pod.metadata.namespace)
+                found = await context.client.get(Job, ref.name, pod.metadata.namespace)
             except errors.NotFound:
                 return None
         return found if found.metadata.uid == ref.uid else None
 
-    loop = parts.controller(
+    controller = context.controller(
         "job-orphan-pods",
         observe=observe,
         reconcile=orphan.reconcile,
@@ -48,14 +48,14 @@ def orphan_pods(parts: ControllerContext) -> Loop:
         ref = controller_of(new.metadata)
         found = None if ref is None else jobs.get(new.metadata.namespace, ref.name)
         if found is None or job_conditions.finished(found) is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     def job_changed(old: Job | None, new: Job | None) -> None:
         """Enqueue the pods of a deleted or finished Job."""
         if old is not None and (new is None or job_conditions.finished(new) is not None):
             for pod in pods.by_index("job", old.metadata.uid):
-                loop.queue.add(key_of(pod))
+                controller.queue.add(key_of(pod))
 
     jobs.add_handler(job_changed)
     pods.add_handler(pod_changed)
-    return loop
+    return controller

@@ -15,10 +15,10 @@ class AccountToken(Secret, frozen=True):
     """A Secret of type service-account-token; a separate type gives it its own informer."""
 
 
-def token_secrets(parts: ControllerContext, config: Config) -> Loop:
+def token_secrets(context: ControllerContext, config: Config) -> Loop:
     """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
-    accounts = parts.caches.accounts
-    secrets = parts.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
+    accounts = context.caches.accounts
+    secrets = context.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
     secrets.add_index("account", lambda found: (_account_of(found),))
     accounts.add_index("secret", _secrets_of)
     ca = ClusterCa(config.cluster_ca)
@@ -29,10 +29,10 @@ def token_secrets(parts: ControllerContext, config: Config) -> Loop:
         if found is None:
             referencing = accounts.by_index("secret", f"{namespace}/{name}")
             return account_tokens.DeletedSecret(name, referencing[0]) if referencing else None
-        account = await _find_account(parts, found)
+        account = await _find_account(context, found)
         token = ""
         if account is not None and account_tokens.needs_token(found):
-            issued = await parts.client.create_raw(
+            issued = await context.client.create_raw(
                 ServiceAccount.resource,
                 account_tokens.request(found),
                 namespace,
@@ -42,7 +42,7 @@ def token_secrets(parts: ControllerContext, config: Config) -> Loop:
             token = issued["status"]["token"]
         return account_tokens.Observed(found, account, token, ca.pem)
 
-    loop: Controller[Key, account_tokens.Observation] = parts.controller(
+    controller: Controller[Key, account_tokens.Observation] = context.controller(
         "serviceaccount-token",
         observe=observe,
         reconcile=account_tokens.reconcile,
@@ -53,31 +53,31 @@ def token_secrets(parts: ControllerContext, config: Config) -> Loop:
     def token_changed(old: AccountToken | None, new: AccountToken | None) -> None:
         found = new or old
         assert found is not None
-        loop.queue.add(key_of(found))
+        controller.queue.add(key_of(found))
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             for found in secrets.by_index("account", "/".join(key_of(old))):
-                loop.queue.add(key_of(found))
+                controller.queue.add(key_of(found))
 
     def ca_changed() -> None:
         for found in secrets.list():
-            loop.queue.add(key_of(found))
+            controller.queue.add(key_of(found))
 
-    ca.follow(parts.tasks, ca_changed)
+    ca.follow(context.tasks, ca_changed)
     secrets.add_handler(token_changed)
     accounts.add_handler(account_changed)
-    return loop
+    return controller
 
 
-async def _find_account(parts: ControllerContext, found: Secret) -> ServiceAccount | None:
+async def _find_account(context: ControllerContext, found: Secret) -> ServiceAccount | None:
     """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
     meta = found.metadata
     name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))
-    account = parts.caches.accounts.get(meta.namespace, name)
+    account = context.caches.accounts.get(meta.namespace, name)
     if account is None or uid not in ("", account.metadata.uid):
         try:
-            account = await parts.client.get(ServiceAccount, name, meta.namespace)
+            account = await context.client.get(ServiceAccount, name, meta.namespace)
         except errors.NotFound:
             return None
     return account if uid in ("", account.metadata.uid) else None

@@ -16,20 +16,20 @@ class ClusterInfo(ConfigMap, frozen=True):
     """The public cluster-info ConfigMap."""
 
 
-def _tokens(parts: ControllerContext) -> Informer[Token]:
+def _tokens(context: ControllerContext) -> Informer[Token]:
     selector = f"type={bootstrap.TYPE}"
-    return parts.caches.of(Token, field_selector=selector, namespace=bootstrap.NAMESPACE)
+    return context.caches.of(Token, field_selector=selector, namespace=bootstrap.NAMESPACE)
 
 
-def token_cleaner(parts: ControllerContext, _: Config) -> Loop:
+def token_cleaner(context: ControllerContext, _: Config) -> Loop:
     """Delete each bootstrap token when it expires."""
-    tokens = _tokens(parts)
+    tokens = _tokens(context)
 
     async def observe(name: str) -> bootstrap.Token | None:
         found = tokens.get(bootstrap.NAMESPACE, name)
-        return None if found is None else bootstrap.Token(found, parts.clock.now())
+        return None if found is None else bootstrap.Token(found, context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "token-cleaner",
         observe=observe,
         reconcile=bootstrap.clean,
@@ -39,17 +39,17 @@ def token_cleaner(parts: ControllerContext, _: Config) -> Loop:
 
     def token_changed(old: Token | None, new: Token | None) -> None:
         if new is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     tokens.add_handler(token_changed)
-    return loop
+    return controller
 
 
-def bootstrap_signer(parts: ControllerContext, _: Config) -> Loop:
+def bootstrap_signer(context: ControllerContext, _: Config) -> Loop:
     """Sign cluster-info, so that joining nodes can verify it with their bootstrap token."""
-    tokens = _tokens(parts)
+    tokens = _tokens(context)
     selector = f"metadata.name={bootstrap.INFO}"
-    infos = parts.caches.of(
+    infos = context.caches.of(
         ClusterInfo, field_selector=selector, namespace=bootstrap.INFO_NAMESPACE
     )
 
@@ -57,9 +57,9 @@ def bootstrap_signer(parts: ControllerContext, _: Config) -> Loop:
         info = infos.get(bootstrap.INFO_NAMESPACE, name)
         if info is None:
             return None
-        return bootstrap.Signatures(info, tuple(tokens.list()), parts.clock.now())
+        return bootstrap.Signatures(info, tuple(tokens.list()), context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "bootstrap-signer",
         observe=observe,
         reconcile=bootstrap.sign,
@@ -68,8 +68,8 @@ def bootstrap_signer(parts: ControllerContext, _: Config) -> Loop:
     )
 
     def changed(old: object, new: object) -> None:
-        loop.queue.add(bootstrap.INFO)
+        controller.queue.add(bootstrap.INFO)
 
     tokens.add_handler(changed)
     infos.add_handler(changed)
-    return loop
+    return controller

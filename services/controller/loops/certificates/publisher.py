@@ -8,9 +8,9 @@ from ..parts import ControllerContext, Loop
 from .cluster_ca import ClusterCa
 
 
-def root_ca_publisher(parts: ControllerContext, config: Config) -> Loop:
+def root_ca_publisher(context: ControllerContext, config: Config) -> Loop:
     """Publish the cluster's CA bundle to every namespace."""
-    caches = parts.caches
+    caches = context.caches
     ca = ClusterCa(config.cluster_ca)
 
     async def observe(name: str) -> root_ca.Observed | None:
@@ -19,7 +19,7 @@ def root_ca_publisher(parts: ControllerContext, config: Config) -> Loop:
             return None
         return root_ca.Observed(found, caches.root_cas.get(name, root_ca.NAME), ca.pem)
 
-    loop = parts.controller(
+    controller = context.controller(
         "root-ca-certificate-publisher",
         observe=observe,
         reconcile=root_ca.reconcile,
@@ -29,17 +29,17 @@ def root_ca_publisher(parts: ControllerContext, config: Config) -> Loop:
 
     def namespace_changed(old: Namespace | None, new: Namespace | None) -> None:
         if new is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     def root_ca_changed(old: ConfigMap | None, new: ConfigMap | None) -> None:
         if old is not None:
-            loop.queue.add(old.metadata.namespace)
+            controller.queue.add(old.metadata.namespace)
 
     def ca_changed() -> None:
         for found in caches.namespaces.list():
-            loop.queue.add(found.metadata.name)
+            controller.queue.add(found.metadata.name)
 
-    ca.follow(parts.tasks, ca_changed)
+    ca.follow(context.tasks, ca_changed)
     caches.namespaces.add_handler(namespace_changed)
     caches.root_cas.add_handler(root_ca_changed)
-    return loop
+    return controller

@@ -15,9 +15,9 @@ from ..parts import ControllerContext, Loop
 END = "-----END CERTIFICATE-----"
 
 
-def csr_approver(parts: ControllerContext, config: Config) -> Loop:
+def csr_approver(context: ControllerContext, config: Config) -> Loop:
     """Auto-approve the CSRs of nodes for their own certificates."""
-    requests = parts.caches.of(CertificateSigningRequest)
+    requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> approval.Observed | None:
         found = requests.get("", name)
@@ -30,7 +30,7 @@ def csr_approver(parts: ControllerContext, config: Config) -> Loop:
         granted = [
             permission for permission in sufficient if await is_authorized(found, permission)
         ]
-        return approval.Observed(found, granted[0] if granted else "", parts.clock.now())
+        return approval.Observed(found, granted[0] if granted else "", context.clock.now())
 
     async def is_authorized(found: CertificateSigningRequest, permission: str) -> bool:
         """Check with a SubjectAccessReview whether the requester has a permission."""
@@ -49,10 +49,10 @@ def csr_approver(parts: ControllerContext, config: Config) -> Loop:
             "extra": requester.extra,
             "resourceAttributes": access,
         }
-        review = await parts.client.create(SubjectAccessReview, {"spec": spec})
+        review = await context.client.create(SubjectAccessReview, {"spec": spec})
         return review.status.allowed
 
-    loop = parts.controller(
+    controller = context.controller(
         "certificatesigningrequest-approving",
         observe=observe,
         reconcile=approval.reconcile,
@@ -64,15 +64,15 @@ def csr_approver(parts: ControllerContext, config: Config) -> Loop:
         old: CertificateSigningRequest | None, new: CertificateSigningRequest | None
     ) -> None:
         if new is not None and approval.is_pending(new):
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)
-    return loop
+    return controller
 
 
-def csr_signer(parts: ControllerContext, config: Config) -> Loop:
+def csr_signer(context: ControllerContext, config: Config) -> Loop:
     """Sign approved CSRs, if a signing CA is configured."""
-    requests = parts.caches.of(CertificateSigningRequest)
+    requests = context.caches.of(CertificateSigningRequest)
     cert_file, key_file = config.cluster_signing_cert, config.cluster_signing_key
     validity = timedelta(seconds=config.cluster_signing_duration_s)
 
@@ -86,10 +86,10 @@ def csr_signer(parts: ControllerContext, config: Config) -> Loop:
         ):
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
-        serial = int(parts.ids.uid().replace("-", ""), 16)
-        return signing.Observed(found, ca, serial, parts.clock.now(), validity)
+        serial = int(context.ids.uid().replace("-", ""), 16)
+        return signing.Observed(found, ca, serial, context.clock.now(), validity)
 
-    loop = parts.controller(
+    controller = context.controller(
         "certificatesigningrequest-signing",
         observe=observe,
         reconcile=signing.reconcile,
@@ -101,23 +101,23 @@ def csr_signer(parts: ControllerContext, config: Config) -> Loop:
         old: CertificateSigningRequest | None, new: CertificateSigningRequest | None
     ) -> None:
         if new is not None and signing.needs_signing(new):
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)
-    return loop
+    return controller
 
 
-def csr_cleaner(parts: ControllerContext, _: Config) -> Loop:
+def csr_cleaner(context: ControllerContext, _: Config) -> Loop:
     """Delete expired CSRs."""
-    requests = parts.caches.of(CertificateSigningRequest)
+    requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> cleaning.Observed | None:
         found = requests.get("", name)
         if found is None:
             return None
-        return cleaning.Observed(found, _expiry_of(found), parts.clock.now())
+        return cleaning.Observed(found, _expiry_of(found), context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "certificatesigningrequest-cleaner",
         observe=observe,
         reconcile=cleaning.reconcile,
@@ -129,10 +129,10 @@ def csr_cleaner(parts: ControllerContext, _: Config) -> Loop:
         old: CertificateSigningRequest | None, new: CertificateSigningRequest | None
     ) -> None:
         if new is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     requests.add_handler(request_changed)
-    return loop
+    return controller
 
 
 def _expiry_of(found: CertificateSigningRequest) -> datetime | None:

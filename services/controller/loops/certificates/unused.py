@@ -19,9 +19,9 @@ class Tracking(ConfigMap, frozen=True):
     """The ConfigMap that records since when the API server tracks legacy token usage."""
 
 
-def unused_token_cleaner(parts: ControllerContext, _: Config) -> Loop:
+def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
     """Delete auto-generated legacy tokens that are unused."""
-    caches = parts.caches
+    caches = context.caches
     secrets = caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
     selector = f"metadata.name={TRACKING}"
     tracking = caches.of(Tracking, field_selector=selector, namespace="kube-system")
@@ -38,7 +38,7 @@ def unused_token_cleaner(parts: ControllerContext, _: Config) -> Loop:
         )
         named = is_named(found)
         mounted = named and is_mounted(found)
-        return unused_tokens.Observed(found, named, mounted, since, parts.clock.now())
+        return unused_tokens.Observed(found, named, mounted, since, context.clock.now())
 
     def is_named(found: Secret) -> bool:
         meta = found.metadata
@@ -51,7 +51,7 @@ def unused_token_cleaner(parts: ControllerContext, _: Config) -> Loop:
         pods = caches.pods.list(found.metadata.namespace)
         return any(quoted in msgspec.json.encode(pod.spec) for pod in pods)
 
-    loop = parts.controller(
+    controller = context.controller(
         "legacy-serviceaccount-token-cleaner",
         observe=observe,
         reconcile=unused_tokens.reconcile,
@@ -61,13 +61,13 @@ def unused_token_cleaner(parts: ControllerContext, _: Config) -> Loop:
 
     def token_changed(old: AccountToken | None, new: AccountToken | None) -> None:
         if new is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
         if new is not None:
             for ref in new.secrets:
-                loop.queue.add((new.metadata.namespace, ref.name))
+                controller.queue.add((new.metadata.namespace, ref.name))
 
     secrets.add_handler(token_changed)
     caches.accounts.add_handler(account_changed)
-    return loop
+    return controller

@@ -13,10 +13,10 @@ from ...core.devices.eviction import Device, no_execute_taints
 from ..parts import ControllerContext, Loop
 
 
-def device_taint_evictions(parts: ControllerContext, _: Config) -> Loop:
+def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
-    pods, clock = parts.caches.pods, parts.clock
-    claims, slices = parts.caches.of(ResourceClaim), parts.caches.of(ResourceSlice)
+    pods, clock = context.caches.pods, context.clock
+    claims, slices = context.caches.of(ResourceClaim), context.caches.of(ResourceSlice)
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, _devices(claim)))
     slices.add_index("pool", lambda found: (_pool(found),))
@@ -32,13 +32,13 @@ def device_taint_evictions(parts: ControllerContext, _: Config) -> Loop:
         taints = {
             device: _taints_of(slices, device) for claim in used for device in _devices(claim)
         }
-        seen = eviction.Observed(pod, used, taints, uid in pending_evictions, now)
+        observed = eviction.Observed(pod, used, taints, uid in pending_evictions, now)
         pending_evictions.discard(uid)
-        if (end := eviction.deadline(seen)) is not None and end > now:
+        if (end := eviction.deadline(observed)) is not None and end > now:
             pending_evictions.add(uid)
-        return seen
+        return observed
 
-    loop = parts.controller(
+    controller = context.controller(
         "device-taint-eviction",
         observe=observe,
         reconcile=eviction.reconcile,
@@ -56,12 +56,12 @@ def device_taint_evictions(parts: ControllerContext, _: Config) -> Loop:
                 for other in slices.by_index("pool", _pool(found)):
                     affected |= no_execute_taints(other)
         for key in _users_of(claims, affected):
-            loop.queue.add(key)
+            controller.queue.add(key)
 
     def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
         if any(slices.by_index("tainted device", "/".join(each)) for each in _devices(new or old)):
             for key in {*_consumers(old), *_consumers(new)}:
-                loop.queue.add(key)
+                controller.queue.add(key)
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
@@ -69,12 +69,12 @@ def device_taint_evictions(parts: ControllerContext, _: Config) -> Loop:
         if new is None or (old is not None and old.spec.node_name == new.spec.node_name):
             return
         if claims.by_index("consumer", new.metadata.uid):
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     slices.add_handler(slice_changed)
     claims.add_handler(claim_changed)
     pods.add_handler(pod_changed)
-    return loop
+    return controller
 
 
 def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceTaint, ...]:

@@ -17,13 +17,13 @@ from ..parts import ControllerContext
 class Observer:
     """Looks up pods and ResourceClaims in the caches, with live reads where they may be stale."""
 
-    def __init__(self, parts: ControllerContext) -> None:
-        self.pods = parts.caches.pods
-        self.claims = parts.caches.of(ResourceClaim)
-        self.templates = parts.caches.of(ResourceClaimTemplate)
+    def __init__(self, context: ControllerContext) -> None:
+        self.pods = context.caches.pods
+        self.claims = context.caches.of(ResourceClaim)
+        self.templates = context.caches.of(ResourceClaimTemplate)
         self.deallocated: set[str] = set()
         """The uids of ResourceClaims that were just deallocated."""
-        self._client = parts.client
+        self._client = context.client
         self.pods.add_index("resource claim", device_claims.claim_keys)
         self.pods.add_index("resource claim template", _template_keys)
         self.claims.add_index("pod", lambda claim: (device_claims.owner_uid(claim),))

@@ -20,9 +20,9 @@ Observation: TypeAlias = pod_claims.Observed | claims.Observed
 PODS = Pod.resource.plural
 
 
-def resource_claims(parts: ControllerContext, _: Config) -> Loop:
+def resource_claims(context: ControllerContext, _: Config) -> Loop:
     """Create the ResourceClaims that pods need, and deallocate unused ones."""
-    observer = Observer(parts)
+    observer = Observer(context)
 
     async def observe(key: Key) -> Observation | None:
         plural, namespace, name = key
@@ -32,7 +32,7 @@ def resource_claims(parts: ControllerContext, _: Config) -> Loop:
             else await observer.claim(namespace, name)
         )
 
-    loop: Controller[Key, Observation] = parts.controller(
+    controller: Controller[Key, Observation] = context.controller(
         "resourceclaim",
         observe=observe,
         reconcile=_reconcile,
@@ -50,12 +50,12 @@ def resource_claims(parts: ControllerContext, _: Config) -> Loop:
             and _has_claims(new)
             and (old is None or _relevant_fields(old) != _relevant_fields(new))
         ):
-            loop.queue.add(_key(new))
+            controller.queue.add(_key(new))
         is_replaced = old is not None and (new is None or new.metadata.uid != old.metadata.uid)
         for pod in (old if is_replaced else None, new):
             if pod is not None and (pod is old or not claims.needs_claims(pod)):
                 for claim in observer.claims_of(pod):
-                    loop.queue.add(_key(claim))
+                    controller.queue.add(_key(claim))
 
     def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
         claim = new or old
@@ -69,31 +69,31 @@ def resource_claims(parts: ControllerContext, _: Config) -> Loop:
         elif was_allocated:
             observer.deallocated.add(claim.metadata.uid)
         if new is not None:
-            loop.queue.add(_key(new))
+            controller.queue.add(_key(new))
         if old is None or new is None or was_allocated != is_allocated:
             meta, uid = claim.metadata, device_claims.owner_uid(claim)
             for pod in observer.pods.by_index("resource claim", f"{meta.namespace}/{meta.name}"):
-                loop.queue.add(_key(pod))
+                controller.queue.add(_key(pod))
             for ref in meta.owner_references:
                 if ref.uid == uid:
-                    loop.queue.add((PODS, meta.namespace, ref.name))
+                    controller.queue.add((PODS, meta.namespace, ref.name))
 
     def template_changed(_: object, new: ResourceClaimTemplate | None) -> None:
         if new is not None:
             name = f"{new.metadata.namespace}/{new.metadata.name}"
             for pod in observer.pods.by_index("resource claim template", name):
-                loop.queue.add(_key(pod))
+                controller.queue.add(_key(pod))
 
     observer.pods.add_handler(pod_changed)
     observer.claims.add_handler(claim_changed)
     observer.templates.add_handler(template_changed)
-    return loop
+    return controller
 
 
-def _reconcile(seen: Observation) -> Iterator[Action]:
-    if isinstance(seen, claims.Observed):
-        return claims.reconcile(seen)
-    return pod_claims.reconcile(seen)
+def _reconcile(observed: Observation) -> Iterator[Action]:
+    if isinstance(observed, claims.Observed):
+        return claims.reconcile(observed)
+    return pod_claims.reconcile(observed)
 
 
 def _key(obj: Object) -> Key:

@@ -10,9 +10,9 @@ from ..parts import ControllerContext, Loop
 PUBLISHER = "root-ca-certificate-publisher"
 
 
-def service_accounts(parts: ControllerContext, config: Config) -> Loop:
+def service_accounts(context: ControllerContext, config: Config) -> Loop:
     """Create each namespace's default ServiceAccount, preferably after kube-root-ca.crt."""
-    caches = parts.caches
+    caches = context.caches
     is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
 
     async def observe(name: str) -> serviceaccount.Observed | None:
@@ -21,9 +21,9 @@ def service_accounts(parts: ControllerContext, config: Config) -> Loop:
             return None
         account = caches.accounts.get(name, serviceaccount.DEFAULT)
         has_root_ca = not is_published or caches.root_cas.get(name, root_ca.NAME) is not None
-        return serviceaccount.Observed(found, account, has_root_ca, parts.clock.now())
+        return serviceaccount.Observed(found, account, has_root_ca, context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "serviceaccount",
         observe=observe,
         reconcile=serviceaccount.reconcile,
@@ -33,17 +33,17 @@ def service_accounts(parts: ControllerContext, config: Config) -> Loop:
 
     def namespace_changed(old: Namespace | None, new: Namespace | None) -> None:
         if new is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
         if old is not None and new is None and old.metadata.name == serviceaccount.DEFAULT:
-            loop.queue.add(old.metadata.namespace)
+            controller.queue.add(old.metadata.namespace)
 
     def root_ca_changed(old: ConfigMap | None, new: ConfigMap | None) -> None:
         if old is None and new is not None:
-            loop.queue.add(new.metadata.namespace)
+            controller.queue.add(new.metadata.namespace)
 
     caches.namespaces.add_handler(namespace_changed)
     caches.accounts.add_handler(account_changed)
     caches.root_cas.add_handler(root_ca_changed)
-    return loop
+    return controller

@@ -20,34 +20,34 @@ LIVE_READ_COST = 5
 _REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
 
-def namespace_deletions(parts: ControllerContext, _: Config) -> Loop:
+def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
     """Delete the content of terminating namespaces, then finalize them."""
-    caches = parts.caches
+    caches = context.caches
 
     async def observe(name: str) -> namespace.Observed | None:
         found = caches.namespaces.get("", name)
         if found is None or found.metadata.deletion_timestamp is None:
             return None
-        contents, failures = await _contents(parts.client, name)
-        last_error = loop.queue.failure(name)
+        contents, failures = await _contents(context.client, name)
+        last_error = controller.queue.failure(name)
         if isinstance(last_error, ContentsRemain):
             failures += last_error.failures
-        aggregated = await list_extension_objects(parts.client, name)
+        aggregated = await list_extension_objects(context.client, name)
         contents |= {
             key: _summarize(key, remaining) for key, remaining in aggregated.objects.items()
         }
         return namespace.Observed(
-            found, contents, parts.clock.now(), failures, aggregated.undiscovered
+            found, contents, context.clock.now(), failures, aggregated.undiscovered
         )
 
-    loop = parts.controller(
+    controller = context.controller(
         "namespace",
         observe=observe,
         reconcile=namespace.reconcile,
         keys=lambda: [found.metadata.name for found in caches.namespaces.list()],
         needs=(caches.namespaces,),
-        size=lambda seen: (
-            LIVE_READ_COST * sum(remaining.count for remaining in seen.contents.values())
+        size=lambda observed: (
+            LIVE_READ_COST * sum(remaining.count for remaining in observed.contents.values())
         ),
     )
 
@@ -57,15 +57,15 @@ def namespace_deletions(parts: ControllerContext, _: Config) -> Loop:
 
     def namespace_changed(old: Namespace | None, new: Namespace | None) -> None:
         if new is not None and new.metadata.deletion_timestamp is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     def removed(name: str) -> None:
         if name and is_terminating(name):
-            loop.queue.add_after(name, DEBOUNCE_S)
+            controller.queue.add_after(name, DEBOUNCE_S)
 
     caches.namespaces.add_handler(namespace_changed)
-    parts.removal_handlers.append(removed)
-    return loop
+    context.removal_handlers.append(removed)
+    return controller
 
 
 async def _contents(

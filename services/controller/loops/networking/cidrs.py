@@ -7,9 +7,9 @@ from ...core.networking import servicecidr
 from ..parts import ControllerContext, Loop
 
 
-def service_cidrs(parts: ControllerContext, _: Config) -> Loop:
+def service_cidrs(context: ControllerContext, _: Config) -> Loop:
     """Mark ServiceCIDRs ready, and block the deletion of those in use."""
-    caches = parts.caches
+    caches = context.caches
 
     async def observe(name: str) -> servicecidr.Observed | None:
         found = caches.cidrs.get("", name)
@@ -17,9 +17,9 @@ def service_cidrs(parts: ControllerContext, _: Config) -> Loop:
             return None
         others = tuple(other for other in caches.cidrs.list() if other.metadata.name != name)
         addresses = tuple(address.metadata.name for address in caches.addresses.list())
-        return servicecidr.Observed(found, others, addresses, parts.clock.now())
+        return servicecidr.Observed(found, others, addresses, context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "service-cidr",
         observe=observe,
         reconcile=servicecidr.reconcile,
@@ -30,11 +30,11 @@ def service_cidrs(parts: ControllerContext, _: Config) -> Loop:
     def enqueue_terminating() -> None:
         for found in caches.cidrs.list():
             if found.metadata.deletion_timestamp is not None:
-                loop.queue.add(found.metadata.name)
+                controller.queue.add(found.metadata.name)
 
     def cidr_changed(old: ServiceCIDR | None, new: ServiceCIDR | None) -> None:
         if new is not None:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
         enqueue_terminating()
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
@@ -43,4 +43,4 @@ def service_cidrs(parts: ControllerContext, _: Config) -> Loop:
 
     caches.cidrs.add_handler(cidr_changed)
     caches.addresses.add_handler(address_changed)
-    return loop
+    return controller

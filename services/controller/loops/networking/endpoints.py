@@ -20,9 +20,9 @@ ENDPOINTS_COST = 5
 """The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
 
-def endpoint_slices(parts: ControllerContext, _: Config) -> Loop:
+def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in EndpointSlices."""
-    caches = parts.caches
+    caches = context.caches
     caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
     zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
 
@@ -40,13 +40,13 @@ def endpoint_slices(parts: ControllerContext, _: Config) -> Loop:
         shares = zone_shares() if hints.is_automatic(service) else {}
         return endpointslice.Observed(service, found, slices, zones, shares)
 
-    loop = parts.controller(
+    controller = context.controller(
         "endpoint-slice",
         observe=observe,
         reconcile=endpointslice.reconcile,
         keys=lambda: map(key_of, caches.services.list()),
         needs=(caches.services, caches.pods, caches.slices, caches.nodes),
-        size=lambda seen: len(seen.pods),
+        size=lambda observed: len(observed.pods),
     )
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
@@ -54,28 +54,28 @@ def endpoint_slices(parts: ControllerContext, _: Config) -> Loop:
             if found is not None:
                 name = found.metadata.labels.get(endpointslice.SERVICE_NAME, "")
                 if caches.services.get(found.metadata.namespace, name) is not None:
-                    loop.queue.add((found.metadata.namespace, name))
+                    controller.queue.add((found.metadata.namespace, name))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if hints.capacity(old) != hints.capacity(new):
             zone_shares.cache_clear()
             for service in caches.services.by_index(AUTOMATIC, ""):
-                loop.queue.add(key_of(service))
+                controller.queue.add(key_of(service))
         before = old.metadata.labels.get(ZONE) if old else None
         if new is not None and new.metadata.labels.get(ZONE) != before:
             for pod in caches.pods.by_index("node", new.metadata.name):
                 for service in _services_of(caches, pod):
-                    loop.queue.add(key_of(service))
+                    controller.queue.add(key_of(service))
 
-    _add_handlers(caches, loop.queue)
+    _add_handlers(caches, controller.queue)
     caches.slices.add_handler(slice_changed)
     caches.nodes.add_handler(node_changed)
-    return loop
+    return controller
 
 
-def endpoint_objects(parts: ControllerContext, _: Config) -> Loop:
+def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in one Endpoints object."""
-    caches = parts.caches
+    caches = context.caches
     deleted_services: set[Key] = set()
     """The keys of deleted Services whose Endpoints may still exist."""
 
@@ -95,28 +95,28 @@ def endpoint_objects(parts: ControllerContext, _: Config) -> Loop:
         )
         yield from {*map(key_of, caches.services.list()), *deleted_services}
 
-    loop = parts.controller(
+    controller = context.controller(
         "endpoint",
         observe=observe,
         reconcile=endpoints.reconcile,
         keys=initial_keys,
         needs=(caches.services, caches.pods, caches.endpoints),
-        size=lambda seen: ENDPOINTS_COST * len(seen.pods),
+        size=lambda observed: ENDPOINTS_COST * len(observed.pods),
     )
 
     def endpoints_changed(old: Endpoints | None, new: Endpoints | None) -> None:
         for found in (old, new):
             if found is not None:
-                loop.queue.add(key_of(found))
+                controller.queue.add(key_of(found))
 
     def service_deleted(old: Service | None, new: Service | None) -> None:
         if old is not None and new is None:
             deleted_services.add(key_of(old))
 
     caches.services.add_handler(service_deleted)
-    _add_handlers(caches, loop.queue)
+    _add_handlers(caches, controller.queue)
     caches.endpoints.add_handler(endpoints_changed)
-    return loop
+    return controller
 
 
 def _without_service(existing: Endpoints, was_service_deleted: bool) -> endpoints.Observed:

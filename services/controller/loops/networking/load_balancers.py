@@ -18,9 +18,9 @@ REMOVALS_MAX = 3
 """Of a Service's address by somebody else. Then we stop until the Service's spec changes."""
 
 
-def load_balancers(parts: ControllerContext, config: Config) -> Loop:
+def load_balancers(context: ControllerContext, config: Config) -> Loop:
     """Give Services of type LoadBalancer their addresses."""
-    services, addresses = parts.caches.services, parts.caches.addresses
+    services, addresses = context.caches.services, context.caches.addresses
     pool = IPv4Network(config.load_balancer_cidr) if config.load_balancer_cidr else None
     addresses.add_index(INDEX, owner_of)
     services.add_index(INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
@@ -35,7 +35,7 @@ def load_balancers(parts: ControllerContext, config: Config) -> Loop:
             removals[key] >= REMOVALS_MAX,
         )
 
-    loop = parts.controller(
+    controller = context.controller(
         "service",
         observe=observe,
         reconcile=load_balancer.reconcile,
@@ -52,19 +52,19 @@ def load_balancers(parts: ControllerContext, config: Config) -> Loop:
             del removals[key]
         elif _is_pending(new) and not _is_pending(old):
             removals[key] += 1
-        loop.queue.add(key)
+        controller.queue.add(key)
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
         for owner in (name for each in (old, new) if each is not None for name in owner_of(each)):
             namespace, _, name = owner.partition("/")
-            loop.queue.add((namespace, name))
+            controller.queue.add((namespace, name))
         if old is not None and new is None and is_in(pool, old.metadata.name):
             for service in services.by_index(INDEX, PENDING):
-                loop.queue.add(key_of(service))
+                controller.queue.add(key_of(service))
 
     services.add_handler(service_changed)
     addresses.add_handler(address_changed)
-    return loop
+    return controller
 
 
 def _is_pending(service: Service) -> bool:

@@ -11,9 +11,9 @@ from ..parts import ControllerContext, Loop
 INDEX = "mirrored"
 
 
-def endpoint_mirrors(parts: ControllerContext, _: Config) -> Loop:
+def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
     """Mirror user-managed Endpoints to EndpointSlices."""
-    caches = parts.caches
+    caches = context.caches
     caches.slices.add_index(INDEX, _endpoints_of)
 
     async def observe(key: Key) -> mirroring.Observed | None:
@@ -23,7 +23,7 @@ def endpoint_mirrors(parts: ControllerContext, _: Config) -> Loop:
             return None
         return mirroring.Observed(caches.services.get(*key), endpoints, slices)
 
-    loop = parts.controller(
+    controller = context.controller(
         "endpoint-slice-mirroring",
         observe=observe,
         reconcile=mirroring.reconcile,
@@ -34,24 +34,24 @@ def endpoint_mirrors(parts: ControllerContext, _: Config) -> Loop:
     def endpoints_changed(old: Endpoints | None, new: Endpoints | None) -> None:
         found = new or old
         if found is not None:
-            loop.queue.add(key_of(found))
+            controller.queue.add(key_of(found))
 
     def service_changed(old: Service | None, new: Service | None) -> None:
         has_selector = [bool(each.spec.selector) if each else None for each in (old, new)]
         found = new or old
         if found is not None and has_selector[0] != has_selector[1]:
-            loop.queue.add(key_of(found))
+            controller.queue.add(key_of(found))
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         for found in (old, new):
             if found is not None:
                 for name in _endpoints_of(found):
-                    loop.queue.add((found.metadata.namespace, name.partition("/")[2]))
+                    controller.queue.add((found.metadata.namespace, name.partition("/")[2]))
 
     caches.endpoints.add_handler(endpoints_changed)
     caches.services.add_handler(service_changed)
     caches.slices.add_handler(slice_changed)
-    return loop
+    return controller
 
 
 def _endpoints_of(found: EndpointSlice) -> tuple[str, ...]:

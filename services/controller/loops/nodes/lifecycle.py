@@ -20,26 +20,26 @@ STARTUP_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
 
 
-def node_lifecycle_loop(parts: ControllerContext, config: Config) -> Loop:
+def node_lifecycle_loop(context: ControllerContext, config: Config) -> Loop:
     """Monitor node Leases, and taint the nodes that are not ready."""
-    monitor = _Monitor(parts, config)
+    monitor = _Monitor(context, config)
     return ProbingLoop(monitor.loop, monitor.reachability)
 
 
 class _Monitor:
     """Tracks each node's last heartbeat, and whether any node is ready."""
 
-    def __init__(self, parts: ControllerContext, config: Config) -> None:
-        self._parts = parts
+    def __init__(self, context: ControllerContext, config: Config) -> None:
+        self._context = context
         self._grace_s = config.node_monitor_grace_s
         self._heartbeats: dict[str, datetime] = {}
         self._registered: set[str] = set()
         self._ready: set[str] = set()
         self._not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
-        self.reachability = Reachability(parts, config)
-        caches = parts.caches
-        self.loop = parts.controller(
+        self.reachability = Reachability(context, config)
+        caches = context.caches
+        self.loop = context.controller(
             "node-lifecycle",
             component="node-controller",
             observe=self._observe,
@@ -53,7 +53,7 @@ class _Monitor:
         caches.pods.add_handler(self._pod_changed)
 
     async def _observe(self, name: str) -> node_lifecycle.Observed | None:
-        caches, now = self._parts.caches, self._parts.clock.now()
+        caches, now = self._context.caches, self._context.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
             self._heartbeats.pop(name, None)
@@ -63,7 +63,7 @@ class _Monitor:
         self._registered.add(name)
         lease = caches.leases.get(NODE_LEASES, name)
         node_pods = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
-        seen = node_lifecycle.Observed(
+        observed = node_lifecycle.Observed(
             node=node,
             heartbeat_at=max(self._heartbeats.setdefault(name, now), self.reachability.since()),
             pods=tuple(node_pods),
@@ -73,11 +73,11 @@ class _Monitor:
             any_ready_since=self._any_ready_since,
             recovery_s=self._grace_s,
         )
-        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_heartbeat_expired(seen)
+        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_heartbeat_expired(observed)
         if is_suspect and await self._may_be_alive(name, lease):
             self._heartbeats[name] = now
-            return replace(seen, heartbeat_at=now)
-        return seen
+            return replace(observed, heartbeat_at=now)
+        return observed
 
     async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:
         """Whether the Lease cache is stale, or writes are failing, which blocks heartbeats too."""
@@ -85,7 +85,7 @@ class _Monitor:
         if failure is not None and not isinstance(failure, errors.Conflict):
             return True
         try:
-            lease = await self._parts.client.get(Lease, name, NODE_LEASES)
+            lease = await self._context.client.get(Lease, name, NODE_LEASES)
         except errors.NotFound:
             return False
         return cached is None or lease.spec.renew_time != cached.spec.renew_time
@@ -95,7 +95,7 @@ class _Monitor:
             return
         name = new.metadata.name
         if old is None or old.spec.renew_time != new.spec.renew_time:
-            self._heartbeats[name] = self._parts.clock.now()
+            self._heartbeats[name] = self._context.clock.now()
         if _lease_s(old) != _lease_s(new) or name in self._not_ready:
             self.loop.queue.add(name)
 
@@ -106,14 +106,14 @@ class _Monitor:
         name, had_ready = found.metadata.name, bool(self._ready)
         if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
             self._heartbeats[name] = (
-                self._parts.clock.now()
+                self._context.clock.now()
             )  # a node writes its status before its Lease
         self._ready.discard(name)
         self._not_ready.discard(name)
         if new is not None:
             (self._ready if node_lifecycle.is_ready(new) else self._not_ready).add(name)
         if had_ready != bool(self._ready):
-            self._any_ready_since = self._parts.clock.now() if self._ready else None
+            self._any_ready_since = self._context.clock.now() if self._ready else None
             for each in self._not_ready:
                 self.loop.queue.add(each)
         self.loop.queue.add(name)

@@ -20,10 +20,10 @@ SWEEP: Key = ("", "")
 """The queue key for the sweep of all terminated pods."""
 
 
-def pod_garbage(parts: ControllerContext, _: Config) -> Loop:
+def pod_garbage(context: ControllerContext, _: Config) -> Loop:
     """Delete the pods of deleted nodes, and the oldest terminated pods above the threshold."""
-    caches = parts.caches
-    clock = parts.clock
+    caches = context.caches
+    clock = context.clock
     missing_nodes: dict[str, datetime] = {}
 
     async def observe(key: Key) -> pod_gc.Observation | None:
@@ -43,14 +43,14 @@ def pod_garbage(parts: ControllerContext, _: Config) -> Loop:
         since = missing_nodes.setdefault(node, clock.now())
         if clock.now() - since >= pod_gc.QUARANTINE - timedelta(seconds=1):
             try:
-                await parts.client.get(Node, node)
+                await context.client.get(Node, node)
             except errors.NotFound:
                 return since
             del missing_nodes[node]
             return None
         return since
 
-    loop: Controller[Key, pod_gc.Observation] = parts.controller(
+    controller: Controller[Key, pod_gc.Observation] = context.controller(
         "pod-garbage-collector",
         observe=observe,
         reconcile=pod_gc.reconcile,
@@ -69,16 +69,16 @@ def pod_garbage(parts: ControllerContext, _: Config) -> Loop:
         if new is None:
             return
         if needs_reconcile(new):
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
         if pods.is_terminal(new) and (old is None or not pods.is_terminal(old)):
-            loop.queue.recheck_after(SWEEP, SWEEP_AFTER_S)
+            controller.queue.recheck_after(SWEEP, SWEEP_AFTER_S)
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if old is not None and (new is None or pod_gc.is_out_of_service(new)):
             for pod in caches.pods.by_index("node", old.metadata.name):
                 if needs_reconcile(pod):
-                    loop.queue.add(key_of(pod))
+                    controller.queue.add(key_of(pod))
 
     caches.pods.add_handler(pod_changed)
     caches.nodes.add_handler(node_changed)
-    return loop
+    return controller

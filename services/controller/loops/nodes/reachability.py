@@ -20,11 +20,11 @@ log = get_logger("node-lifecycle")
 class Reachability:
     """Probes the API server to learn since when it has been responding without a gap."""
 
-    def __init__(self, parts: ControllerContext, config: Config) -> None:
-        self._client = parts.client
-        self._clock = parts.clock
+    def __init__(self, context: ControllerContext, config: Config) -> None:
+        self._client = context.client
+        self._clock = context.clock
         self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
-        self._since = parts.clock.now()
+        self._since = context.clock.now()
         self._responded_s = float("-inf")
 
     def since(self) -> datetime:

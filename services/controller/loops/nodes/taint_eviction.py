@@ -11,12 +11,12 @@ from ..parts import ControllerContext, Loop
 from .reachability import ProbingLoop, Reachability
 
 
-def taint_evictions(parts: ControllerContext, config: Config) -> Loop:
+def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods that do not, or no longer, tolerate their node's NoExecute taints."""
-    caches, clock = parts.caches, parts.clock
+    caches, clock = context.caches, context.clock
     first_seen: dict[str, dict[TaintKey, datetime]] = {}
     pending_evictions: dict[str, frozenset[str]] = {}
-    reachability = Reachability(parts, config)
+    reachability = Reachability(context, config)
 
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
@@ -27,7 +27,7 @@ def taint_evictions(parts: ControllerContext, config: Config) -> Loop:
         now = clock.now()
         since = {taint_key(taint): before.get(taint_key(taint), now) for taint in taints}
         node_pods = tuple(caches.pods.by_index("node", name))
-        seen = taint_eviction.Observed(
+        observed = taint_eviction.Observed(
             node,
             node_pods,
             since,
@@ -40,11 +40,11 @@ def taint_evictions(parts: ControllerContext, config: Config) -> Loop:
         if taints:
             first_seen[name] = since
             pending_evictions[name] = frozenset(
-                uid for uid, end in taint_eviction.deadlines(seen).items() if end > now
+                uid for uid, end in taint_eviction.deadlines(observed).items() if end > now
             )
-        return seen
+        return observed
 
-    loop = parts.controller(
+    controller = context.controller(
         "taint-eviction",
         observe=observe,
         reconcile=taint_eviction.reconcile,
@@ -58,15 +58,15 @@ def taint_evictions(parts: ControllerContext, config: Config) -> Loop:
         before, after = (no_execute_taints(node) if node else [] for node in (old, new))
         found = new or old
         if found is not None and before != after:
-            loop.queue.add(found.metadata.name)
+            controller.queue.add(found.metadata.name)
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is None or not new.spec.node_name:
             return
         node = caches.nodes.get("", new.spec.node_name)
         if node is not None and no_execute_taints(node):
-            loop.queue.add(node.metadata.name)
+            controller.queue.add(node.metadata.name)
 
     caches.nodes.add_handler(node_changed)
     caches.pods.add_handler(pod_changed)
-    return ProbingLoop(loop, reachability)
+    return ProbingLoop(controller, reachability)

@@ -14,9 +14,9 @@ ALL = "*"
 """The queue key that enqueues all nodes with an outdated annotation."""
 
 
-def node_ttls(parts: ControllerContext, _: Config) -> Loop:
+def node_ttls(context: ControllerContext, _: Config) -> Loop:
     """Annotate every node with the TTL for the cluster's size."""
-    nodes, clock = parts.caches.nodes, parts.clock
+    nodes, clock = context.caches.nodes, context.clock
     count = step = 0
     last_join_s = clock.monotonic_s()
 
@@ -32,13 +32,13 @@ def node_ttls(parts: ControllerContext, _: Config) -> Loop:
 
     def enqueue_outdated() -> None:
         if is_growing():
-            loop.queue.add_after(ALL, GROWING_S)
+            controller.queue.add_after(ALL, GROWING_S)
             return
         for node in nodes.list():
             if not ttl.has_ttl(node, ttl.ttl_s(step)):
-                loop.queue.add(node.metadata.name)
+                controller.queue.add(node.metadata.name)
 
-    loop = parts.controller(
+    controller = context.controller(
         "ttl",
         observe=observe,
         reconcile=ttl.reconcile,
@@ -55,9 +55,9 @@ def node_ttls(parts: ControllerContext, _: Config) -> Loop:
         before, step = step, ttl.next_step(step, count)
         is_outdated = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
         if step != before or (is_outdated and is_growing()):
-            loop.queue.add_after(ALL, GROWING_S if step else 0)
+            controller.queue.add_after(ALL, GROWING_S if step else 0)
         elif new is not None and is_outdated:
-            loop.queue.add(new.metadata.name)
+            controller.queue.add(new.metadata.name)
 
     nodes.add_handler(node_changed)
-    return loop
+    return controller

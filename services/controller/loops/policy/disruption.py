@@ -25,12 +25,12 @@ PODS = Pod.resource.plural
 PDBS = PodDisruptionBudget.resource.plural
 
 
-def disruption_budgets(parts: ControllerContext, _: Config) -> Loop:
+def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
     """Update each PDB's allowed disruptions, and reset stale DisruptionTarget conditions."""
-    caches, clock = parts.caches, parts.clock
+    caches, clock = context.caches, context.clock
     pdbs = caches.of(PodDisruptionBudget)
     pdbs.add_index("selector", _selector_keys)
-    scales = Scales(parts)
+    scales = Scales(context)
 
     async def observe(object_key: ObjectKey) -> disruption.Observation | None:
         plural, *key = object_key
@@ -48,7 +48,7 @@ def disruption_budgets(parts: ControllerContext, _: Config) -> Loop:
                 replicas[uid] = await scales.of(ref, pdb.metadata.namespace)
         return disruption.Observed(pdb, found, replicas, clock.now())
 
-    loop: Controller[ObjectKey, disruption.Observation] = parts.controller(
+    controller: Controller[ObjectKey, disruption.Observation] = context.controller(
         "disruption",
         observe=observe,
         reconcile=disruption.reconcile,
@@ -57,20 +57,22 @@ def disruption_budgets(parts: ControllerContext, _: Config) -> Loop:
             *(_object_key(pod) for pod in caches.pods.list() if disruption.stale_at(pod)),
         ),
         needs=(pdbs, caches.pods, caches.replicasets, caches.deployments),
-        size=lambda seen: len(seen.pods) if isinstance(seen, disruption.Observed) else 0,
+        size=lambda observed: (
+            len(observed.pods) if isinstance(observed, disruption.Observed) else 0
+        ),
     )
 
     def enqueue_pdbs_of(pod_or_template: Pod | PodTemplateSpec, namespace: str) -> None:
         for pdb in _matching_pdbs(pdbs, pod_or_template, namespace):
-            loop.queue.add(_object_key(pdb))
+            controller.queue.add(_object_key(pdb))
 
     def pdb_changed(old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
         if new is not None:
-            loop.queue.add(_object_key(new))
+            controller.queue.add(_object_key(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is not None and disruption.stale_at(new):
-            loop.queue.add(_object_key(new))
+            controller.queue.add(_object_key(new))
         if old is not None and new is not None and _is_irrelevant_update(old, new):
             return
         for pod in (old, new):
@@ -87,7 +89,7 @@ def disruption_budgets(parts: ControllerContext, _: Config) -> Loop:
     caches.pods.add_handler(pod_changed)
     caches.deployments.add_handler(owner_changed)
     caches.replicasets.add_handler(owner_changed)
-    return loop
+    return controller
 
 
 def _object_key(obj: Pod | PodDisruptionBudget) -> ObjectKey:

@@ -21,18 +21,18 @@ requested.
 """
 
 
-def resource_quotas(parts: ControllerContext, _: Config) -> Loop:
+def resource_quotas(context: ControllerContext, _: Config) -> Loop:
     """Recompute the usage of each ResourceQuota."""
-    clock = parts.clock
-    quotas = parts.caches.of(ResourceQuota)
+    clock = context.clock
+    quotas = context.caches.of(ResourceQuota)
     charges = resourcequota.Charges()
 
     def objects_changed(resource: quota.GroupResource, namespace: str) -> None:
         for found in quotas.list(namespace):
             if resource in resourcequota.tracked(found):
-                loop.queue.add(key_of(found))
+                controller.queue.add(key_of(found))
 
-    usages = Usages(parts, objects_changed)
+    usages = Usages(context, objects_changed)
 
     async def observe(key: Key) -> resourcequota.Observed | None:
         found = quotas.get(*key)
@@ -62,8 +62,8 @@ def resource_quotas(parts: ControllerContext, _: Config) -> Loop:
             if cache.revision < charges.last(found, resource)
         ]
         if stale:
-            if loop.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
-                await parts.client.request_progress()
+            if controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
+                await context.client.request_progress()
             raise errors.Conflict(
                 f"caches are older than the last quota update: {', '.join(stale)}"
             )
@@ -76,19 +76,19 @@ def resource_quotas(parts: ControllerContext, _: Config) -> Loop:
             charges.change(None, found)
             yield key_of(found)
 
-    loop = parts.controller(
+    controller = context.controller(
         "resourcequota",
         observe=observe,
         reconcile=resourcequota.reconcile,
         keys=initial_keys,
         needs=(quotas,),
-        size=lambda seen: sum(map(len, seen.usages.values())),
+        size=lambda observed: sum(map(len, observed.usages.values())),
     )
 
     def quota_changed(old: ResourceQuota | None, new: ResourceQuota | None) -> None:
         charges.change(old, new)
         if new is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     quotas.add_handler(quota_changed)
-    return loop
+    return controller

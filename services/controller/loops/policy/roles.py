@@ -7,9 +7,9 @@ from ...core.policy import clusterroles
 from ..parts import ControllerContext, Loop
 
 
-def aggregated_roles(parts: ControllerContext, _: Config) -> Loop:
+def aggregated_roles(context: ControllerContext, _: Config) -> Loop:
     """Sync aggregated ClusterRoles; there are few, so each reconcile scans every ClusterRole."""
-    roles = parts.caches.of(ClusterRole)
+    roles = context.caches.of(ClusterRole)
     roles.add_index("aggregated", lambda role: ("",) if role.aggregation_rule else ())
 
     async def observe(name: str) -> clusterroles.Observed | None:
@@ -19,7 +19,7 @@ def aggregated_roles(parts: ControllerContext, _: Config) -> Loop:
     def aggregated() -> list[str]:
         return [role.metadata.name for role in roles.by_index("aggregated", "")]
 
-    loop = parts.controller(
+    controller = context.controller(
         "clusterrole-aggregation",
         observe=observe,
         reconcile=clusterroles.reconcile,
@@ -29,7 +29,7 @@ def aggregated_roles(parts: ControllerContext, _: Config) -> Loop:
 
     def role_changed(old: ClusterRole | None, new: ClusterRole | None) -> None:
         for name in aggregated():
-            loop.queue.add(name)
+            controller.queue.add(name)
 
     roles.add_handler(role_changed)
-    return loop
+    return controller

@@ -14,10 +14,10 @@ from ..parts import ControllerContext
 class Scales:
     """Looks up a controller's replicas in the caches, or else through its scale subresource."""
 
-    def __init__(self, parts: ControllerContext) -> None:
-        self._client = parts.client
-        self._caches = parts.caches
-        self._discovery = parts.discovery
+    def __init__(self, context: ControllerContext) -> None:
+        self._client = context.client
+        self._caches = context.caches
+        self._discovery = context.discovery
 
     async def of(self, ref: OwnerReference, namespace: str) -> int | str:
         """Return the controller's desired replicas, or an error message."""

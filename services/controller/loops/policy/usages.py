@@ -30,28 +30,28 @@ class Usages:
     """Watches every resource that a ResourceQuota counts."""
 
     def __init__(
-        self, parts: ControllerContext, changed: Callable[[quota.GroupResource, str], None]
+        self, context: ControllerContext, changed: Callable[[quota.GroupResource, str], None]
     ) -> None:
         """`changed` is called with each namespace whose usage changed; "" means all."""
-        self._parts = parts
+        self._context = context
         self._changed = changed
         self._typed_informers: dict[quota.GroupResource, Informer[Any]] = {
-            quota.PODS: parts.caches.pods,
-            quota.SERVICES: parts.caches.services,
-            quota.CLAIMS: parts.caches.of(PersistentVolumeClaim),
-            quota.DEVICE_CLAIMS: parts.caches.of(ResourceClaim),
+            quota.PODS: context.caches.pods,
+            quota.SERVICES: context.caches.services,
+            quota.CLAIMS: context.caches.of(PersistentVolumeClaim),
+            quota.DEVICE_CLAIMS: context.caches.of(ResourceClaim),
         }
         """Resources whose usage depends on the objects' content, not only on their number."""
         self._informers: dict[quota.GroupResource, Informer[Any]] = {}
         self._usage_cache: dict[str, _CachedUsage] = {}
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
-        parts.discovery.add_handler(self._retry_absent)
+        context.discovery.add_handler(self._retry_absent)
 
     @cached_property
     def _classes(self) -> Informer[DeviceClass]:
         """Watched once a quota counts ResourceClaims."""
-        classes = self._parts.caches.of(DeviceClass)
+        classes = self._context.caches.of(DeviceClass)
         classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
         return classes
 
@@ -59,7 +59,7 @@ class Usages:
         """Return the synced informer of a resource; None if the API server does not serve it."""
         informer = self._typed_informers.get(resource)
         if informer is None:
-            discovered = (await self._parts.discovery.all()).get(resource)
+            discovered = (await self._context.discovery.all()).get(resource)
             if (
                 discovered is None
                 or not discovered.resource.namespaced
@@ -67,7 +67,7 @@ class Usages:
             ):
                 self._absent[resource] = None
                 return None
-            informer = self._parts.caches.of_resource(discovered.resource)
+            informer = self._context.caches.of_resource(discovered.resource)
         await informer.synced.wait()
         if resource == quota.DEVICE_CLAIMS:
             await self._classes.synced.wait()
@@ -98,7 +98,7 @@ class Usages:
         """Return when the next terminating pod stops counting, even if it is stuck."""
         deadlines = [
             meta.deletion_timestamp + timedelta(seconds=meta.deletion_grace_period_seconds or 0)
-            for pod in self._parts.caches.pods.list(namespace)
+            for pod in self._context.caches.pods.list(namespace)
             if (meta := pod.metadata).deletion_timestamp is not None and not pods.is_terminal(pod)
         ]
         return min((end for end in deadlines if end > now), default=None)
@@ -111,7 +111,7 @@ class Usages:
             each.metadata.name: each.spec.extended_resource_name or ""
             for each in self._classes.list()
         }
-        owners = {pod.metadata.uid: pod for pod in self._parts.caches.pods.list(namespace)}
+        owners = {pod.metadata.uid: pod for pod in self._context.caches.pods.list(namespace)}
         for claim in sorted(claims, key=lambda each: str(each.metadata.creation_timestamp)):
             charged: quota.Amounts = {}
             is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"

@@ -10,9 +10,9 @@ from ...core.storage import attachment, consumers
 from ..parts import ControllerContext, Loop
 
 
-def attacher(parts: ControllerContext, _: Config) -> Loop:
+def attacher(context: ControllerContext, _: Config) -> Loop:
     """Create and delete VolumeAttachments, which the CSI drivers act on."""
-    caches = parts.caches
+    caches = context.caches
     claims, volumes = caches.of(PersistentVolumeClaim), caches.of(PersistentVolume)
     attachments, drivers = caches.of(VolumeAttachment), caches.of(CSIDriver)
     attachments.add_index("volume", lambda each: (each.spec.source.persistent_volume_name or "",))
@@ -33,7 +33,7 @@ def attacher(parts: ControllerContext, _: Config) -> Loop:
             drivers.get("", volume.spec.csi.driver),
         )
 
-    loop = parts.controller(
+    controller = context.controller(
         "persistentvolume-attach-detach",
         observe=observe,
         reconcile=attachment.reconcile,
@@ -42,19 +42,19 @@ def attacher(parts: ControllerContext, _: Config) -> Loop:
         component="attachdetach-controller",
     )
 
-    def look_at(name: str) -> None:
+    def enqueue(name: str) -> None:
         volume = volumes.get("", name)
         if volume is not None and volume.spec.csi is not None:
-            loop.queue.add(("", name))
+            controller.queue.add(("", name))
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
         if new is not None:
-            look_at(new.metadata.name)
+            enqueue(new.metadata.name)
 
     def attachment_changed(old: VolumeAttachment | None, new: VolumeAttachment | None) -> None:
         found = new or old
         if found is not None:
-            look_at(found.spec.source.persistent_volume_name or "")
+            enqueue(found.spec.source.persistent_volume_name or "")
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         pod = new or old
@@ -62,9 +62,9 @@ def attacher(parts: ControllerContext, _: Config) -> Loop:
             namespace, _, name = key.partition("/")
             claim = claims.get(namespace, name)
             if claim is not None:
-                look_at(claim.spec.volume_name)
+                enqueue(claim.spec.volume_name)
 
     volumes.add_handler(volume_changed)
     attachments.add_handler(attachment_changed)
     caches.pods.add_handler(pod_changed)
-    return loop
+    return controller

@@ -16,50 +16,50 @@ from ...core.actions import Action
 from ...core.storage import claims, consumers, reclaiming
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
-from .observing import OF_NONE, Observer, Seen
+from .observing import NO_CLASS, Observation, Observer
 
 
-def binder(parts: ControllerContext, _: Config) -> Loop:
+def binder(context: ControllerContext, _: Config) -> Loop:
     """Keep the PV and PVC of every binding consistent."""
-    caches = parts.caches
-    world = Observer(parts)
-    loop: Controller[Key, Seen] = parts.controller(
+    caches = context.caches
+    observer = Observer(context)
+    controller: Controller[Key, Observation] = context.controller(
         "persistentvolume-binder",
-        observe=world.observe,
+        observe=observer.observe,
         reconcile=_reconcile,
-        keys=world.keys,
-        needs=(world.claims, world.volumes, world.classes, caches.pods, caches.nodes),
+        keys=observer.keys,
+        needs=(observer.claims, observer.volumes, observer.classes, caches.pods, caches.nodes),
         component="persistentvolume-controller",
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         claim = new or old
         if claim is not None:
-            loop.queue.add(key_of(claim))
-            for volume in world.volumes.by_index("claim", "/".join(key_of(claim))):
-                loop.queue.add(key_of(volume))
+            controller.queue.add(key_of(claim))
+            for volume in observer.volumes.by_index("claim", "/".join(key_of(claim))):
+                controller.queue.add(key_of(volume))
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
         for volume in (old, new):
             if volume is None:
                 continue
-            loop.queue.add(key_of(volume))
-            for claim in world.claims.by_index("volume", volume.metadata.name):
-                loop.queue.add(key_of(claim))
+            controller.queue.add(key_of(volume))
+            for claim in observer.claims.by_index("volume", volume.metadata.name):
+                controller.queue.add(key_of(claim))
             if (ref := volume.spec.claim_ref) is not None:
-                loop.queue.add((ref.namespace, ref.name))
+                controller.queue.add((ref.namespace, ref.name))
         if new is not None and new.spec.claim_ref is None and new.status.phase == "Available":
-            look_at_pending(volumes.class_of(new))
+            enqueue_pending(volumes.class_of(new))
 
     def class_changed(old: StorageClass | None, new: StorageClass | None) -> None:
         if new is not None:
-            look_at_pending(new.metadata.name)
+            enqueue_pending(new.metadata.name)
             if volumes.is_default(new.metadata.annotations):
-                look_at_pending(OF_NONE)
+                enqueue_pending(NO_CLASS)
 
-    def look_at_pending(class_name: str) -> None:
-        for claim in world.claims.by_index("pending", class_name):
-            loop.queue.add(key_of(claim))
+    def enqueue_pending(class_name: str) -> None:
+        for claim in observer.claims.by_index("pending", class_name):
+            controller.queue.add(key_of(claim))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         """Enqueue PVs whose recycling waits for this pod, or is done by it."""
@@ -67,25 +67,25 @@ def binder(parts: ControllerContext, _: Config) -> Loop:
         if pod is None or (new is not None and not pods.is_terminal(new)):
             return
         if recycled := reclaiming.recycled_by(pod):
-            loop.queue.add(("", recycled))
+            controller.queue.add(("", recycled))
         for key in consumers.claim_keys(pod):
-            for volume in world.volumes.by_index("claim", key):
-                loop.queue.add(key_of(volume))
+            for volume in observer.volumes.by_index("claim", key):
+                controller.queue.add(key_of(volume))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if old is not None and new is None:
-            for volume in world.volumes.by_index("node", old.metadata.name):
-                loop.queue.add(key_of(volume))
+            for volume in observer.volumes.by_index("node", old.metadata.name):
+                controller.queue.add(key_of(volume))
 
-    world.claims.add_handler(claim_changed)
-    world.volumes.add_handler(volume_changed)
-    world.classes.add_handler(class_changed)
+    observer.claims.add_handler(claim_changed)
+    observer.volumes.add_handler(volume_changed)
+    observer.classes.add_handler(class_changed)
     caches.pods.add_handler(pod_changed)
     caches.nodes.add_handler(node_changed)
-    return loop
+    return controller
 
 
-def _reconcile(seen: Seen) -> Iterator[Action]:
-    if isinstance(seen, claims.Observed):
-        return claims.reconcile(seen)
-    return reclaiming.reconcile(seen)
+def _reconcile(observed: Observation) -> Iterator[Action]:
+    if isinstance(observed, claims.Observed):
+        return claims.reconcile(observed)
+    return reclaiming.reconcile(observed)

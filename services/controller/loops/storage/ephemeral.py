@@ -9,9 +9,9 @@ from ...core.storage import ephemeral
 from ..parts import ControllerContext, Loop
 
 
-def ephemeral_volumes(parts: ControllerContext, _: Config) -> Loop:
+def ephemeral_volumes(context: ControllerContext, _: Config) -> Loop:
     """Create a PVC for each generic ephemeral volume."""
-    caches = parts.caches
+    caches = context.caches
     claims = caches.of(PersistentVolumeClaim)
 
     async def observe(key: Key) -> ephemeral.Observed | None:
@@ -22,31 +22,31 @@ def ephemeral_volumes(parts: ControllerContext, _: Config) -> Loop:
         found = (claims.get(key[0], name) for name in names if name)
         return ephemeral.Observed(pod, {each.metadata.name: each for each in found if each})
 
-    loop = parts.controller(
+    controller = context.controller(
         "ephemeral-volume",
         observe=observe,
         reconcile=ephemeral.reconcile,
-        keys=lambda: [key_of(pod) for pod in caches.pods.list() if _has_any(pod)],
+        keys=lambda: [key_of(pod) for pod in caches.pods.list() if _has_ephemeral_volume(pod)],
         needs=(caches.pods, claims),
         component="ephemeral_volume",
     )
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         is_new = old is None or new is None or old.metadata.uid != new.metadata.uid
-        if new is not None and is_new and _has_any(new):
-            loop.queue.add(key_of(new))
+        if new is not None and is_new and _has_ephemeral_volume(new):
+            controller.queue.add(key_of(new))
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         """Enqueue the pods of a deleted PVC: it must be recreated, or no longer blocks the name."""
         if old is not None and new is None:
             for pod in caches.pods.by_index("claim", "/".join(key_of(old))):
-                if _has_any(pod):
-                    loop.queue.add(key_of(pod))
+                if _has_ephemeral_volume(pod):
+                    controller.queue.add(key_of(pod))
 
     caches.pods.add_handler(pod_changed)
     claims.add_handler(claim_changed)
-    return loop
+    return controller
 
 
-def _has_any(pod: Pod) -> bool:
+def _has_ephemeral_volume(pod: Pod) -> bool:
     return any(volume.ephemeral is not None for volume in pod.spec.volumes)

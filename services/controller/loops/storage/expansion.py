@@ -8,17 +8,17 @@ from ...core.storage import expansion
 from ..parts import ControllerContext, Loop
 
 
-def expander(parts: ControllerContext, _: Config) -> Loop:
+def expander(context: ControllerContext, _: Config) -> Loop:
     """Expand bound PVCs to their requested size."""
-    claims = parts.caches.of(PersistentVolumeClaim)
-    volumes = parts.caches.of(PersistentVolume)
+    claims = context.caches.of(PersistentVolumeClaim)
+    volumes = context.caches.of(PersistentVolume)
 
     async def observe(key: Key) -> expansion.Observed | None:
         claim = claims.get(*key)
         volume = None if claim is None else volumes.get("", claim.spec.volume_name)
         return None if claim is None or volume is None else expansion.Observed(claim, volume)
 
-    loop = parts.controller(
+    controller = context.controller(
         "persistentvolume-expander",
         observe=observe,
         reconcile=expansion.reconcile,
@@ -29,7 +29,7 @@ def expander(parts: ControllerContext, _: Config) -> Loop:
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         if new is not None and expansion.needs_expansion(new):
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     claims.add_handler(claim_changed)
-    return loop
+    return controller

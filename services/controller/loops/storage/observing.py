@@ -11,21 +11,21 @@ from ...core import pods
 from ...core.storage import claims, reclaiming
 from ..parts import ControllerContext
 
-Seen = claims.Observed | reclaiming.Observed
+Observation = claims.Observed | reclaiming.Observed
 
-OF_NONE = "/"
+NO_CLASS = "/"
 """The index key of pending PVCs without a storageClassName; not a valid StorageClass name."""
 
 
 class Observer:
     """The PVC, PV and StorageClass caches, with the binder's indexes."""
 
-    def __init__(self, parts: ControllerContext) -> None:
-        self._client = parts.client
-        self._caches = parts.caches
-        self.claims = parts.caches.of(PersistentVolumeClaim)
-        self.volumes = parts.caches.of(PersistentVolume)
-        self.classes = parts.caches.of(StorageClass)
+    def __init__(self, context: ControllerContext) -> None:
+        self._client = context.client
+        self._caches = context.caches
+        self.claims = context.caches.of(PersistentVolumeClaim)
+        self.volumes = context.caches.of(PersistentVolume)
+        self.classes = context.caches.of(StorageClass)
         self.claims.add_index("pending", _pending_keys)
         self.claims.add_index("volume", lambda claim: (claim.spec.volume_name,))
         self.volumes.add_index("free", _free_keys)
@@ -37,7 +37,7 @@ class Observer:
         yield from map(key_of, self.claims.list())
         yield from map(key_of, self.volumes.list())
 
-    async def observe(self, key: Key) -> Seen | None:
+    async def observe(self, key: Key) -> Observation | None:
         """Return the inputs of one reconcile; None if the object does not exist."""
         if key[0]:
             claim = self.claims.get(*key)
@@ -120,7 +120,7 @@ def _pending_keys(claim: PersistentVolumeClaim) -> Iterator[str]:
     if not claim.spec.volume_name:
         yield volumes.class_of(claim)
         if not volumes.names_class(claim):
-            yield OF_NONE
+            yield NO_CLASS
 
 
 def _free_keys(volume: PersistentVolume) -> Iterator[str]:

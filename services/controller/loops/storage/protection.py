@@ -12,9 +12,9 @@ from ...core.storage import consumers, protection
 from ..parts import ControllerContext, Loop
 
 
-def claim_protection(parts: ControllerContext, _: Config) -> Loop:
+def claim_protection(context: ControllerContext, _: Config) -> Loop:
     """Remove the finalizer of a deleted PVC once no pod uses it."""
-    caches = parts.caches
+    caches = context.caches
     claims = caches.of(PersistentVolumeClaim)
 
     async def observe(key: Key) -> protection.Observed | None:
@@ -29,13 +29,13 @@ def claim_protection(parts: ControllerContext, _: Config) -> Loop:
         """
         if claim.metadata.deletion_timestamp is None:
             return True
-        known = caches.pods.by_index("claim", "/".join(key_of(claim)))
-        if any(protection.uses(pod, claim) for pod in known):
+        cached = caches.pods.by_index("claim", "/".join(key_of(claim)))
+        if any(protection.uses(pod, claim) for pod in cached):
             return True
-        live = await parts.client.list(Pod, claim.metadata.namespace)
+        live = await context.client.list(Pod, claim.metadata.namespace)
         return any(protection.uses(pod, claim) for pod in live.items)
 
-    loop = parts.controller(
+    controller = context.controller(
         "persistentvolumeclaim-protection",
         observe=observe,
         reconcile=protection.reconcile,
@@ -44,8 +44,8 @@ def claim_protection(parts: ControllerContext, _: Config) -> Loop:
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        if new is not None and _needs_look(new, protection.PVC_FINALIZER):
-            loop.queue.add(key_of(new))
+        if new is not None and _needs_reconcile(new, protection.PVC_FINALIZER):
+            controller.queue.add(key_of(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if old is None or (new is not None and new.metadata.deletion_timestamp is None):
@@ -54,16 +54,16 @@ def claim_protection(parts: ControllerContext, _: Config) -> Loop:
             namespace, _, name = key.partition("/")
             claim = claims.get(namespace, name)
             if claim is not None and claim.metadata.deletion_timestamp is not None:
-                loop.queue.add((namespace, name))
+                controller.queue.add((namespace, name))
 
     claims.add_handler(claim_changed)
     caches.pods.add_handler(pod_changed)
-    return loop
+    return controller
 
 
-def volume_protection(parts: ControllerContext, _: Config) -> Loop:
+def volume_protection(context: ControllerContext, _: Config) -> Loop:
     """Remove the finalizer of a deleted PV once it is not bound."""
-    volumes = parts.caches.of(PersistentVolume)
+    volumes = context.caches.of(PersistentVolume)
 
     async def observe(key: Key) -> protection.Observed | None:
         volume = volumes.get(*key)
@@ -72,7 +72,7 @@ def volume_protection(parts: ControllerContext, _: Config) -> Loop:
         is_bound = volume.status.phase == "Bound"
         return protection.Observed(volume, protection.PV_FINALIZER, is_bound)
 
-    loop = parts.controller(
+    controller = context.controller(
         "persistentvolume-protection",
         observe=observe,
         reconcile=protection.reconcile,
@@ -81,16 +81,16 @@ def volume_protection(parts: ControllerContext, _: Config) -> Loop:
     )
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and _needs_look(new, protection.PV_FINALIZER):
-            loop.queue.add(key_of(new))
+        if new is not None and _needs_reconcile(new, protection.PV_FINALIZER):
+            controller.queue.add(key_of(new))
 
     volumes.add_handler(volume_changed)
-    return loop
+    return controller
 
 
-def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
+def attributes_protection(context: ControllerContext, _: Config) -> Loop:
     """Remove the finalizer of a deleted VolumeAttributesClass once no PV or PVC references it."""
-    caches = parts.caches
+    caches = context.caches
     classes = caches.of(VolumeAttributesClass)
     users: tuple[Informer[Any], ...] = (
         caches.of(PersistentVolume),
@@ -106,7 +106,7 @@ def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
         is_used = any(informer.by_index("attributes", key[1]) for informer in users)
         return protection.Observed(found, protection.VAC_FINALIZER, is_used)
 
-    loop = parts.controller(
+    controller = context.controller(
         "volumeattributesclass-protection",
         observe=observe,
         reconcile=protection.reconcile,
@@ -115,20 +115,20 @@ def attributes_protection(parts: ControllerContext, _: Config) -> Loop:
     )
 
     def class_changed(old: VolumeAttributesClass | None, new: VolumeAttributesClass | None) -> None:
-        if new is not None and _needs_look(new, protection.VAC_FINALIZER):
-            loop.queue.add(key_of(new))
+        if new is not None and _needs_reconcile(new, protection.VAC_FINALIZER):
+            controller.queue.add(key_of(new))
 
     def user_changed(old: Any, new: Any) -> None:
         for name in () if old is None else protection.attributes_of(old):
-            loop.queue.add(("", name))
+            controller.queue.add(("", name))
 
     classes.add_handler(class_changed)
     for informer in users:
         informer.add_handler(user_changed)
-    return loop
+    return controller
 
 
-def _needs_look(held: Any, finalizer: str) -> bool:
+def _needs_reconcile(obj: Any, finalizer: str) -> bool:
     """Whether the finalizer must be added, or may have to be removed."""
-    meta = held.metadata
+    meta = obj.metadata
     return (finalizer in meta.finalizers) == (meta.deletion_timestamp is not None)

@@ -20,9 +20,9 @@ _OWNER = "daemonset"
 """Index of revisions: the uid of the DaemonSet, or the labels of an orphan."""
 
 
-def daemonsets(parts: ControllerContext, _: Config) -> Loop:
+def daemonsets(context: ControllerContext, _: Config) -> Loop:
     """Keep a pod of each DaemonSet on every eligible node."""
-    caches, clock = parts.caches, parts.clock
+    caches, clock = context.caches, context.clock
     owners = caches.of(DaemonSet)
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.of(ControllerRevision)
@@ -51,20 +51,20 @@ def daemonsets(parts: ControllerContext, _: Config) -> Loop:
             now=now,
         )
 
-    loop = parts.controller(
+    controller = context.controller(
         "daemonset",
         observe=observe,
         reconcile=daemonset.reconcile,
         keys=lambda: map(key_of, owners.list()),
         needs=(owners, revisions, caches.pods, caches.nodes),
-        size=lambda seen: len(seen.pods) + len(seen.nodes),
+        size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
 
-    _follow(caches, owners, revisions, loop.queue)
-    return loop
+    _add_handlers(caches, owners, revisions, controller.queue)
+    return controller
 
 
-def _follow(
+def _add_handlers(
     caches: Caches,
     owners: Informer[DaemonSet],
     revisions: Informer[ControllerRevision],
@@ -86,16 +86,16 @@ def _follow(
         for revision in (old, new):
             if revision is not None:
                 for owner in owners_of(owners, revision):
-                    if old is not None or not _is_given(revision, owner):
+                    if old is not None or not _is_externally_created(revision, owner):
                         queue.add(key_of(owner))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         """Enqueue the DaemonSets for which the node's eligibility changed."""
-        if old is not None and new is not None and _looks_the_same(old, new):
+        if old is not None and new is not None and _has_same_labels_and_taints(old, new):
             return
         for owner in owners.list():
-            demands = NodeRequirements(owner)
-            before, after = (demands.of(node) if node else Fit.EXCLUDED for node in (old, new))
+            requirements = NodeRequirements(owner)
+            before, after = (requirements.of(node) if node else Fit.EXCLUDED for node in (old, new))
             if before != after or new is None:
                 queue.add(key_of(owner))
 
@@ -105,11 +105,11 @@ def _follow(
     caches.nodes.add_handler(node_changed)
 
 
-def _looks_the_same(old: Node, new: Node) -> bool:
+def _has_same_labels_and_taints(old: Node, new: Node) -> bool:
     return old.metadata.labels == new.metadata.labels and old.spec.taints == new.spec.taints
 
 
-def _is_given(revision: ControllerRevision, owner: DaemonSet) -> bool:
+def _is_externally_created(revision: ControllerRevision, owner: DaemonSet) -> bool:
     """Whether another client created this ControllerRevision for the owner.
 
     As in Kubernetes, that does not trigger a reconcile: a duplicate revision stays until something

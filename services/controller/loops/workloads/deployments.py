@@ -11,9 +11,9 @@ from ...core.workloads import deployment, rollout
 from ..parts import ControllerContext, Loop
 
 
-def deployments(parts: ControllerContext, _: Config) -> Loop:
+def deployments(context: ControllerContext, _: Config) -> Loop:
     """Roll out each Deployment's template."""
-    caches = parts.caches
+    caches = context.caches
 
     async def observe(key: Key) -> deployment.Observed | None:
         owner = caches.deployments.get(*key)
@@ -27,9 +27,9 @@ def deployments(parts: ControllerContext, _: Config) -> Loop:
             )
         namespace, _ = key
         occupant = caches.replicasets.get(namespace, deployment.new_name(owner))
-        return deployment.Observed(owner, sets, occupant, running, parts.clock.now())
+        return deployment.Observed(owner, sets, occupant, running, context.clock.now())
 
-    loop = parts.controller(
+    controller = context.controller(
         "deployment",
         observe=observe,
         reconcile=deployment.reconcile,
@@ -39,13 +39,13 @@ def deployments(parts: ControllerContext, _: Config) -> Loop:
 
     def deployment_changed(old: Deployment | None, new: Deployment | None) -> None:
         if new is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     def replicaset_changed(old: ReplicaSet | None, new: ReplicaSet | None) -> None:
         for rs in (old, new):
             if rs is not None:
                 for owner in owners_of(caches.deployments, rs):
-                    loop.queue.add(key_of(owner))
+                    controller.queue.add(key_of(owner))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         """With Recreate, enqueue the Deployment when an old pod terminates: the new pods wait for
@@ -56,9 +56,9 @@ def deployments(parts: ControllerContext, _: Config) -> Loop:
         for rs in owners_of(caches.replicasets, old):
             for owner in owners_of(caches.deployments, rs):
                 if not rollout.is_rolling(owner):
-                    loop.queue.add(key_of(owner))
+                    controller.queue.add(key_of(owner))
 
     caches.deployments.add_handler(deployment_changed)
     caches.replicasets.add_handler(replicaset_changed)
     caches.pods.add_handler(pod_changed)
-    return loop
+    return controller

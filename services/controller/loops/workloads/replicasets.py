@@ -18,21 +18,21 @@ from ..parts import ControllerContext, Loop
 O = TypeVar("O", ReplicaSet, ReplicationController)  # noqa: E741 (an owner)
 
 
-def replicasets(parts: ControllerContext, _: Config) -> Loop:
-    caches = parts.caches
-    return _keeping_replicas(parts, "replicaset", "replicaset-controller", caches.replicasets)
+def replicasets(context: ControllerContext, _: Config) -> Loop:
+    caches = context.caches
+    return _replica_controller(context, "replicaset", "replicaset-controller", caches.replicasets)
 
 
-def replicationcontrollers(parts: ControllerContext, _: Config) -> Loop:
-    owners = parts.caches.of(ReplicationController)
+def replicationcontrollers(context: ControllerContext, _: Config) -> Loop:
+    owners = context.caches.of(ReplicationController)
     owners.add_index("selector", lambda rc: (selector_key(rc, replicaset.selector_of(rc)),))
-    return _keeping_replicas(parts, "replicationcontroller", "replication-controller", owners)
+    return _replica_controller(context, "replicationcontroller", "replication-controller", owners)
 
 
-def _keeping_replicas(
-    parts: ControllerContext, name: str, component: str, owners: Informer[O]
+def _replica_controller(
+    context: ControllerContext, name: str, component: str, owners: Informer[O]
 ) -> Loop:
-    caches = parts.caches
+    caches = context.caches
 
     async def observe(key: Key) -> replicaset.Observed | None:
         owner = owners.get(*key)
@@ -41,7 +41,9 @@ def _keeping_replicas(
         found = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in found)
         related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
-        return replicaset.Observed(owner, found, related, parts.clock.now(), loop.refusal(key))
+        return replicaset.Observed(
+            owner, found, related, context.clock.now(), controller.refusal(key)
+        )
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:
         ref = controller_of(owner.metadata)
@@ -54,26 +56,26 @@ def _keeping_replicas(
             for pod in caches.pods.by_index("controller", sibling.metadata.uid)
         )
 
-    loop: Controller[Key, replicaset.Observed] = parts.controller(
+    controller: Controller[Key, replicaset.Observed] = context.controller(
         name,
         component=component,
         observe=observe,
         reconcile=replicaset.reconcile,
         keys=lambda: map(key_of, owners.list()),
         needs=(owners, caches.pods),
-        size=lambda seen: len(seen.pods),
+        size=lambda observed: len(observed.pods),
     )
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         for pod in (old, new):
             if pod is not None:
                 for owner in owners_of(owners, pod):
-                    loop.queue.add(key_of(owner))
+                    controller.queue.add(key_of(owner))
 
     def owner_changed(old: O | None, new: O | None) -> None:
         if new is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
     owners.add_handler(owner_changed)
     caches.pods.add_handler(pod_changed)
-    return loop
+    return controller

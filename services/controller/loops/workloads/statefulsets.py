@@ -17,9 +17,9 @@ _OWNER = "statefulset"
 """Index of revisions: the uid of the StatefulSet, or the labels of an orphan."""
 
 
-def statefulsets(parts: ControllerContext, _: Config) -> Loop:
+def statefulsets(context: ControllerContext, _: Config) -> Loop:
     """Keep one pod for each ordinal of each StatefulSet."""
-    caches = parts.caches
+    caches = context.caches
     sets = caches.of(StatefulSet)
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
     revisions = caches.of(ControllerRevision)
@@ -44,49 +44,49 @@ def statefulsets(parts: ControllerContext, _: Config) -> Loop:
                 for name in _claim_names(owner, pods)
                 if (claim := claims.get(namespace, name)) is not None
             },
-            now=parts.clock.now(),
+            now=context.clock.now(),
         )
 
-    loop = parts.controller(
+    controller = context.controller(
         "statefulset",
         observe=observe,
         reconcile=statefulset.reconcile,
         keys=lambda: map(key_of, sets.list()),
         needs=(sets, revisions, claims, caches.pods),
-        size=lambda seen: len(seen.pods),
+        size=lambda observed: len(observed.pods),
     )
 
     def set_changed(old: StatefulSet | None, new: StatefulSet | None) -> None:
         if new is not None:
-            loop.queue.add(key_of(new))
+            controller.queue.add(key_of(new))
 
-    def part_changed(
+    def child_changed(
         old: Pod | ControllerRevision | None, new: Pod | ControllerRevision | None
     ) -> None:
-        for part in (old, new):
-            if part is not None:
-                for owner in owners_of(sets, part):
-                    loop.queue.add(key_of(owner))
+        for child in (old, new):
+            if child is not None:
+                for owner in owners_of(sets, child):
+                    controller.queue.add(key_of(owner))
 
     def name_freed(old: Pod | None, new: Pod | None) -> None:
         if old is not None and new is None:
-            wake(old.metadata.namespace, old.metadata.name.rpartition("-")[0])
+            enqueue(old.metadata.namespace, old.metadata.name.rpartition("-")[0])
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         if (claim := new or old) is not None:
             for name in _set_names(claim.metadata.name):
-                wake(claim.metadata.namespace, name)
+                enqueue(claim.metadata.namespace, name)
 
-    def wake(namespace: str, name: str) -> None:
+    def enqueue(namespace: str, name: str) -> None:
         if sets.get(namespace, name) is not None:
-            loop.queue.add((namespace, name))
+            controller.queue.add((namespace, name))
 
     sets.add_handler(set_changed)
-    revisions.add_handler(part_changed)
+    revisions.add_handler(child_changed)
     claims.add_handler(claim_changed)
-    for handler in (part_changed, name_freed):
+    for handler in (child_changed, name_freed):
         caches.pods.add_handler(handler)
-    return loop
+    return controller
 
 
 def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
@@ -109,8 +109,8 @@ def _set_names(claim: str) -> Iterator[str]:
 
 def _claim_names(owner: StatefulSet, pods: Iterable[str]) -> Iterator[str]:
     """Yield the PVC names of all existing and desired pods."""
-    there = {ordinal_of(owner, name) for name in pods}
-    for ordinal in there.union(desired_ordinals(owner)):
+    existing = {ordinal_of(owner, name) for name in pods}
+    for ordinal in existing.union(desired_ordinals(owner)):
         if ordinal is not None:
             yield from statefulset_claims.names(owner, ordinal)
 

@@ -33,13 +33,13 @@ UP = rules("4 Pods/15 100 Percent/15")
 DOWN = rules("100 Percent/15")
 
 
-def marks(*given: tuple[float, int]) -> TimedCounts:
+def timed_counts(*given: tuple[float, int]) -> TimedCounts:
     """Build timestamped counts from (minutes ago, count) pairs."""
     return tuple((NOW - timedelta(minutes=minutes), count) for minutes, count in given)
 
 
 @pytest.mark.parametrize(
-    ("current", "wanted", "least", "most", "up", "down", "replicas", "reason"),
+    ("current", "desired", "min_replicas", "max_replicas", "up", "down", "replicas", "reason"),
     [
         (5, 7, 3, 8, None, None, 7, "DesiredWithinRange"),
         (3, 1, 2, 8, None, None, 2, "TooFewReplicas"),
@@ -61,21 +61,21 @@ def marks(*given: tuple[float, int]) -> TimedCounts:
 )
 def test_policies_and_bounds_limit_a_step(
     current: int,
-    wanted: int,
-    least: int,
-    most: int,
+    desired: int,
+    min_replicas: int,
+    max_replicas: int,
     up: HPAScalingRules | None,
     down: HPAScalingRules | None,
     replicas: int,
     reason: str,
 ) -> None:
-    bounds = Bounds(least, most, up, down, 300)
-    verdict = limit(current, wanted, History(), bounds, NOW)
-    assert (verdict.replicas, verdict.reason) == (replicas, reason)
+    bounds = Bounds(min_replicas, max_replicas, up, down, 300)
+    decision = limit(current, desired, History(), bounds, NOW)
+    assert (decision.replicas, decision.reason) == (replicas, reason)
 
 
 @pytest.mark.parametrize(
-    ("current", "wanted", "added", "removed", "up", "down", "replicas"),
+    ("current", "desired", "added", "removed", "up", "down", "replicas"),
     [
         (100, 500, 15, 0, rules("5 Pods/120"), DOWN, 100),
         (100, 500, 15, 0, rules("150 Pods/120"), DOWN, 235),
@@ -87,21 +87,25 @@ def test_policies_and_bounds_limit_a_step(
         (100, 0, 0, 30, UP, rules("10 Percent/120"), 100),
     ],
 )
-def test_what_changed_in_a_period_counts_towards_its_limit(
+def test_earlier_scale_events_count_towards_the_policy_period(
     current: int,
-    wanted: int,
+    desired: int,
     added: int,
     removed: int,
     up: HPAScalingRules,
     down: HPAScalingRules,
     replicas: int,
 ) -> None:
-    history = History(added=marks((9, 50), (1, added)), removed=marks((9, 50), (1, removed)))
-    assert limit(current, wanted, history, Bounds(1, 1000, up, down, 300), NOW).replicas == replicas
+    history = History(
+        added=timed_counts((9, 50), (1, added)), removed=timed_counts((9, 50), (1, removed))
+    )
+    assert (
+        limit(current, desired, history, Bounds(1, 1000, up, down, 300), NOW).replicas == replicas
+    )
 
 
 @pytest.mark.parametrize(
-    ("current", "wanted", "wishes", "up_s", "down_s", "replicas", "reason"),
+    ("current", "desired", "recommendations", "up_s", "down_s", "replicas", "reason"),
     [
         (100, 5, (), 0, 0, 5, "ReadyForNewScale"),
         (100, 3, ((2, 4), (1, 5)), 0, 180, 5, "ScaleDownStabilized"),
@@ -113,29 +117,29 @@ def test_what_changed_in_a_period_counts_towards_its_limit(
         (2, 3, ((100, 2), (3, 1)), 300, 300, 2, "ScaleUpStabilized"),
     ],
 )
-def test_the_most_cautious_wish_of_a_window_counts(
+def test_stabilization_uses_the_most_conservative_recommendation(
     current: int,
-    wanted: int,
-    wishes: tuple[tuple[int, int], ...],
+    desired: int,
+    recommendations: tuple[tuple[int, int], ...],
     up_s: int,
     down_s: int,
     replicas: int,
     reason: str,
 ) -> None:
     up, down = rules(window_s=up_s), rules(window_s=down_s)
-    history = History(recommendations=marks(*wishes))
-    verdict = stabilize(current, wanted, history, Bounds(1, 1000, up, down, 300), NOW)
-    assert (verdict.replicas, verdict.reason) == (replicas, reason)
+    history = History(recommendations=timed_counts(*recommendations))
+    decision = stabilize(current, desired, history, Bounds(1, 1000, up, down, 300), NOW)
+    assert (decision.replicas, decision.reason) == (replicas, reason)
 
 
-def test_without_rules_the_most_of_the_usual_window_counts() -> None:
-    history = History(recommendations=marks((6, 50), (4, 10), (1, 3)))
+def test_default_behavior_uses_the_highest_recommendation_in_the_window() -> None:
+    history = History(recommendations=timed_counts((6, 50), (4, 10), (1, 3)))
     plain = Bounds(1, 1000, None, None, 300)
     assert stabilize(8, 2, history, plain, NOW).replicas == 10
     assert stabilize(8, 12, history, plain, NOW).replicas == 12
 
 
-def test_what_no_window_reaches_is_forgotten() -> None:
+def test_history_drops_entries_older_than_the_window() -> None:
     later = NOW + timedelta(minutes=5)
     history = (
         History()

@@ -22,8 +22,8 @@ from pybernetes.services.controller.core.autoscaling.replicas import (
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-PATIENCE = ReadinessDelays(cpu_initialization_s=120, initial_readiness_delay_s=10)
-TENTH = Tolerance(0.1, 0.1)
+READINESS_DELAYS = ReadinessDelays(cpu_initialization_s=120, initial_readiness_delay_s=10)
+TOLERANCE = Tolerance(0.1, 0.1)
 
 
 def pod(name: str, state: str = "ready") -> Pod:
@@ -56,7 +56,7 @@ def pods(states: str, count: int) -> list[Pod]:
 
 
 @pytest.mark.parametrize(
-    ("current", "states", "milli", "target", "wanted"),
+    ("current", "states", "milli", "target", "expected"),
     [
         (3, "", (300, 500, 700), 30, 5),
         (5, "", (100, 300, 500, 250, 250), 50, 3),
@@ -81,17 +81,17 @@ def pods(states: str, count: int) -> list[Pod]:
         (2, "", (100, 100, None), 50, 2),
     ],
 )
-def test_utilization_asks_for_replicas(
-    current: int, states: str, milli: tuple[int | None, ...], target: int, wanted: int
+def test_replicas_for_a_utilization_target(
+    current: int, states: str, milli: tuple[int | None, ...], target: int, expected: int
 ) -> None:
     found = pods(states, len(milli))
-    counted = replicas.group_pods(found, samples(*milli), "cpu", PATIENCE, NOW)
-    share = Utilization(target, replicas.requests(found, "cpu", ""))
-    assert replicas.for_pods(current, counted, share, TENTH) == wanted
+    groups = replicas.group_pods(found, samples(*milli), "cpu", READINESS_DELAYS, NOW)
+    utilization = Utilization(target, replicas.requests(found, "cpu", ""))
+    assert replicas.for_pods(current, groups, utilization, TOLERANCE) == expected
 
 
 @pytest.mark.parametrize(
-    ("current", "milli", "target", "wanted"),
+    ("current", "milli", "target", "expected"),
     [
         (3, (20_000, 10_000, 30_000), 15_000, 4),
         (5, (12_000, 12_000, 12_000, 12_000, 12_000), 20_000, 3),
@@ -99,15 +99,15 @@ def test_utilization_asks_for_replicas(
         (5, (20_000, 19_000, 21_000, None, None), 20_000, 5),
     ],
 )
-def test_averages_ask_for_replicas(
-    current: int, milli: tuple[int | None, ...], target: int, wanted: int
+def test_replicas_for_a_per_pod_average_value_target(
+    current: int, milli: tuple[int | None, ...], target: int, expected: int
 ) -> None:
-    counted = replicas.group_pods(pods("", len(milli)), samples(*milli), "", PATIENCE, NOW)
-    assert replicas.for_pods(current, counted, Average(target), TENTH) == wanted
+    groups = replicas.group_pods(pods("", len(milli)), samples(*milli), "", READINESS_DELAYS, NOW)
+    assert replicas.for_pods(current, groups, Average(target), TOLERANCE) == expected
 
 
 @pytest.mark.parametrize(
-    ("current", "states", "ratio", "wanted"),
+    ("current", "states", "ratio", "expected"),
     [
         (3, "", 20 / 15, 4),
         (3, "", 20 / 19, 3),
@@ -116,36 +116,38 @@ def test_averages_ask_for_replicas(
         (3, "", math.inf, REPLICAS_MAX),
     ],
 )
-def test_one_number_asks_for_replicas_by_those_that_are_ready(
-    current: int, states: str, ratio: float, wanted: int
+def test_replicas_for_a_value_target_use_the_ready_pod_count(
+    current: int, states: str, ratio: float, expected: int
 ) -> None:
     found = pods(states, current)
-    assert replicas.for_value(current, found, min(ratio, 2**40), TENTH) == wanted
+    assert replicas.for_value(current, found, min(ratio, 2**40), TOLERANCE) == expected
 
 
 @pytest.mark.parametrize(
-    ("running", "total", "each", "wanted"),
+    ("running", "total", "each", "expected"),
     [(3, 20_000, 5_000, 4), (3, 8_600, 3_000, 3), (0, 3, 2, 2)],
 )
-def test_a_number_is_shared_by_replicas(running: int, total: int, each: int, wanted: int) -> None:
-    assert replicas.for_average_value(running, total, each, TENTH) == wanted
+def test_replicas_for_an_object_average_value_target(
+    running: int, total: int, each: int, expected: int
+) -> None:
+    assert replicas.for_average_value(running, total, each, TOLERANCE) == expected
 
 
-@pytest.mark.parametrize(("milli", "wanted"), [(900, 9), (995, 10), (1_500, 10), (1_600, 16)])
-def test_tolerances_differ_by_direction(milli: int, wanted: int) -> None:
+@pytest.mark.parametrize(("milli", "expected"), [(900, 9), (995, 10), (1_500, 10), (1_600, 16)])
+def test_tolerances_differ_by_direction(milli: int, expected: int) -> None:
     found = pods("", 10)
-    counted = replicas.group_pods(found, samples(*[milli] * 10), "cpu", PATIENCE, NOW)
-    share = Utilization(100, replicas.requests(found, "cpu", ""))
-    assert replicas.for_pods(10, counted, share, Tolerance(down=0.01, up=0.5)) == wanted
+    groups = replicas.group_pods(found, samples(*[milli] * 10), "cpu", READINESS_DELAYS, NOW)
+    utilization = Utilization(100, replicas.requests(found, "cpu", ""))
+    assert replicas.for_pods(10, groups, utilization, Tolerance(down=0.01, up=0.5)) == expected
 
 
 def message(*given: Any) -> str:
     with pytest.raises(MetricError) as caught:
-        replicas.group_pods(*given, "cpu", PATIENCE, NOW)
+        replicas.group_pods(*given, "cpu", READINESS_DELAYS, NOW)
     return str(caught.value)
 
 
-def test_it_says_why_nothing_can_be_computed() -> None:
+def test_metric_errors_have_the_kubernetes_messages() -> None:
     assert message([], {}) == "no pods returned by selector while calculating replica count"
     unready = "did not receive metrics for targeted pods (pods might be unready)"
     assert message(pods("unready", 1), samples(500)) == unready
@@ -158,16 +160,16 @@ def test_it_says_why_nothing_can_be_computed() -> None:
         Utilization(50, {"p9": 1_000}).ratio({"p0": 100})
 
 
-def test_requests_are_those_of_the_pod_or_of_all_that_run_side_by_side() -> None:
-    asks = {"requests": {"cpu": "250m"}}
-    sidecar = {"name": "side", "restartPolicy": "Always", "resources": asks}
+def test_requests_use_pod_level_resources_or_containers_plus_sidecars() -> None:
+    resources = {"requests": {"cpu": "250m"}}
+    sidecar = {"name": "side", "restartPolicy": "Always", "resources": resources}
     once = {"name": "once", "resources": {"requests": {"cpu": "8"}}}
     tree = pod_tree("p", requests={"cpu": "1"}, initContainers=[once, sidecar])
     plain = msgspec.convert(tree, Pod)
-    whole = msgspec.convert(
+    pod_level = msgspec.convert(
         {**tree, "spec": {**tree["spec"], "resources": {"requests": {"cpu": "2"}}}}, Pod
     )
     assert replicas.requests([plain], "cpu", "") == {"p": 1_250}
     assert replicas.requests([plain], "cpu", "side") == {"p": 250}
-    assert replicas.requests([whole], "cpu", "") == {"p": 2_000}
-    assert replicas.requests([whole], "cpu", "main") == {"p": 1_000}
+    assert replicas.requests([pod_level], "cpu", "") == {"p": 2_000}
+    assert replicas.requests([pod_level], "cpu", "main") == {"p": 1_000}

@@ -26,7 +26,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.machinery import errors, timestamps
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
-from pybernetes.services.controller.shell import REST_S_PER_OBJECT
+from pybernetes.services.controller.shell import COOLDOWN_S_PER_OBJECT
 from tests.support.object_store import Where
 from tests.support.objects import FakeObjects
 
@@ -248,7 +248,7 @@ async def test_pods_that_become_ready_one_by_one_are_reported_together(fake: Fak
             patch(fake, Pod, pod.metadata.name, {"metadata": {}, "status": status})
             await asyncio.sleep(0)
         await until(lambda: fake.get(ReplicaSet, "web", "default").status.ready_replicas == count)
-        passes = (time.monotonic() - began_s) / (count * REST_S_PER_OBJECT)
+        passes = (time.monotonic() - began_s) / (count * COOLDOWN_S_PER_OBJECT)
     assert fake.calls.count(("Patch", "replicasets", "web")) <= passes + 2
 
 

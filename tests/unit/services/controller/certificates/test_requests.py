@@ -24,7 +24,7 @@ APPROVED = {"type": "Approved", "status": "True"}
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> signing.SigningCa:
+def signing_ca(tmp_path_factory: pytest.TempPathFactory) -> signing.SigningCa:
     directory: Path = tmp_path_factory.mktemp("authority")
     make_ca(directory, FakeClock(NOW))
     cert, key = (directory / name for name in ("ca.crt", "ca.key"))
@@ -88,14 +88,14 @@ def request(
         (requests.LEGACY, request("anybody", usages=["code signing"]), ""),
     ],
 )
-def test_each_signer_has_its_rules(
+def test_signer_validates_names_and_usages(
     signer: str, asked: CertificateSigningRequest, fault: str
 ) -> None:
     names = requests.names_of(requests.parse(asked))
     assert requests.validation_error(signer, names, asked.spec.usages) == fault
 
 
-def test_a_node_may_ask_for_itself_with_either_right() -> None:
+def test_node_csr_is_approved_with_selfnodeclient_or_nodeclient() -> None:
     kubelet = {"signer": "kube-apiserver-client-kubelet", "usages": NODE}
     own = request("system:node:n", "system:nodes", username="system:node:n", **kubelet)
     assert approval.sufficient_permissions(own) == ("selfnodeclient", "nodeclient")
@@ -111,39 +111,45 @@ def test_a_node_may_ask_for_itself_with_either_right() -> None:
     assert recheck == RecheckAt(NOW + approval.RECHECK_AFTER)
 
 
-def sign(asked: CertificateSigningRequest, authority: signing.SigningCa) -> list[Action]:
-    return list(signing.reconcile(signing.Observed(asked, authority, 42, NOW)))
+def sign(csr: CertificateSigningRequest, signing_ca: signing.SigningCa) -> list[Action]:
+    return list(signing.reconcile(signing.Observed(csr, signing_ca, 42, NOW)))
 
 
 def test_the_first_ca_of_a_bundle_signs_whatever_the_order_of_the_keys(
-    authority: signing.SigningCa, tmp_path: Path
+    signing_ca: signing.SigningCa, tmp_path: Path
 ) -> None:
     new = make_ca(tmp_path, FakeClock(NOW), name="new")
-    keys = authority.key + (tmp_path / "ca.key").read_bytes()
-    both = signing.SigningCa(new.file.read_bytes() + authority.certificate, keys)
+    keys = signing_ca.key + (tmp_path / "ca.key").read_bytes()
+    both = signing.SigningCa(new.file.read_bytes() + signing_ca.certificate, keys)
     [patch] = sign(request("anna", conditions=(APPROVED,)), both)
     assert isinstance(patch, Patch)
-    made = x509.load_pem_x509_certificate(base64.b64decode(patch.tree["status"]["certificate"]))
-    made.verify_directly_issued_by(new.certificate)
+    certificate = x509.load_pem_x509_certificate(
+        base64.b64decode(patch.tree["status"]["certificate"])
+    )
+    certificate.verify_directly_issued_by(new.certificate)
 
 
-def test_a_certificate_says_what_was_asked_for(authority: signing.SigningCa) -> None:
+def test_certificate_has_the_requested_subject_sans_and_usages(
+    signing_ca: signing.SigningCa,
+) -> None:
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": ["n", "10.0.0.1"]}
-    asked = request("system:node:n", "system:nodes", conditions=(APPROVED,), **serving)
-    [patch] = sign(asked, authority)
+    csr = request("system:node:n", "system:nodes", conditions=(APPROVED,), **serving)
+    [patch] = sign(csr, signing_ca)
     assert isinstance(patch, Patch)
-    made = x509.load_pem_x509_certificate(base64.b64decode(patch.tree["status"]["certificate"]))
-    issuer = x509.load_pem_x509_certificate(authority.certificate)
-    made.verify_directly_issued_by(issuer)
-    assert made.public_key() == private_key().public_key()
-    assert made.subject.rfc4514_string() == "CN=system:node:n,O=system:nodes"
-    assert made.serial_number == 42
-    names = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    certificate = x509.load_pem_x509_certificate(
+        base64.b64decode(patch.tree["status"]["certificate"])
+    )
+    issuer = x509.load_pem_x509_certificate(signing_ca.certificate)
+    certificate.verify_directly_issued_by(issuer)
+    assert certificate.public_key() == private_key().public_key()
+    assert certificate.subject.rfc4514_string() == "CN=system:node:n,O=system:nodes"
+    assert certificate.serial_number == 42
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["n"]
-    usage = made.extensions.get_extension_for_class(x509.KeyUsage).value
+    usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
     assert (usage.digital_signature, usage.key_encipherment) == (True, True)
     assert (usage.key_cert_sign, usage.crl_sign) == (False, False)
-    assert not made.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    assert not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
 @pytest.mark.parametrize(
@@ -155,21 +161,23 @@ def test_a_certificate_says_what_was_asked_for(authority: signing.SigningCa) -> 
         (10**9, timedelta(days=365)),
     ],
 )
-def test_it_is_valid_as_long_as_was_asked_within_limits(
-    asked_s: int | None, valid: timedelta, authority: signing.SigningCa
+def test_expiration_seconds_sets_the_validity_up_to_the_maximum(
+    asked_s: int | None, valid: timedelta, signing_ca: signing.SigningCa
 ) -> None:
     more = {} if asked_s is None else {"expirationSeconds": asked_s}
-    [patch] = sign(request("anna", conditions=(APPROVED,), **more), authority)
+    [patch] = sign(request("anna", conditions=(APPROVED,), **more), signing_ca)
     assert isinstance(patch, Patch)
-    made = x509.load_pem_x509_certificate(base64.b64decode(patch.tree["status"]["certificate"]))
-    assert made.not_valid_after_utc - made.not_valid_before_utc == valid
+    certificate = x509.load_pem_x509_certificate(
+        base64.b64decode(patch.tree["status"]["certificate"])
+    )
+    assert certificate.not_valid_after_utc - certificate.not_valid_before_utc == valid
 
 
-def test_what_is_not_approved_or_not_allowed_is_not_signed(authority: signing.SigningCa) -> None:
-    assert sign(request("anna"), authority) == []
-    assert sign(request("anna", conditions=(APPROVED,), certificate="x"), authority) == []
-    assert sign(request("anna", conditions=(APPROVED,), signer="other"), authority) == []
-    [patch] = sign(request("anna", conditions=(APPROVED,), usages=SERVER), authority)
+def test_unapproved_or_invalid_csr_is_not_signed(signing_ca: signing.SigningCa) -> None:
+    assert sign(request("anna"), signing_ca) == []
+    assert sign(request("anna", conditions=(APPROVED,), certificate="x"), signing_ca) == []
+    assert sign(request("anna", conditions=(APPROVED,), signer="other"), signing_ca) == []
+    [patch] = sign(request("anna", conditions=(APPROVED,), usages=SERVER), signing_ca)
     assert isinstance(patch, Patch)
     failure = patch.tree["status"]["conditions"][1]
     assert (failure["type"], failure["reason"]) == ("Failed", "SignerValidationFailure")
@@ -185,13 +193,15 @@ def test_what_is_not_approved_or_not_allowed_is_not_signed(authority: signing.Si
         ("Failed", "", 1),
     ],
 )
-def test_requests_go_when_nobody_needs_them(type_: str, certificate: str, hours: int) -> None:
+def test_csr_is_deleted_after_its_retention_period(
+    type_: str, certificate: str, hours: int
+) -> None:
     decision = {"type": type_, "status": "True", "lastUpdateTime": NOW.isoformat()}
     old = request("anna", conditions=(decision,) if type_ else (), certificate=certificate)
-    ends = NOW + timedelta(hours=hours)
-    early = cleaning.Observed(old, None, ends - timedelta(seconds=1))
-    assert list(cleaning.reconcile(early)) == [RecheckAt(ends)]
-    assert list(cleaning.reconcile(cleaning.Observed(old, None, ends))) == [Delete(old)]
+    deadline = NOW + timedelta(hours=hours)
+    early = cleaning.Observed(old, None, deadline - timedelta(seconds=1))
+    assert list(cleaning.reconcile(early)) == [RecheckAt(deadline)]
+    assert list(cleaning.reconcile(cleaning.Observed(old, None, deadline))) == [Delete(old)]
     assert list(cleaning.reconcile(cleaning.Observed(old, NOW, NOW))) == [Delete(old)]
 
 
@@ -205,13 +215,13 @@ def test_requests_go_when_nobody_needs_them(type_: str, certificate: str, hours:
         ("n", "theirs", "system:node:n", ["n"], False),
     ],
 )
-def test_a_serving_certificate_is_renewed_only_for_the_names_that_were_granted(
+def test_serving_certificate_renewal_is_approved_only_for_the_same_sans(
     tmp_path: Path, granted_to: str, ca: str, username: str, hosts: list[str], is_approved: bool
 ) -> None:
     subject = (f"system:node:{granted_to}", ["system:nodes"], ["n", "10.0.0.1"])
     previous = issue(make_ca(tmp_path / ca), *subject, tmp_path).cert.read_text()
     rotated = make_ca(tmp_path / "new", name="new").file.read_bytes()
-    ours = rotated + make_ca(tmp_path / "ours").file.read_bytes()
+    bundle = rotated + make_ca(tmp_path / "ours").file.read_bytes()
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": hosts, "username": username}
     first = request("system:node:n", "system:nodes", **serving)
     assert not approval.is_pending(first)
@@ -220,22 +230,22 @@ def test_a_serving_certificate_is_renewed_only_for_the_names_that_were_granted(
         metadata = msgspec.structs.replace(first.metadata, annotations=annotations)
         renewal = msgspec.structs.replace(first, metadata=metadata)
         assert approval.is_pending(renewal)
-        assert approval.sufficient_permissions(renewal, ours) == (
+        assert approval.sufficient_permissions(renewal, bundle) == (
             ("selfnodeclient",) if expected else ()
         )
 
 
 def test_a_proxy_may_renew_only_its_own_certificate() -> None:
-    def rights(*subject: str, **more: Any) -> tuple[str, ...]:
-        usual = {"signerName": signers.PROXY_SIGNER, "usages": signers.PROXY_USAGES}
+    def permissions(*subject: str, **more: Any) -> tuple[str, ...]:
+        defaults = {"signerName": signers.PROXY_SIGNER, "usages": signers.PROXY_USAGES}
         return approval.sufficient_permissions(
-            request(*subject, **{**usual, "username": subject[0], **more})
+            request(*subject, **{**defaults, "username": subject[0], **more})
         )
 
     own = "system:kube-proxy:abcdef"
-    assert rights(own, hosts=signers.PROXY_HOSTS) == ("selfproxy",)
-    assert rights(own, username="system:kube-proxy:other") == ()
-    assert rights(own, "system:masters") == ()
-    assert rights(own, hosts=["kubernetes.default"]) == ()
-    assert rights(own, usages=[*signers.PROXY_USAGES, "cert sign"]) == ()
-    assert rights("anna") == ()
+    assert permissions(own, hosts=signers.PROXY_HOSTS) == ("selfproxy",)
+    assert permissions(own, username="system:kube-proxy:other") == ()
+    assert permissions(own, "system:masters") == ()
+    assert permissions(own, hosts=["kubernetes.default"]) == ()
+    assert permissions(own, usages=[*signers.PROXY_USAGES, "cert sign"]) == ()
+    assert permissions("anna") == ()

@@ -19,10 +19,10 @@ def encoded(data: dict[str, str]) -> dict[str, str]:
 
 
 def token(id_: str, *, key: str = "0123456789abcdef", name: str = "", **data: str) -> Secret:
-    told = {"token-id": id_, "token-secret": key, "usage-bootstrap-signing": "true"}
+    defaults = {"token-id": id_, "token-secret": key, "usage-bootstrap-signing": "true"}
     metadata = {"name": name or f"bootstrap-token-{id_}"}
     data = {part.replace("_", "-"): text for part, text in data.items()}
-    return msgspec.convert({"metadata": metadata, "data": encoded(told | data)}, Secret)
+    return msgspec.convert({"metadata": metadata, "data": encoded(defaults | data)}, Secret)
 
 
 def info(**data: str) -> ConfigMap:
@@ -33,18 +33,21 @@ def sign(found: ConfigMap, *tokens: Secret) -> list[Action]:
     return list(bootstrap.sign(bootstrap.Signatures(found, tokens, NOW)))
 
 
-def test_a_token_goes_when_its_time_is_up() -> None:
+def test_expired_bootstrap_token_is_deleted() -> None:
     def clean(secret: Secret) -> list[Action]:
         return list(bootstrap.clean(bootstrap.Token(secret, NOW)))
 
-    over, bad = token("aaaaaa", expiration="2025-12-31T23:59:59Z"), token("aaaaaa", expiration="?")
-    assert clean(over) == [Delete(over)]
+    expired, bad = (
+        token("aaaaaa", expiration="2025-12-31T23:59:59Z"),
+        token("aaaaaa", expiration="?"),
+    )
+    assert clean(expired) == [Delete(expired)]
     assert clean(bad) == [Delete(bad)]
     assert clean(token("aaaaaa", expiration=LATER.isoformat())) == [RecheckAt(LATER)]
     assert clean(token("aaaaaa")) == []
 
 
-def test_every_good_token_signs_what_newcomers_are_told() -> None:
+def test_each_valid_signing_token_signs_cluster_info() -> None:
     """The expected signature comes from Kubernetes' own tests."""
     content = "Hello from the other side. I must have called a thousand times."
     good = token("joshua", key="my voice is my passcode")
@@ -76,31 +79,31 @@ ACCOUNT: ServiceAccount = msgspec.convert(
 )
 
 
-def held(**data: str) -> Secret:
+def token_secret(**data: str) -> Secret:
     metadata = {"name": "held", "namespace": "ns", "uid": "s"}
     return msgspec.convert({"metadata": metadata, "data": encoded(data)}, Secret)
 
 
-def look(secret: Secret, account: ServiceAccount | None, token: str = "") -> list[Any]:
-    seen = account_tokens.Observed(secret, account, token, "PEM")
-    return list(account_tokens.reconcile(seen))
+def reconcile_secret(secret: Secret, account: ServiceAccount | None, token: str = "") -> list[Any]:
+    observed = account_tokens.Observed(secret, account, token, "PEM")
+    return list(account_tokens.reconcile(observed))
 
 
-def test_a_secret_gets_all_that_a_client_needs() -> None:
-    assert account_tokens.needs_token(held())
-    [patch] = look(held(), ACCOUNT, "t")
+def test_token_secret_is_populated_with_ca_namespace_and_token() -> None:
+    assert account_tokens.needs_token(token_secret())
+    [patch] = reconcile_secret(token_secret(), ACCOUNT, "t")
     assert patch.tree["data"] == encoded({"ca.crt": "PEM", "namespace": "ns", "token": "t"})
     assert patch.tree["metadata"]["annotations"] == {
         "kubernetes.io/service-account.name": "bot",
         "kubernetes.io/service-account.uid": "a",
     }
-    full = held(token="t", namespace="ns", **{"ca.crt": "PEM"})
+    full = token_secret(token="t", namespace="ns", **{"ca.crt": "PEM"})
     assert not account_tokens.needs_token(full)
-    assert look(full, ACCOUNT) == []
+    assert reconcile_secret(full, ACCOUNT) == []
 
 
-def test_a_secret_and_its_account_do_not_outlive_each_other() -> None:
-    assert look(held(), None) == [Delete(held())]
+def test_orphaned_token_secret_and_dangling_reference_are_removed() -> None:
+    assert reconcile_secret(token_secret(), None) == [Delete(token_secret())]
     [patch] = account_tokens.reconcile(account_tokens.DeletedSecret("held", ACCOUNT))
     assert isinstance(patch, Patch)
     assert patch.tree == {"secrets": [{"name": "other"}]}

@@ -16,7 +16,7 @@ def service(**spec: Any) -> Service:
     return msgspec.convert({"metadata": {"name": "db"}, "spec": spec}, Service)
 
 
-def written(*subsets: dict[str, Any], **meta: Any) -> Endpoints:
+def user_endpoints(*subsets: dict[str, Any], **meta: Any) -> Endpoints:
     metadata = {"name": "db", "namespace": "ns", "uid": "e", "labels": {"team": "a"}, **meta}
     return msgspec.convert({"metadata": metadata, "subsets": subsets}, Endpoints)
 
@@ -30,10 +30,10 @@ def subset(port: int, *ips: str, waiting: tuple[str, ...] = ()) -> dict[str, Any
 
 
 def stored(actions: list[Action]) -> tuple[EndpointSlice, ...]:
-    made = [action.tree for action in actions if isinstance(action, Create)]
+    created = [action.tree for action in actions if isinstance(action, Create)]
     return tuple(
         msgspec.convert({**tree, "metadata": {**tree["metadata"], "name": f"s{n}"}}, EndpointSlice)
-        for n, tree in enumerate(made)
+        for n, tree in enumerate(created)
     )
 
 
@@ -42,7 +42,7 @@ def mirror(found: Endpoints, *slices: EndpointSlice, of: Service | None = None) 
 
 
 def test_a_slice_has_the_addresses_of_one_family_and_port() -> None:
-    found = written(
+    found = user_endpoints(
         subset(80, "10.0.0.1", "fd00::1", waiting=("10.0.0.2",)), subset(81, "10.0.0.1")
     )
     actions = mirror(found)
@@ -65,9 +65,9 @@ def test_a_slice_has_the_addresses_of_one_family_and_port() -> None:
     assert mirror(found, *stored(actions)) == []
 
 
-def test_a_change_is_written_into_the_slice_that_is_there() -> None:
-    old = stored(mirror(written(subset(80, "10.0.0.1"), subset(81, "10.0.0.1"))))
-    patch, delete = mirror(written(subset(80, "10.0.0.9"), labels={}), *old)
+def test_change_patches_the_existing_slice() -> None:
+    old = stored(mirror(user_endpoints(subset(80, "10.0.0.1"), subset(81, "10.0.0.1"))))
+    patch, delete = mirror(user_endpoints(subset(80, "10.0.0.9"), labels={}), *old)
     assert isinstance(patch, Patch)
     assert patch.tree["endpoints"] == [{"addresses": ["10.0.0.9"], "conditions": {"ready": True}}]
     assert patch.tree["metadata"] == {"labels": {"team": None}}
@@ -82,27 +82,27 @@ def test_a_change_is_written_into_the_slice_that_is_there() -> None:
         ({"annotations": {endpoints.LEADER: "{}"}}, {}),
     ],
 )
-def test_what_is_no_mirror_any_more_goes(meta: dict[str, Any], spec: dict[str, Any]) -> None:
-    old = stored(mirror(written(subset(80, "10.0.0.1"))))
-    actions = mirror(written(subset(80, "10.0.0.1"), **meta), *old, of=service(**spec))
+def test_slice_is_deleted_when_mirroring_stops(meta: dict[str, Any], spec: dict[str, Any]) -> None:
+    old = stored(mirror(user_endpoints(subset(80, "10.0.0.1"))))
+    actions = mirror(user_endpoints(subset(80, "10.0.0.1"), **meta), *old, of=service(**spec))
     assert actions == [Delete(old[0])]
 
 
-def test_nobody_mirrors_without_a_service() -> None:
-    assert list(reconcile(Observed(None, written(subset(80, "10.0.0.1")), ()))) == []
+def test_endpoints_without_a_service_are_not_mirrored() -> None:
+    assert list(reconcile(Observed(None, user_endpoints(subset(80, "10.0.0.1")), ()))) == []
 
 
-def test_more_than_a_thousand_addresses_are_too_many() -> None:
+def test_addresses_beyond_1000_are_skipped_with_an_event() -> None:
     ips = [f"10.0.{number // 250}.{number % 250 + 1}" for number in range(1_002)]
-    event, create = mirror(written(subset(80, *ips)))
+    event, create = mirror(user_endpoints(subset(80, *ips)))
     assert isinstance(event, RecordEvent)
     assert event.message.endswith("2 addresses were skipped")
     assert isinstance(create, Create)
     assert len(create.tree["endpoints"]) == mirroring.ADDRESSES_MAX
 
 
-def test_what_people_wrote_for_a_service_goes_with_it() -> None:
-    found = written(subset(80, "10.0.0.1"))
+def test_user_created_endpoints_are_deleted_with_their_service() -> None:
+    found = user_endpoints(subset(80, "10.0.0.1"))
     assert list(endpoints.reconcile(endpoints.Observed(None, found, ()))) == []
     left_over = endpoints.Observed(None, found, (), was_service_deleted=True)
     assert list(endpoints.reconcile(left_over)) == [Delete(found)]

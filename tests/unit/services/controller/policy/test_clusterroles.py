@@ -15,19 +15,21 @@ def role(name: str, *resources: str, label: str = "", **more: Any) -> ClusterRol
     return msgspec.convert({"metadata": metadata, "rules": rules, **more}, ClusterRole)
 
 
-def test_a_role_has_each_rule_of_its_parts_once() -> None:
+def test_aggregated_role_gets_each_selected_rule_once() -> None:
     selectors = [{"matchLabels": {label: "true"}} for label in ("view", "edit")]
     rule = {"clusterRoleSelectors": selectors}
-    parts = (role("b", "pods", "nodes", label="view"), role("a", "pods", label="view"))
+    selected = (role("b", "pods", "nodes", label="view"), role("a", "pods", label="view"))
     others = (role("c", "secrets", label="edit"), role("d", "events"))
-    whole = role("whole", "old", label="view", aggregationRule=rule)
-    [patch] = clusterroles.reconcile(clusterroles.Observed(whole, (*parts, *others, whole)))
+    aggregated = role("whole", "old", label="view", aggregationRule=rule)
+    [patch] = clusterroles.reconcile(
+        clusterroles.Observed(aggregated, (*selected, *others, aggregated))
+    )
     assert isinstance(patch, Patch)
     assert [each["resources"] for each in patch.tree["rules"]] == [["pods"], ["nodes"], ["secrets"]]
-    right = role("whole", "pods", "nodes", "secrets", aggregationRule=rule)
-    assert list(clusterroles.reconcile(clusterroles.Observed(right, (*parts, *others)))) == []
+    in_sync = role("whole", "pods", "nodes", "secrets", aggregationRule=rule)
+    assert list(clusterroles.reconcile(clusterroles.Observed(in_sync, (*selected, *others)))) == []
 
 
-def test_other_roles_are_left_alone() -> None:
+def test_role_without_aggregation_rule_is_unchanged() -> None:
     plain = role("plain", "pods")
     assert list(clusterroles.reconcile(clusterroles.Observed(plain, (plain,)))) == []

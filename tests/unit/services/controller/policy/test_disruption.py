@@ -18,7 +18,7 @@ def ago(**span: float) -> str:
     return (NOW - timedelta(**span)).isoformat()
 
 
-def budget(spec: dict[str, Any], **status: Any) -> PodDisruptionBudget:
+def make_pdb(spec: dict[str, Any], **status: Any) -> PodDisruptionBudget:
     metadata = {"name": "guard", "namespace": "ns", "uid": "b", "generation": 3}
     return msgspec.convert(
         {"metadata": metadata, "spec": spec, "status": status}, PodDisruptionBudget
@@ -35,11 +35,11 @@ def pod(name: str, *, ready: bool = True, owner: str = "web", **meta: Any) -> Po
     )
 
 
-def look(seen: PodDisruptionBudget, *pods: Pod, **scales: int | str) -> list[Action]:
-    return list(disruption.reconcile(disruption.Observed(seen, pods, scales, NOW)))
+def reconcile(pdb: PodDisruptionBudget, *pods: Pod, **scales: int | str) -> list[Action]:
+    return list(disruption.reconcile(disruption.Observed(pdb, pods, scales, NOW)))
 
 
-def written(actions: list[Action]) -> dict[str, Any]:
+def written_status(actions: list[Action]) -> dict[str, Any]:
     [patch] = [action for action in actions if isinstance(action, Patch)]
     assert patch.subresource == "status"
     assert patch.is_versioned
@@ -47,7 +47,7 @@ def written(actions: list[Action]) -> dict[str, Any]:
     return status
 
 
-def said(actions: list[Action]) -> list[str]:
+def event_reasons(actions: list[Action]) -> list[str]:
     return [action.reason for action in actions if isinstance(action, RecordEvent)]
 
 
@@ -65,66 +65,77 @@ def said(actions: list[Action]) -> list[str]:
         ({}, 2, 2, (2, 0, 2, 2)),
     ],
 )
-def test_budgets_count_the_healthy_and_the_wanted(
+def test_status_counts_healthy_desired_and_expected_pods(
     spec: dict[str, Any], healthy: int, scale: int, counts: tuple[int, int, int, int]
 ) -> None:
-    status = written(look(budget(spec), *(pod(f"p{n}") for n in range(healthy)), web=scale))
+    status = written_status(
+        reconcile(make_pdb(spec), *(pod(f"p{n}") for n in range(healthy)), web=scale)
+    )
     names = ("currentHealthy", "desiredHealthy", "expectedPods", "disruptionsAllowed")
     assert tuple(status[name] for name in names) == counts
     [condition] = status["conditions"]
-    enough = ("True", "SufficientPods") if counts[3] else ("False", "InsufficientPods")
-    assert (condition["status"], condition["reason"]) == enough
+    expected = ("True", "SufficientPods") if counts[3] else ("False", "InsufficientPods")
+    assert (condition["status"], condition["reason"]) == expected
     assert (status["observedGeneration"], condition["observedGeneration"]) == (3, 3)
 
 
-def test_pods_that_are_not_ready_or_going_are_not_healthy() -> None:
-    going = pod("going", deletionTimestamp=ago(seconds=1))
-    status = written(look(budget({"minAvailable": 1}), pod("a"), pod("b", ready=False), going))
+def test_unready_and_terminating_pods_are_not_healthy() -> None:
+    terminating = pod("going", deletionTimestamp=ago(seconds=1))
+    status = written_status(
+        reconcile(make_pdb({"minAvailable": 1}), pod("a"), pod("b", ready=False), terminating)
+    )
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (1, 0)
 
 
 def test_the_scales_of_all_controllers_are_added() -> None:
     found = (pod("a"), pod("b"), pod("c", owner="other"))
-    assert written(look(budget({"maxUnavailable": 1}), *found, web=2, other=4))["expectedPods"] == 6
+    assert (
+        written_status(reconcile(make_pdb({"maxUnavailable": 1}), *found, web=2, other=4))[
+            "expectedPods"
+        ]
+        == 6
+    )
 
 
-def test_an_evicted_pod_does_not_count_until_its_time_is_up() -> None:
+def test_evicted_pod_is_not_healthy_until_the_deletion_timeout() -> None:
     spec = {"minAvailable": 1}
-    recent = budget(spec, disruptedPods={"a": ago(seconds=30), "gone": ago(seconds=30)})
-    *_, patch, recheck = look(recent, pod("a"), pod("b"))
-    status = written([patch])
+    recent = make_pdb(spec, disruptedPods={"a": ago(seconds=30), "gone": ago(seconds=30)})
+    *_, patch, recheck = reconcile(recent, pod("a"), pod("b"))
+    status = written_status([patch])
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (1, 0)
     assert status["disruptedPods"] == {"a": "2026-01-01T11:59:30Z", "gone": None}
     assert recheck == RecheckAt(NOW + timedelta(seconds=90))
-    late = look(budget(spec, disruptedPods={"a": ago(minutes=2)}), pod("a"), pod("b"))
-    status = written(late)
+    late = reconcile(make_pdb(spec, disruptedPods={"a": ago(minutes=2)}), pod("a"), pod("b"))
+    status = written_status(late)
     assert (status["currentHealthy"], status["disruptedPods"]) == (2, {"a": None})
-    assert said(late) == ["NotDeleted"]
+    assert event_reasons(late) == ["NotDeleted"]
 
 
-def test_nothing_may_go_while_the_scale_is_unknown() -> None:
-    before = budget({"maxUnavailable": 1}, disruptionsAllowed=1, currentHealthy=2)
-    actions = look(before, pod("a"), web="Job x has no scale")
-    status = written(actions)
+def test_no_disruptions_are_allowed_while_the_scale_is_unknown() -> None:
+    before = make_pdb({"maxUnavailable": 1}, disruptionsAllowed=1, currentHealthy=2)
+    actions = reconcile(before, pod("a"), web="Job x has no scale")
+    status = written_status(actions)
     assert status.keys() == {"disruptionsAllowed", "conditions"}
     assert status["disruptionsAllowed"] == 0
     [condition] = status["conditions"]
     assert (condition["reason"], condition["message"]) == ("SyncFailed", "Job x has no scale")
-    assert said(actions) == ["CalculateExpectedPodCountFailed"]
+    assert event_reasons(actions) == ["CalculateExpectedPodCountFailed"]
 
 
-def test_humans_hear_of_budgets_without_pods_and_pods_without_controller() -> None:
-    assert said(look(budget({"minAvailable": 1}))) == ["NoPods"]
-    assert said(look(budget({"minAvailable": "50%"}), pod("a", owner=""))) == ["UnmanagedPods"]
-    assert said(look(budget({"minAvailable": 1}), pod("a", owner=""))) == []
+def test_events_report_no_matching_pods_and_unmanaged_pods() -> None:
+    assert event_reasons(reconcile(make_pdb({"minAvailable": 1}))) == ["NoPods"]
+    assert event_reasons(reconcile(make_pdb({"minAvailable": "50%"}), pod("a", owner=""))) == [
+        "UnmanagedPods"
+    ]
+    assert event_reasons(reconcile(make_pdb({"minAvailable": 1}), pod("a", owner=""))) == []
 
 
-def test_what_is_true_already_is_not_written_again() -> None:
-    status = written(look(budget({"minAvailable": 1}), pod("a")))
-    assert look(budget({"minAvailable": 1}, **status), pod("a")) == []
+def test_unchanged_status_is_not_written() -> None:
+    status = written_status(reconcile(make_pdb({"minAvailable": 1}), pod("a")))
+    assert reconcile(make_pdb({"minAvailable": 1}, **status), pod("a")) == []
 
 
-def test_a_pod_is_unmarked_two_minutes_after_nobody_deleted_it() -> None:
+def test_stale_disruption_target_condition_is_reset_after_two_minutes() -> None:
     def marked(since: str, reason: str = "EvictionByEvictionAPI", phase: str = "Running") -> Pod:
         target = {"type": "DisruptionTarget", "status": "True", "reason": reason}
         conditions = [{**target, "lastTransitionTime": since}]
@@ -135,7 +146,7 @@ def test_a_pod_is_unmarked_two_minutes_after_nobody_deleted_it() -> None:
         return list(disruption.reconcile(disruption.DisruptedPod(of, NOW)))
 
     assert actions(marked(ago(seconds=30))) == [RecheckAt(NOW + timedelta(seconds=90))]
-    [condition] = written(actions(marked(ago(minutes=3))))["conditions"]
+    [condition] = written_status(actions(marked(ago(minutes=3))))["conditions"]
     assert condition == {
         "type": "DisruptionTarget",
         "status": "False",

@@ -22,7 +22,7 @@ def quota(hard: dict[str, str], used: dict[str, str] | None = None, version: int
     )
 
 
-def test_what_is_there_is_added_up_for_each_limit() -> None:
+def test_usage_is_summed_for_each_hard_limit() -> None:
     found = quota({"pods": "5", "requests.memory": "1Gi", "services": "3", "strange": "1"})
     pods = [{"pods": "1", "requests.memory": "100Mi"}, {"pods": "1", "requests.memory": "28Mi"}]
     [patch] = resourcequota.reconcile(Observed(found, {PODS: pods, SERVICES: ()}))
@@ -36,21 +36,21 @@ def test_what_is_there_is_added_up_for_each_limit() -> None:
     }
 
 
-def test_what_is_limited_no_more_is_forgotten() -> None:
+def test_usage_of_a_removed_limit_is_cleared() -> None:
     old = quota({"pods": "5"}, {"pods": "1", "services": "1"})
     [patch] = resourcequota.reconcile(Observed(old, {PODS: [{"pods": "1"}]}))
     assert isinstance(patch, Patch)
     assert patch.tree["status"]["used"] == {"pods": "1", "services": None}
 
 
-def test_a_right_status_is_left_alone_however_it_is_spelled() -> None:
+def test_equal_quantities_in_another_format_are_not_rewritten() -> None:
     found = quota({"cpu": "5"}, {"cpu": "1000m"})
     assert list(resourcequota.reconcile(Observed(found, {PODS: [{"cpu": "1"}]}))) == []
     again = resourcequota.reconcile(Observed(found, {PODS: [{"cpu": "1"}]}, NOW))
     assert list(again) == [RecheckAt(NOW)]
 
 
-def test_a_charge_is_as_old_as_its_object() -> None:
+def test_last_charge_is_the_revision_of_the_last_usage_increase() -> None:
     hard = {"pods": "5", "services": "5"}
     charges = Charges()
     versions = [
@@ -60,6 +60,6 @@ def test_a_charge_is_as_old_as_its_object() -> None:
     ]
     for old, new in zip([None, *versions], versions, strict=False):
         charges.change(old, new)
-    assert [charges.last(versions[-1], which) for which in (PODS, SERVICES)] == [5, 3]
+    assert [charges.last(versions[-1], resource) for resource in (PODS, SERVICES)] == [5, 3]
     charges.change(versions[-1], None)
     assert charges.last(versions[-1], PODS) == 0
