@@ -1,7 +1,7 @@
 """The image garbage collector: removes unused images when the disk fills or they get too old.
 
-Differs: Docker's images stay, for they are also those of whoever else uses the engine.
-Source: kubelet, pkg/kubelet/images/image_gc_manager.go.
+Differs: Docker's images are never removed, because other users of the engine share them. Source:
+kubelet, pkg/kubelet/images/image_gc_manager.go.
 """
 
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ log = get_logger("images")
 
 
 class ImageGarbage:
-    """Looks now and then, and whenever the node is short of disk."""
+    """Collects unused images periodically, and under disk pressure."""
 
     def __init__(
         self, config: Config, settings: Settings, runtime: ContainerRuntime, clock: Clock
@@ -45,20 +45,20 @@ class ImageGarbage:
         """When each image was first seen here."""
 
     async def tidy_now_and_then(self) -> None:
-        """Tidy up unless that has been done lately."""
+        """Collect garbage if the interval has elapsed."""
         now_s = self._clock.monotonic_s()
         if self._runtime.name != "docker" and now_s >= self._tidy_at_s:
             self._tidy_at_s = now_s + LOOK_S
             await self.tidy()
 
     async def remove_unused(self) -> None:
-        """Remove every image that no container uses, but those that have just come."""
+        """Remove all unused images that have reached the minimum age."""
         if self._runtime.name != "docker":
             for image in await self._old():
                 await self._remove(image)
 
     async def tidy(self) -> None:
-        """Remove what is too old, and what a full disk has no room for."""
+        """Remove images that exceed the maximum age, or until disk usage is low enough."""
         now, disk = self._clock.now(), await self._disk()
         surplus = surplus_bytes(disk, self._policy)
         wanted_bytes = disk.free_bytes + surplus if surplus else 0
@@ -69,7 +69,7 @@ class ImageGarbage:
                 await self._remove(image)
 
     async def _old(self) -> Sequence[Image]:
-        """Return what may go, those that nobody has used for longest first."""
+        """Return the images that may be removed, least recently used first."""
         images, now = await self._runtime.images(), self._clock.now()
         self._seen = {each.id: self._seen.get(each.id, now) for each in images}
         return removable(images, (), self._seen, self._policy, now)
@@ -79,6 +79,6 @@ class ImageGarbage:
         return Disk(found.size_bytes, found.free_bytes)
 
     async def _remove(self, image: Image) -> None:
-        """Remove an image; the runtime keeps one that is used."""
+        """Remove an image; the runtime keeps it if it is in use."""
         log.info("removing image if unused", names=" ".join(image.names), id=image.id)
         await self._runtime.remove_image(image.id)

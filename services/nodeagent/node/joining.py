@@ -1,9 +1,9 @@
 """TLS bootstrapping: how a node obtains its certificates from the cluster.
 
-A newcomer shows its bootstrap kubeconfig and gets a certificate as a client. From then on it is a
-node: it asks for one as a server, too, and for the next ones before these end. What it got is in
-`pki/` below its data, and a kubeconfig that names it.
-Source: Kubernetes, cmd/kubelet/app/server.go and pkg/kubelet/certificate/bootstrap.
+A new node uses its bootstrap kubeconfig to request a client certificate. With that, it requests a
+serving certificate, and rotates both before they expire. The certificates are stored in `pki/` in
+the data directory, and a generated kubeconfig refers to them. Source: Kubernetes,
+cmd/kubelet/app/server.go and pkg/kubelet/certificate/bootstrap.
 """
 
 import asyncio
@@ -39,15 +39,15 @@ from .key_files import KeyFiles, write
 RETRY_MIN_S: Final = 1.0
 RETRY_MAX_S: Final = 60.0
 CLOCK_CHECK_S: Final = 10.0
-"""The wall clock is read this often: a sleep does not count the time of a suspended machine."""
+"""Interval for checking the wall clock, since a sleep does not count suspended time."""
 
 log = get_logger("joining")
 
 
 async def joined(config: Config, clock: Clock, own: Path) -> Credentials:
-    """Return the credentials of a node that asks for them; `own` is the kubeconfig that it keeps.
+    """Return the node's credentials, bootstrapping them first if necessary.
 
-    Raises ConfigError when it cannot join.
+    `kubeconfig_path` is the node's generated kubeconfig. Raises ConfigError on failure.
     """
     directory = own.parent / "pki"
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -73,7 +73,7 @@ async def joined(config: Config, clock: Clock, own: Path) -> Credentials:
 
 
 async def _join(config: Config, clock: Clock, files: KeyFiles, own: Path) -> None:
-    """Become a node: get a certificate as one, and note where the cluster is."""
+    """Request a client certificate with the bootstrap token, and write the kubeconfig."""
     if config.bootstrap_kubeconfig is None:
         raise ConfigError(
             f"the certificate in {files.current} has expired: set --bootstrap-kubeconfig"
@@ -91,7 +91,7 @@ async def renew(
     channel: grpc.aio.Channel,
     clock: Clock,
 ) -> None:
-    """Renew both certificates, for ever."""
+    """Rotate both certificates until cancelled."""
     assert credentials.directory is not None
     uses = {CLIENT: lambda: rpc_channel.renew(channel), SERVING: lambda: None}  # servers reload
     async with asyncio.TaskGroup() as tasks:
@@ -130,7 +130,7 @@ async def _until_signed(
     asker: CsrClient,
     failed: Callable[[], None] = lambda: None,
 ) -> None:
-    """Ask until there is a certificate, and take it into use."""
+    """Request a certificate until one is issued, and install it."""
     delay_s = RETRY_MIN_S
     while True:
         try:
@@ -169,7 +169,7 @@ def _hosts(config: Config) -> tuple[str, ...]:
 
 
 def _write_kubeconfig(path: Path, access: TokenAccess, certificate: Path) -> None:
-    """Note where the cluster is, and who we are there. Blocks."""
+    """Write the node's kubeconfig. Blocks."""
     files = {"client-certificate": str(certificate), "client-key": str(certificate)}
     settings = {"name": kubeconfigs.NODE_SETTINGS, "extension": dict(access.node_settings)}
     cluster = {

@@ -1,7 +1,7 @@
 """Stores each certificate in one file with its key, so that the two always match.
 
-A link leads to the newest; it is replaced whole. Source: client-go util/certificate
-(certificate_store.go), whose names the files have.
+A symlink points to the newest file and is replaced atomically. Source: client-go util/certificate
+(certificate_store.go), whose file names are used.
 """
 
 import ssl
@@ -33,7 +33,7 @@ class KeyFiles:
         self._pending = directory / f"{purpose.file_name}.key.tmp"
 
     def validity(self) -> tuple[datetime, datetime] | None:
-        """Return from when and until when the certificate is good; None: there is none."""
+        """Return the certificate's (notBefore, notAfter); None if there is no certificate."""
         try:
             return validity_of(ssl.PEM_cert_to_DER_cert(self.certificate()))
         except FileNotFoundError:
@@ -46,11 +46,11 @@ class KeyFiles:
 
     @property
     def is_provisional(self) -> bool:
-        """Whether nobody but ourselves vouches for the certificate, or there is none."""
+        """Whether the certificate is self-signed or missing."""
         return not self.current.exists() or self.current.readlink().name == self._own_work.name
 
     def vouch_for_ourselves(self, hosts: Sequence[str], now: datetime) -> None:
-        """Take a certificate into use that is good for nothing but listening."""
+        """Install a self-signed certificate, which only allows the server to start listening."""
         from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import ec
@@ -72,9 +72,9 @@ class KeyFiles:
         self._link(self._own_work)
 
     def pending_key(self) -> "EllipticCurvePrivateKey":
-        """Return the key for which a certificate is being asked for; a new one, if none is.
+        """Return the key of the pending CSR, generating one if there is none.
 
-        So who was stopped meanwhile goes on waiting for the same certificate.
+        The key is persisted, so a restarted agent waits for the same CSR.
         """
         from cryptography.hazmat.primitives import serialization
         from cryptography.hazmat.primitives.asymmetric import ec
@@ -90,11 +90,11 @@ class KeyFiles:
         return key
 
     def forget_key(self) -> None:
-        """Ask with another key the next time."""
+        """Discard the pending key, so that the next CSR uses a new one."""
         self._pending.unlink(missing_ok=True)
 
     def replace(self, certificate: bytes, now: datetime) -> None:
-        """Take a certificate for the pending key into use."""
+        """Install a certificate that was issued for the pending key."""
         new = self._directory / f"{self._name}-{now:%Y-%m-%d-%H-%M-%S-%f}.pem"
         write(new, certificate.rstrip() + b"\n" + _pem(self.pending_key()))
         self._link(new)
@@ -111,7 +111,7 @@ class KeyFiles:
 
 
 def write(path: Path, content: bytes) -> None:
-    """Put a file that only we read in place, whole or not at all."""
+    """Atomically write a file that only its owner can read."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     replace_file(path, content)
 

@@ -12,9 +12,9 @@ HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
 
 def measure(data_dir: Path) -> Machine:
-    """Return what the machine has, and what is left of it. Blocks for a fraction of a millisecond.
+    """Read the host's capacity and identity. Blocks for under a millisecond.
 
-    Its disk is the one on which `data_dir` is.
+    The disk size is that of the file system of `data_dir`.
     """
     memory = memory_of(Path("/proc/meminfo").read_text())
     disk = shutil.disk_usage(data_dir if data_dir.exists() else "/")

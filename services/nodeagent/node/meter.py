@@ -1,7 +1,7 @@
 """Measures the resource usage of the node and its containers on demand.
 
-The kernel's control groups count for each container. Where there are none, the processes are looked
-at instead: a command that `exec` has started is not counted then.
+Usage comes from each container's cgroup. Without cgroups it is summed over the process tree, which
+misses commands started by `exec`.
 """
 
 import asyncio
@@ -26,46 +26,46 @@ PROC: Final = Path("/proc")
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 
 Known = Callable[[str], Observed | None]
-"""Tells of a pod by its uid."""
+"""Returns a pod's cached observed state by UID."""
 
 
 @dataclass(frozen=True, slots=True)
 class MeasuredUsage:
-    """What something takes of the machine."""
+    """The CPU and memory usage of the node or a container."""
 
     cpu_nanocores: int
     memory_bytes: int
-    """That the kernel cannot have back at once."""
+    """The working set."""
     cpu_s: float = 0.0
-    """Since its beginning."""
+    """Cumulative CPU time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """What a node and some of its pods took over a while that has just ended."""
+    """The usage of a node and some of its pods over a recent window."""
 
     window_s: float
     node: MeasuredUsage
     runs: Mapping[Run, MeasuredUsage]
     pids: Mapping[Run, int]
-    """The first process of each."""
+    """The PID of each run's first process."""
     usage: Mapping[Run, Usage]
-    """All that was counted of each."""
+    """The full counters of each run."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """All containers at one moment."""
+    """A snapshot of all containers' counters."""
 
     reading: Reading
     runs: Mapping[Run, ContainerRun]
     counted: Mapping[Run, Usage]
     families: Mapping[Run, list[int]]
-    """Processes of those for whom nobody counts."""
+    """The PIDs of the runs that have no cgroup."""
 
 
 class Meter:
-    """Remembers readings, so that a rate is to be had at once."""
+    """Retains earlier readings, so that rates are available without waiting."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Meter:
         groups: PodGroups | None = None,
         known: Known = lambda _: None,
     ) -> None:
-        """`known` returns what somebody has just seen of a pod: the runtime is not asked again."""
+        """`cached` returns a pod's last observed state, which saves a runtime call."""
         self._runtime = runtime
         self._known = known
         self._clock = clock
@@ -111,7 +111,7 @@ class Meter:
         return Measured(now.at_s - then.at_s, node, runs, pids, counted)
 
     async def _read(self) -> _Seen:
-        """Read the counters of everything here."""
+        """Read the counters of the node and all containers."""
         runs: dict[Run, ContainerRun] = {}
         for uid in await self._runtime.pods():
             for each in (self._known(uid) or await self._runtime.inspect(uid)).running():
@@ -139,7 +139,7 @@ class Meter:
 
 
 def _usage_of(families: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]) -> dict[Run, Usage]:
-    """Return what processes take together, as far as they tell."""
+    """Sum the usage of each run's processes."""
     found = {}
     for run, pids in families.items():
         held = sum(map(_memory_bytes, pids))
@@ -160,7 +160,7 @@ def _processes() -> Iterator[tuple[int, Process]]:
 
 
 def _memory_bytes(pid: int) -> int:
-    """Return a process's proportional set size; of a setuid program, which denies that, its RSS."""
+    """Return a process's PSS, or its RSS if it is a setuid program that denies access."""
     if (rollup := read_proc_file(pid, "smaps_rollup")) is not None:
         return usage.proportional_bytes(rollup)
     pages = (read_proc_file(pid, "statm") or "0 0").split()[1]

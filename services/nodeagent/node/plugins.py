@@ -25,15 +25,15 @@ from ..inotify import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
-"""A socket may be there before anybody answers, and when nobody does any more."""
+"""A socket may exist before its plugin listens, and after the plugin has exited."""
 Socket = tuple[int, Path, int]
-"""When it was made, its path, and its inode, which a successor may get again."""
+"""Modification time, path and inode; the inode alone may be reused by a new socket."""
 
 log = get_logger("plugins")
 
 
 class Plugin(Protocol):
-    """A plugin that is of use here."""
+    """A registered plugin."""
 
     name: str
 
@@ -43,35 +43,35 @@ class Plugin(Protocol):
 
 
 class Kind(Protocol):
-    """What is done with plugins of one type."""
+    """The handler for plugins of one type."""
 
     async def connect(self, about: pb.PluginInfo, endpoint: str) -> Plugin:
-        """Return a plugin, ready for use. Raises ConfigError if it is of none."""
+        """Validate a plugin and connect to it. Raises ConfigError to reject it."""
         ...
 
     async def changed(self, plugins: Sequence[Any]) -> None:
-        """Take those that are there now. Raises ApiError; then it is called again."""
+        """Receive the current plugins. If this raises ApiError, it is called again."""
         ...
 
 
 def folder_of(config: Config) -> Path:
-    """Return where plugins of this node put their sockets."""
+    """Return the directory in which plugins create their registration sockets."""
     return config.data_dir.absolute() / "plugins_registry"
 
 
 class Plugins:
-    """Follows the folder, and tells each kind of plugins who comes and goes."""
+    """Watches the plugin directory and notifies each handler of its plugins."""
 
     def __init__(self, config: Config, kinds: Mapping[str, Kind]) -> None:
-        """`kinds` are by type, as plugins call it."""
+        """`kinds` is keyed by plugin type."""
         self._config = config
         self._kinds = kinds
         self._known: dict[Socket, tuple[str, Plugin] | None] = {}
         self._near = ""
-        """A short name of the folder."""
+        """A short alias of the directory, for socket paths."""
 
     async def run(self) -> None:
-        """Follow the folder, for ever."""
+        """Watch the directory until cancelled."""
         with short_path(folder_of(self._config)) as self._near:
             await self._follow()
 
@@ -95,7 +95,7 @@ class Plugins:
                     await each[1].close()
 
     async def _look_at(self, paths: set[Path]) -> bool:
-        """Take in who has come, and let go who has gone; say whether all went well."""
+        """Register new plugins and deregister removed ones; return whether all succeeded."""
         here = set(_sockets(paths))
         for socket in self._known.keys() - here:
             if (gone := self._known.pop(socket)) is not None:
@@ -119,7 +119,7 @@ class Plugins:
         return not has_failed
 
     async def _register(self, path: Path) -> tuple[str, Plugin] | None:
-        """Ask a plugin what it is, and tell it whether it is of use."""
+        """Call GetInfo on a plugin, and notify it of its registration status."""
         near = f"{self._near}/{path.name}"
         async with dial(f"unix:{near}", None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
@@ -144,7 +144,7 @@ class Plugins:
 
 
 def _sockets(paths: Iterable[Path]) -> Iterator[Socket]:
-    """Yield those that are sockets; any may be gone by now."""
+    """Yield the paths that are sockets, skipping any that have been removed."""
     for path in paths:
         with suppress(FileNotFoundError):
             found = path.stat()

@@ -8,15 +8,15 @@ from pybernetes.component.logs import get_logger
 from ..core.pods.resolver import Resolver, parse
 
 STUB: Final = "127.0.0.53"
-"""systemd-resolved itself, which no pod with a network of its own reaches..."""
+"""The stub resolver of systemd-resolved, unreachable from a pod's network namespace."""
 BEHIND_STUB: Final = Path("/run/systemd/resolve/resolv.conf")
-"""...and whom it asks. Source: systemd-resolved.service(8)."""
+"""Lists the stub's upstream servers. Source: systemd-resolved.service(8)."""
 
 log = get_logger("resolv-conf")
 
 
 def read(path: Path, behind_stub: Path = BEHIND_STUB) -> Resolver:
-    """Return the settings in a file; none, if it cannot be read."""
+    """Parse a resolv.conf; return empty settings if it cannot be read."""
     try:
         found = parse(path.read_text(errors="replace"))
         is_stub = found.servers == (STUB,) and behind_stub.exists()

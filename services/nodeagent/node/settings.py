@@ -21,14 +21,17 @@ LOCAL: Final = Settings(
     eviction_pressure_transition_period=Seconds(5),
     image_gc_high=100,
 )
-"""Differs: a kubelet keeps 15 % of a disk free, which people's own machines often have not. It also
-takes no pod for five minutes after a shortage, which is an outage where all nodes share a disk."""
+"""Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack.
+
+It also rejects pods for five minutes after pressure ends, which is an outage when all nodes share a
+disk.
+"""
 
 log = get_logger("settings")
 
 
 def read(file: Path | None) -> Settings:
-    """Return what a file sets, and Kubernetes' defaults for the rest. Raises ConfigError."""
+    """Read the config file, with Kubernetes' defaults for unset fields. Raises ConfigError."""
     if file is None:
         return LOCAL
     try:
@@ -41,9 +44,9 @@ def read(file: Path | None) -> Settings:
 
 
 def overlaid(config: Config, settings: Settings) -> Config:
-    """Return the agent's flags, with what the file says where they say nothing.
+    """Return the config with the file's values for flags that are at their defaults.
 
-    Raises ValueError for what no flag may say either.
+    Raises ValueError for values that are invalid as flags.
     """
     usual, told = Config(), settings.flags()
     changes = {

@@ -1,10 +1,10 @@
 """Graceful node shutdown: terminates pods in order before the host shuts down.
 
-An agent gets a SIGTERM when it is started anew, too, and pods are to run on then: systemd knows
-which it is. Units that the agent's is ordered after, an engine or the network, stop after it.
-Differs: the kubelet holds a lock of logind's meanwhile; our pods have the time that the agent's own
-unit gives it (TimeoutStopSec).
-Source: kubelet, pkg/kubelet/nodeshutdown/nodeshutdown_manager.go.
+The agent also gets SIGTERM on a restart, when pods must keep running, so it queries systemd for the
+system state. Units that the agent is ordered after, such as the engine or network, stop after it.
+
+Differs: the kubelet holds a logind inhibitor lock; here the time is limited by the TimeoutStopSec
+of the agent's unit. Source: kubelet, pkg/kubelet/nodeshutdown/nodeshutdown_manager.go.
 """
 
 import asyncio
@@ -24,16 +24,16 @@ from ..uninterrupted import in_thread
 from .heartbeat import Heartbeat
 
 SYSTEMD: Final = Path("/run/systemd/system")
-"""There while systemd runs the machine. Source: sd_booted(3)."""
+"""Exists if the host was booted with systemd. Source: sd_booted(3)."""
 ASK_S: Final = 2.0
 KILLED_S: Final = 1.0
-"""Who uses up its time is killed, and that has to be reported."""
+"""Extra time to kill and report pods that exceed their grace period."""
 
 log = get_logger("shutdown")
 
 
 class Shutdown:
-    """What happens to pods when the agent is told to stop."""
+    """Terminates pods on SIGTERM if the host is shutting down."""
 
     def __init__(
         self,
@@ -51,11 +51,11 @@ class Shutdown:
 
     @property
     def longest_s(self) -> float:
-        """How long pods may take to end."""
+        """The total time that pods may take to terminate."""
         return sum(period.seconds + KILLED_S for period in self._periods)
 
     async def run(self) -> None:
-        """End the pods if the machine shuts down; otherwise they go on."""
+        """Terminate the pods if the host is shutting down; otherwise leave them running."""
         if not self._periods or not await machine_stops(self._config.shutdown_on_sigterm):
             return
         log.info("the host is shutting down", seconds=self.longest_s)
@@ -80,7 +80,7 @@ class Shutdown:
 
 
 async def machine_stops(mode: str, systemd: Path = SYSTEMD) -> bool:
-    """Say whether the machine is about to stop. Source: systemctl(1), is-system-running."""
+    """Return whether the host is shutting down. Source: systemctl(1), is-system-running."""
     if mode != "auto":
         return mode == "always"
     if not await in_thread(systemd.is_dir):

@@ -1,7 +1,7 @@
 """Usage statistics of the node and its pods, for eviction, `/stats/summary` and metrics.
 
-The node itself is looked at in a fraction of a millisecond. Pods are measured for who asks, and by
-the evictions only those whose storage is limited, until the node is under pressure.
+Node statistics take under a millisecond. Pods are measured on demand; until the node is under
+pressure, the eviction manager measures only pods with storage limits.
 """
 
 import os
@@ -54,12 +54,14 @@ class Statistics:
 
     @property
     def has_image_disk(self) -> bool:
-        """Whether images and what containers write are on another disk than the node's data."""
+        """Whether images and writable layers are on a different file system than the node's
+        data.
+        """
         folder = self._runtime.folder
         return folder is not None and folder.stat().st_dev != self._config.data_dir.stat().st_dev
 
     async def node(self) -> NodeStats:
-        """Return what is left of the node: cheap enough to be asked all the time."""
+        """Return the node's statistics; cheap enough to poll."""
         used = None
         # Without a reserve, the machine runs out of memory before the pods reach their allowance.
         has_reserve = self._groups.memory_bytes < self._groups.machine_bytes
@@ -70,11 +72,11 @@ class Statistics:
         return node_stats(await in_thread(self._look, used), self._clock.now())
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
-        """Return what a pod's cgroup counts; None if its containers have to be added up."""
+        """Return the usage of a pod's cgroup; None if its containers must be summed instead."""
         return self._groups.usage_of_pod(pod) if self._runtime.uses_pod_cgroups else None
 
     async def summary(self, *, with_storage: bool = True) -> Summary:
-        """Return what the node and all its pods use now; what they keep on disk costs most."""
+        """Return the current usage of the node and all pods; storage is the expensive part."""
         pods = list(self._pods())
         measured = await self.meter.measure({each.metadata.uid for each in pods})
         images = sum(each.size_bytes for each in await self._runtime.images())
@@ -91,7 +93,7 @@ class Statistics:
         return Summary(node=node, pods=seen)
 
     async def pods(self, pods: Sequence[Pod]) -> tuple[PodStats, ...]:
-        """Return what some pods use now; of those without running containers nothing."""
+        """Return the current usage of those pods that have running containers."""
         measured = await self.meter.measure({each.metadata.uid for each in pods})
         return await self._measured(pods, measured)
 
@@ -123,7 +125,7 @@ class Statistics:
         kept: Mapping[str, Storage] | None,
         disk: Disk,
     ) -> PodStats:
-        """Return what a pod uses; `kept`: what its containers have on disk, if that is wanted."""
+        """Build a pod's statistics; `storage` is None if disk usage was not requested."""
         uid, now = pod.metadata.uid, self._clock.now()
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
         began = {
@@ -156,7 +158,7 @@ class Statistics:
         return pod_stats(pod, seen, disk, now)
 
     def _look(self, containers: Usage | None) -> Node:
-        """`containers` is the sum of all; it counts where pods have no cgroups."""
+        """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
         own, folder = self._config.data_dir, self._runtime.folder
@@ -174,7 +176,7 @@ class Statistics:
 
 
 def _told(path: Path) -> str:
-    """Return a file of the kernel; nothing if this kernel has it not, or not for now."""
+    """Read a kernel file; return "" if it is unsupported or unavailable."""
     try:
         return path.read_text()
     except OSError:
@@ -182,5 +184,5 @@ def _told(path: Path) -> str:
 
 
 def _network(pid: int, now: datetime) -> NetworkStats | None:
-    """Return what went through the network in which a process is."""
+    """Return the traffic counters of a process's network namespace."""
     return network_of(read_proc_file(pid, "net/dev") or "", now)

@@ -46,12 +46,12 @@ from .references import ReferenceReader
 
 HOSTS = Path("/etc/hosts")
 GRACE_MIN_S = 2.0
-"""Every program has so long between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
+"""Minimum time between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodActions:
-    """What every pod worker of a node acts with; holds no state of any pod."""
+    """The operations shared by all pod workers of a node; holds no per-pod state."""
 
     config: Config
     runtime: ContainerRuntime
@@ -63,12 +63,12 @@ class PodActions:
     addresses: AddressPool
     groups: PodGroups
     backoff: Backoff = Backoff()
-    """How long a container that ended for the first time waits, and any at most."""
+    """The initial and maximum restart backoff."""
     seccomp_default: bool = False
     policies: PolicyGate | None = None
 
     async def create_sandbox(self, pod: Pod) -> None:
-        """Make the pod's network. Raises StartError when no address is left, or Rejected."""
+        """Create the pod's devices, cgroup and network. Raises StartError or Rejected."""
         uid = pod.metadata.uid
         spec = pod.spec
         await self.devices.allocate(pod)
@@ -119,7 +119,7 @@ class PodActions:
         )
 
     async def _handler(self, runtime_class: str | None) -> str:
-        """Return what a RuntimeClass means to the runtime. Raises StartError."""
+        """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
             return ""
         found = await self.references.runtime_class(runtime_class)
@@ -132,7 +132,7 @@ class PodActions:
         return found.handler
 
     async def start_container(self, pod: Pod, step: StartContainer, ip: str) -> None:
-        """Start one run. Raises StartError with what kubectl shows."""
+        """Start a container. Raises StartError with the waiting reason for its status."""
         container = _container(pod, step.name)
         references = await self.references.read(pod)
         try:
@@ -163,7 +163,7 @@ class PodActions:
     async def _config_of(
         self, pod: Pod, container: Container, attempt: int, references: env.References, ip: str
     ) -> ContainerConfig:
-        """Return all that a run is started with, its volumes brought. Raises ConfigError."""
+        """Mount a container's volumes and return its runtime config. Raises ConfigError."""
         files = await in_thread(env_files.read, self.folder_of(pod), container)
         references = replace(references, files=files)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
@@ -203,7 +203,7 @@ class PodActions:
         )
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
-        """Return the pull secrets that there are, and tell of those that are missing."""
+        """Return the data of the pod's imagePullSecrets; emit an event for missing ones."""
         names = [each.name for each in pod.spec.image_pull_secrets]
         missing = ", ".join(name for name in names if references.secrets.get(name) is None)
         if missing:
@@ -215,7 +215,7 @@ class PodActions:
         return [env.secret_data(references, name, optional=True) for name in names]
 
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
-        """End runs together: pre-stop hook, SIGTERM in turn, SIGKILL; all within the grace."""
+        """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL."""
         ended = {step.name: asyncio.Event() for step in steps}
         async with asyncio.TaskGroup() as tasks:
             for step in steps:
@@ -231,7 +231,7 @@ class PodActions:
         before: Sequence[asyncio.Event],
         ended: asyncio.Event,
     ) -> None:
-        """End one run, after those `before` it if they are quick enough."""
+        """Stop one container, waiting within the grace period for those `before` it."""
         container = _container(pod, step.name)
         self.event(pod, step.name, "Normal", "Killing", step.message)
         over_at_s = asyncio.get_running_loop().time() + step.grace_s
@@ -249,7 +249,7 @@ class PodActions:
         ended.set()
 
     async def resize_container(self, pod: Pod, step: ResizeContainer) -> None:
-        """Change a running container's limits. Raises StartError when that cannot be."""
+        """Update a running container's limits. Raises StartError if that is not possible."""
         run = (await self.runtime.inspect(pod.metadata.uid)).newest(step.name)
         usage = await in_thread(self.groups.usage, run) if run else None
         used = usage.memory_bytes if usage else 0
@@ -268,30 +268,30 @@ class PodActions:
             self.recorder.event(pod, "Warning", "FailedMount", str(error))
 
     async def release_network(self, pod: Pod) -> None:
-        """Take volumes and address from a pod that is over; what its containers said stays."""
+        """Release a terminal pod's volumes, devices and address, keeping its logs."""
         try:
             await self.volumes.release(pod.metadata.uid)
-        except OSError as error:  # a driver is away; the pod's deletion will wait for it
+        except OSError as error:  # the driver is unavailable; pod deletion will wait for it
             self.recorder.event(pod, "Warning", "FailedMount", error.strerror or str(error))
         await self.release_devices(pod)
         await self.runtime.release_network(pod.metadata.uid)
         self.addresses.release(pod.metadata.uid)
 
     async def release_devices(self, pod: Pod) -> None:
-        """Take the devices from a pod that is over, if it has any."""
+        """Release a terminal pod's devices, if it has any."""
         try:
             await self.devices.release(pod.metadata.uid)
-        except env.ConfigError as error:  # a driver is away; the pod's deletion will wait for it
+        except env.ConfigError as error:  # the driver is unavailable; pod deletion will wait for it
             text = f"Failed to unprepare dynamic resources: {error}"
             self.recorder.event(pod, "Warning", "FailedPrepareDynamicResources", text)
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left on this node."""
+        """Return the UIDs of all pods that still have resources on this node."""
         held = self.volumes.pods() | self.devices.pods() | await in_thread(self.groups.uids)
         return await self.runtime.pods() | held
 
     async def remove(self, pod: Pod) -> None:
-        """Remove all of a pod from this node; whatever there is of it, and if there is nothing."""
+        """Remove all of a pod's resources from this node. Idempotent."""
         await self.runtime.remove_sandbox(pod.metadata.uid)
         await in_thread(log_links.remove, self.config.data_dir, pod.metadata.uid)
         await in_thread(self.groups.remove, pod.metadata.uid)
@@ -310,7 +310,7 @@ class PodActions:
         return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, tell)
 
     def event(self, pod: Pod, name: str, type_: str, reason: str, text: str) -> None:
-        """Tell of one of a pod's containers, or with no name of the pod."""
+        """Emit an event for a container, or for the pod if `name` is empty."""
         spec = pod.spec
         names = {
             "initContainers": [each.name for each in spec.init_containers],
@@ -321,11 +321,11 @@ class PodActions:
         self.recorder.event(pod, type_, reason, text, field_path="".join(paths))
 
     def folder_of(self, pod: Pod) -> Path:
-        """Return where the agent keeps what it writes for a pod's containers."""
+        """Return the pod's directory in the agent's data directory."""
         return files.root_of(self.config.data_dir, pod.metadata.uid)
 
     def _resolv_conf(self, pod: Pod) -> str:
-        """Return the pod's resolver settings, and warn of what does not fit into them."""
+        """Return the pod's resolv.conf, and emit warnings about dropped entries."""
         config = self.config
         node = resolv_conf.read(config.resolv_conf)
         fitted = resolver_of(pod, node, config.dns_address, config.cluster_domain)

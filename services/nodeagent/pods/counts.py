@@ -25,11 +25,11 @@ PROBE: Final = ("probe_type", "container", "pod", "namespace")
 GOOD, BAD = "successful", "failed"
 
 Probed = tuple[str, str, str, str]
-"""Values of `PROBE`."""
+"""Label values for `PROBE`."""
 
 
 class Counts:
-    """Of one node, since its agent began."""
+    """The metrics of one node since its agent started."""
 
     def __init__(self) -> None:
         self._operations = Timings(OPERATIONS_S)
@@ -42,7 +42,7 @@ class Counts:
 
     @contextmanager
     def operation(self, name: str) -> Iterator[None]:
-        """Count a block in which the runtime does something, as CRI calls it."""
+        """Time a runtime operation, named as in CRI, and count its errors."""
         with self._operations.timed(name):
             try:
                 yield
@@ -51,34 +51,34 @@ class Counts:
                 raise
 
     def failed(self, name: str) -> None:
-        """Count an operation as one that failed, too."""
+        """Count an error of a runtime operation."""
         self._errors[name,] += 1
 
     def passed(self, kind: str, took_s: float) -> None:
-        """Count a look at a pod, with what was done then: `create`, `sync` or `kill`."""
+        """Record a pod sync of type `create`, `sync` or `kill`."""
         self._passes.add((kind,), took_s)
 
     def started(self, took_s: float) -> None:
-        """Count a pod that runs, so long after it was seen first."""
+        """Record the time from first seeing a pod until it runs."""
         self._starts.add((), took_s)
 
     def terminated(self, runs: Iterable[tuple[str, str, str]]) -> None:
-        """Count runs of containers that ended, by type, exit code and reason."""
+        """Count container terminations by container type, exit code and reason."""
         self._terminations.update(runs)
 
     def probed(self, which: Probed, uid: str, took_s: float, *, good: bool) -> None:
-        """Count a probe."""
+        """Record a probe's result and duration."""
         self._probes[(*which, uid, GOOD if good else BAD)] += 1
         self._probe_times.add(which, took_s)
 
     def forget_probes(self, which: Probed, uid: str) -> None:
-        """Tell no more of the probes of a container that is gone."""
+        """Drop the probe series of a removed container."""
         for result in (GOOD, BAD):
             self._probes.pop((*which, uid, result), None)
         self._probe_times.forget(which)
 
     def metrics(self) -> "Iterator[Metric]":
-        """Yield all but the probes."""
+        """Yield all metrics except those of probes."""
         operations = "kubelet_runtime_operations"
         by_type = ("operation_type",)
         took = self._operations.items()
@@ -121,7 +121,7 @@ class Counts:
             yield labelled_histogram(name, help, labels, timings.items())
 
     def probes(self) -> "Iterator[Metric]":
-        """Yield what came of probes."""
+        """Yield the probe metrics."""
         labels = (*PROBE, "pod_uid", "result")
         yield labelled("prober_probe_total", "Probes.", labels, self._probes.items())
         name = "prober_probe_duration_seconds"
@@ -129,5 +129,5 @@ class Counts:
 
 
 def probed(pod: Pod, container: str, kind: Kind) -> Probed:
-    """Return which probe it is."""
+    """Return the label values of a probe."""
     return kind.value, container, pod.metadata.name, pod.metadata.namespace

@@ -13,7 +13,7 @@ BYTES_MAX = 1 << 20
 
 
 def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
-    """Return the files that are there, by volume and path. Raises ConfigError."""
+    """Return the contents of the existing files, by volume and path. Raises ConfigError."""
     sources = [each.value_from for each in container.env if each.value_from is not None]
     found: dict[tuple[str, str], str] = {}
     for ref in (each.file_key_ref for each in sources if each.file_key_ref is not None):

@@ -1,4 +1,4 @@
-"""One call of a program's gRPC health service. Source: Kubernetes, pkg/probe/grpc/grpc.go."""
+"""The gRPC health probe. Source: Kubernetes, pkg/probe/grpc/grpc.go."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ SERVING = health_pb2.HealthCheckResponse.SERVING
 
 
 async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
-    """Return why the service is not healthy; nothing when it is."""
+    """Return an error message if the service is unhealthy, otherwise ""."""
     target = f"{ip}:{action.port}"
     try:
         async with reachable(socket_for, ip, action.port) as address:

@@ -28,7 +28,7 @@ async def perform(
     ip: str,
     tell: Callable[[str, str], None],
 ) -> bool:
-    """Carry out a hook, to its end; False when that failed. `tell` gets reason and message."""
+    """Run a hook to completion; return whether it succeeded. `emit` records an event."""
     why = ""
     if hook.sleep is not None:
         await asyncio.sleep(hook.sleep.seconds)
@@ -39,7 +39,7 @@ async def perform(
         why = await _ask(prober, container, hook.http_get, ip, tell)
     else:
         why = "invalid handler"
-    if why:  # only here: what a server says may be a secret
+    if why:  # only logged, since the output may contain secrets
         log.info("hook failed", pod_uid=uid, container=container.name, why=why)
     return not why
 
@@ -51,7 +51,7 @@ async def _ask(
     ip: str,
     tell: Callable[[str, str], None],
 ) -> str:
-    """Return why nobody answered; whatever the answer is will do."""
+    """Send an httpGet hook; return an error message, or "" for a response of any status."""
     port = port_number(container, action.port)
     try:
         await http_probe.get(prober.socket_for, action, ip, port, AGENT)

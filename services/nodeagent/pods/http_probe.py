@@ -1,7 +1,7 @@
 """The HTTP GET of a probe or a hook, as the kubelet sends it.
 
-Written on sockets, because all that counts is the status: a client library would take 100 ms and
-10 MiB of every node agent. Source: Kubernetes, pkg/probe/http/http.go and request.go.
+Implemented on raw sockets because only the status matters; a client library would cost every node
+agent 100 ms and 10 MiB. Source: Kubernetes, pkg/probe/http/http.go and request.go.
 """
 
 import asyncio
@@ -23,47 +23,47 @@ WARNING: Final = range(300, 400)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 FINAL: Final = 200
-"""An answer with a lower status is followed by another one."""
+"""Lower statuses are informational and precede the final response."""
 BODILESS: Final = (204, 304)
 END_OF_HEAD: Final = b"\r\n\r\n"
 LAST_CHUNK: Final = b"0\r\n\r\n"
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 PLAIN_ANSWERS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
-"""What OpenSSL calls an answer that is not TLS."""
+"""The OpenSSL error reasons for a non-TLS response."""
 HEAD_BYTES_MAX: Final = 1 << 20
 CLOSE_S: Final = 0.1
-"""How long a server may take to say goodbye; what it has answered counts without."""
+"""Timeout for closing the connection; the response counts regardless."""
 BODY_BYTES_MAX: Final = 10 << 10
-"""A short body is read, so that its server can send it; a long one is not waited for."""
+"""A short body is read so that the server can finish sending; a long one is abandoned."""
 PROBE_AGENT: Final = "kube-probe/1.36"
 DEFAULT_HEADERS: Final = {"Accept": "*/*"}
 AS_IT_IS: Final = "/%?&=:@!$'()*+,;~[]"
-"""What may stand in a URL's path and query."""
+"""Characters that are not escaped in a URL's path and query."""
 
 
 class ProbeError(Exception):
-    """There was no answer that counts; the text says why."""
+    """No valid response was received; the message gives the reason."""
 
 
 class NotSecure(ProbeError):
-    """A server that was asked by TLS answered without."""
+    """The server responded to a TLS request in plain text."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What counts of an answer."""
+    """The parts of an HTTP response that probes use."""
 
     status: int
     location: str
     body_bytes: int | None
-    """None: as many as come."""
+    """The Content-Length; None if absent."""
     is_chunked: bool = False
     body: bytes = b""
-    """Its beginning."""
+    """The start of the body."""
 
 
 def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
-    """Return what is asked for."""
+    """Return the URL of an httpGet action."""
     host = action.host or ip
     shown = f"[{host}]" if ":" in host else host
     path = quote(action.path.partition("#")[0].lstrip("/"), safe=AS_IT_IS)
@@ -73,7 +73,7 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
 async def get(
     socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str = PROBE_AGENT
 ) -> Answer:
-    """Return the answer, redirects to the same host followed. Raises ProbeError."""
+    """Send the request, following redirects to the same host. Raises ProbeError."""
     first = url = url_of(action, ip, port)
     headers = {"User-Agent": agent} | _headers(action, url)
     try:
@@ -93,7 +93,7 @@ async def get(
 
 
 def _headers(action: HTTPGetAction, url: str) -> dict[str, str]:
-    """Return what is sent; a header that the probe gives replaces ours. Raises ProbeError."""
+    """Return the request headers; the probe's override the defaults. Raises ProbeError."""
     given: dict[str, str] = {}
     for each in action.http_headers:
         if any(char in each.name + each.value for char in "\r\n\0"):
@@ -104,7 +104,7 @@ def _headers(action: HTTPGetAction, url: str) -> dict[str, str]:
 
 
 async def _ask(socket_for: SocketFor, url: str, headers: dict[str, str]) -> Answer:
-    """Ask once. Raises OSError, or ValueError for what is no HTTP."""
+    """Send one request. Raises OSError, or ValueError for a malformed response."""
     to = urlsplit(url)
     port = to.port or DEFAULT_PORTS[to.scheme]
     secure = _anybody() if to.scheme == "https" else None
@@ -119,7 +119,7 @@ async def _ask(socket_for: SocketFor, url: str, headers: dict[str, str]) -> Answ
         answer = _answer(await reader.readuntil(END_OF_HEAD))
         while answer.status < FINAL:
             answer = _answer(await reader.readuntil(END_OF_HEAD))
-        with suppress(OSError):  # it has told us what we wanted to know
+        with suppress(OSError):  # the status is already known
             body = await _read_body(reader, answer.body_bytes)
             if answer.status in WARNING:
                 answer = replace(answer, body=_unchunked(body) if answer.is_chunked else body)
@@ -134,12 +134,12 @@ async def _close(writer: asyncio.StreamWriter) -> None:
         try:
             async with asyncio.timeout(CLOSE_S):
                 await writer.wait_closed()
-        except TimeoutError:  # only then: Python 3.11 fails to abort what is closed
+        except TimeoutError:  # only then: Python 3.11 fails to abort a closed transport
             writer.transport.abort()
 
 
 async def _read_body(reader: asyncio.StreamReader, size: int | None) -> bytes:
-    """Read a body to its end, if that is not too far."""
+    """Read a body, up to BODY_BYTES_MAX."""
     left = BODY_BYTES_MAX if size is None else min(size, BODY_BYTES_MAX)
     data = b""
     while len(data) < left and not (size is None and data.endswith(LAST_CHUNK)):
@@ -152,7 +152,7 @@ async def _read_body(reader: asyncio.StreamReader, size: int | None) -> bytes:
 
 def _unchunked(data: bytes) -> bytes:
     body = b""
-    with suppress(ValueError):  # it was cut off
+    with suppress(ValueError):  # the body was truncated
         while size := int(data.partition(b"\r\n")[0], 16):
             data = data.partition(b"\r\n")[2]
             body, data = body + data[:size], data[size + 2 :] if size > 0 else b""
@@ -174,7 +174,7 @@ def _answer(head: bytes) -> Answer:
 
 
 def _anybody() -> ssl.SSLContext:
-    """Return the settings of who asks for life, not identity, as the kubelet."""
+    """Return a TLS context without certificate verification, as the kubelet uses."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

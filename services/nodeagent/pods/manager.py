@@ -21,15 +21,15 @@ from .actions import PodActions
 from .worker import PodWorker
 
 SWEEP_S = 30.0
-"""How often it is looked for what should not be here; nothing is, unless something went wrong."""
+"""Interval between sweeps for orphaned pods, which exist only after failures."""
 STUCK_S = 300.0
-"""Looking takes no longer on a node that is well. Source: kubelet's health check of its loop."""
+"""A slower sweep fails the health check. Source: kubelet's syncloop health check."""
 
 log = get_logger("pods")
 
 
 class PodManager:
-    """Starts a worker for each pod of the node, and tells it what changes."""
+    """Starts a worker for each pod of the node, and forwards changes to it."""
 
     def __init__(
         self,
@@ -47,20 +47,20 @@ class PodManager:
         self._tasks = tasks
         self._workers: dict[str, PodWorker] = {}
         self.host: Callable[[], admission.Host] = admission.Host
-        """How the node is, to which pods are admitted."""
+        """Returns the node state for pod admission."""
         self.refusal: admission.Refusal | None = None
-        """Why no new pod is admitted any more."""
+        """If set, all new pods are rejected with this reason."""
         self.extension = extension
         self._swept_at_s: float | None = None
         self._static: dict[str, Pod] = {}
-        """Static pods that are wanted, by their uids."""
+        """The desired static pods, by UID."""
         self._granted: dict[str, PodSpec] = {}
         """By uid, the resizes that were accepted and are not in the pod's status yet."""
         self._deferred: dict[str, None] = {}
-        """The uids of pods whose resize waits, oldest first."""
+        """The UIDs of pods with a deferred resize, oldest first."""
         self._adopted = False
         self.known = asyncio.Event()
-        """Set once the API server has told which pods there are."""
+        """Set once the pod informer has synced."""
         self._progress = client.progress
         self._progress.add(self)
         actions.devices.plugins.is_leaving = self._is_leaving
@@ -68,7 +68,7 @@ class PodManager:
     name = "pods"
 
     def left(self) -> Iterator[str]:
-        """Name the pods that are being started or stopped; nothing is left of one that runs."""
+        """Yield a description of each pod that is still starting or stopping."""
         if not self.known.is_set():
             yield "existing pods are not listed yet"
         for worker in self._workers.values():
@@ -77,12 +77,12 @@ class PodManager:
                 yield f"{meta.namespace}/{meta.name} ({left})"
 
     async def run(self) -> None:
-        """Adopt what runs, follow the informer, and remove for ever what belongs to no pod."""
+        """Adopt existing pods, handle informer events, and periodically remove orphans."""
         for uid in sorted(await self._actions.pods()):
             observed = await self._actions.runtime.inspect(uid)
             if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
                 self._actions.addresses.keep(uid, observed.sandbox.ip)
-            elif observed == Observed():  # begun, and never finished: nobody knows its address
+            elif observed == Observed():  # partially created: no IP address was recorded
                 await self._remove_begun(uid)
         self._adopted = True
         self._match_static()
@@ -97,18 +97,18 @@ class PodManager:
             await asyncio.sleep(SWEEP_S)
 
     def tell_of_static(self) -> None:
-        """The API server can be told of static pods, after a time in which it could not."""
+        """Resync static pods, so that their mirror pods are updated after an API server outage."""
         for worker in self._workers.values():
             if is_static(worker.pod):
                 worker.poke()
 
     def follow_static(self, pods: Iterable[Pod]) -> None:
-        """Run these pods, whatever the API says, and no other ones of its files."""
+        """Set the desired static pods."""
         self._static = {each.metadata.uid: each for each in pods}
         self._match_static()
 
     def _match_static(self) -> None:
-        """End static pods that are not wanted any more, then begin what may have their names."""
+        """Stop removed static pods, and start new ones once their names are free."""
         if not self._adopted:
             return
         here = [each for each in self._workers.values() if is_static(each.pod)]
@@ -123,11 +123,11 @@ class PodManager:
     async def _remove_begun(self, uid: str) -> None:
         try:
             await self._actions.remove(_stranger(uid))
-        except OSError as error:  # the worker that it gets will go on trying
+        except OSError as error:  # the orphan's worker will retry
             log.warning("cannot clean up a partially created pod", uid=uid, why=str(error))
 
     async def _remove_strangers(self) -> None:
-        """End what is here of pods that are not in the API, each with a worker of its own."""
+        """Remove orphaned pods, each through its own worker, and stale mirror pods."""
         for uid in sorted(await self._actions.pods()):
             if uid not in self._workers:
                 log.info("removing an orphaned pod", uid=uid)
@@ -148,28 +148,28 @@ class PodManager:
             log.warning("cannot delete the mirror pod", pod=meta.name, why=error.message)
 
     def fault(self) -> str:
-        """Return what is wrong with the loop over all pods; "" if nothing is."""
+        """Return the error of the `syncloop` health check; empty if healthy."""
         since_s = self._swept_at_s
         if since_s is None or self._clock.monotonic_s() - since_s < STUCK_S:
             return ""
         return "sync Loop took longer than expected"
 
     def on_change(self, uid: str) -> None:
-        """The runtime saw something of a pod."""
+        """Wake a pod's worker after a runtime event."""
         worker = self._workers.get(uid)
         if worker is not None:
             worker.poke()
 
     def on_provided(self, uid: str) -> None:
-        """Something has changed that a pod refers to, or can be had now."""
+        """Notify a pod's worker that a dependency has changed or become available."""
         worker = self._workers.get(uid)
         if worker is not None:
             worker.provide()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
-        """Return a pod of this node, in its newest state."""
+        """Return the latest state of a pod of this node."""
         for worker in self._workers.values():
-            pod = worker.pod  # of a static one, the API knows only the mirror's uid
+            pod = worker.pod  # for a static pod, the API has only the mirror's UID
             if _name(pod) == (namespace, name) and (
                 is_static(pod) or uid in ("", pod.metadata.uid)
             ):
@@ -180,7 +180,7 @@ class PodManager:
         return self.extension.find(namespace, name) if self.extension else None
 
     def pods(self) -> Iterator[Pod]:
-        """Yield the pods of this node, each in its newest state."""
+        """Yield the latest state of each pod of this node."""
         return (worker.pod for worker in self._workers.values() if worker.pod.metadata.name)
 
     def running(self) -> Iterator[Pod]:
@@ -188,7 +188,7 @@ class PodManager:
         return (it.pod for it in self._workers.values() if it.observed and it.observed.running())
 
     def observed(self, uid: str) -> Observed | None:
-        """Return what was last seen of a pod; it is looked at whenever something changes."""
+        """Return a pod's last observed runtime state, which is refreshed on every change."""
         worker = self._workers.get(uid)
         return worker.observed if worker is not None else None
 
@@ -226,7 +226,7 @@ class PodManager:
         work = self._work(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")
-        except RuntimeError:  # the agent ends: the next one begins with the pod
+        except RuntimeError:  # the agent is exiting; the next one will start the pod
             work.close()
             del self._workers[uid]
 
@@ -238,7 +238,7 @@ class PodManager:
         )
 
     def _lack(self, pod: Pod) -> str:
-        """Say what there is too little of for the resources that a running pod wants now."""
+        """Admit a pod's resize; return why it is deferred, or "" if it fits."""
         uid, why = pod.metadata.uid, ""
         if not requests_increase(pod):
             self._granted.pop(uid, None)
@@ -258,7 +258,7 @@ class PodManager:
             self.on_change(uid)
 
     def _admitted(self) -> Iterator[Pod]:
-        """Yield the pods that run here, or are about to."""
+        """Yield the admitted pods."""
         static = (each.pod for each in self._workers.values() if is_static(each.pod))
         for pod in (*static, *self._pods.list()):
             if is_mirror(pod):
@@ -289,5 +289,5 @@ def _name(pod: Pod) -> tuple[str, str]:
 
 
 def _stranger(uid: str) -> Pod:
-    """Return the least of a pod that suffices to remove it."""
+    """Return a placeholder Pod with only the UID, which suffices for removal."""
     return Pod(metadata=ObjectMeta(uid=uid))

@@ -19,11 +19,11 @@ log = get_logger("prober")
 
 
 Result = tuple[bool, str]
-"""Whether it went well, and what was said."""
+"""Whether the probe succeeded, and its output."""
 
 
 class Prober:
-    """Performs single actions against containers of this node."""
+    """Runs probe and hook actions against this node's containers."""
 
     def __init__(self, runtime: ContainerRuntime) -> None:
         self._runtime = runtime
@@ -53,7 +53,7 @@ class Prober:
         return False, f"missing probe handler for {container.name}"
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
-        """Run a command in a container, to its end."""
+        """Run a command in a container to completion."""
         try:
             session = await self._runtime.exec(uid, name, command, tty=False, stdin=False)
         except StartError as error:
@@ -91,16 +91,14 @@ class Prober:
 
 
 class NoProber(Prober):
-    """Finds everything well: for containers that only pretend to run."""
+    """A prober that always succeeds, for the fake runtime."""
 
     async def perform(
         self, uid: str, container: Container, probe: Probe, ip: str, timeout_s: float
     ) -> Result:
-        """Ask nobody."""
         return True, ""
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
-        """Run nothing."""
         return True, ""
 
 
@@ -115,9 +113,9 @@ async def probe_for_ever(
     tell: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[Kind, str], None] = lambda _kind, _text: None,
 ) -> None:
-    """Probe again and again; `tell` each verdict, with a failure's output or else None.
+    """Probe periodically; pass each verdict, with a failure's output, to `on_result`.
 
-    A startup probe ends when it has passed.
+    A startup probe stops after its first success.
     """
     verdict, counts = known, prober.counts
     which, uid = probed(pod, container.name, kind), pod.metadata.uid
@@ -139,7 +137,7 @@ async def probe_for_ever(
 
 
 def _late(container: Container, probe: Probe, ip: str, timeout_s: float) -> str:
-    """Say what took too long, as the kubelet and its libraries do."""
+    """Return the timeout message that the kubelet would report."""
     if probe.exec is not None:
         words = " ".join(probe_command(container, probe.exec.command))
         return f'command timed out: "{words}" timed out after {timeout_s:g}s'
@@ -154,7 +152,7 @@ def _late(container: Container, probe: Probe, ip: str, timeout_s: float) -> str:
 
 
 def port_number(container: Container, port: int | str | None) -> int:
-    """Return a port given by number or by the name it has in its container; 0 when unknown."""
+    """Resolve a port number or a named container port; 0 if the name is unknown."""
     if isinstance(port, int):
         return port
     for each in container.ports:

@@ -17,23 +17,23 @@ from .startup import wait_until_started
 
 @dataclass(slots=True)
 class _Followed:
-    """One run, and what its probes have said."""
+    """The probe state of one run."""
 
     run_id: str
     verdicts: dict[Kind, Verdict]
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     is_starting: bool = False
-    """It has no probe to tell whether it works, and may still exit at once."""
+    """The container has no probe and may still exit right after starting."""
 
     def end_all_but_readiness(self) -> None:
-        """Ask no more whether a container lives that is to end."""
+        """Cancel the liveness and startup probes of a terminating container."""
         for task in self.tasks:
             if not task.get_name().startswith(Kind.READINESS.value):
                 task.cancel()
 
 
 class PodProbes:
-    """Follows the runs of one pod; `tasks` must be set before `follow`."""
+    """Manages the probes of one pod; `tasks` must be set before `follow`."""
 
     tasks: asyncio.TaskGroup
 
@@ -56,7 +56,7 @@ class PodProbes:
         return has_new and self.is_starting()
 
     def follow(self, pod: Pod, observed: Observed) -> dict[str, Health]:
-        """Probe what runs, forget what has ended; return the health of what runs."""
+        """Start and stop probes to match the running containers; return their health."""
         running = {run.name: run for run in observed.running()}
         for name in [name for name in self._followed if name not in running]:
             self._forget(name)
@@ -85,7 +85,7 @@ class PodProbes:
         self._changed()
 
     def stop(self) -> None:
-        """End every probe."""
+        """Cancel all probes."""
         for name in list(self._followed):
             self._forget(name)
 
@@ -97,7 +97,7 @@ class PodProbes:
     def _begin(self, pod: Pod, observed: Observed, container: Container, run_id: str) -> _Followed:
         known = self._followed[container.name] = _Followed(run_id, _before(pod, container, run_id))
         if pod.metadata.deletion_timestamp is not None:
-            return known  # as the kubelet: a pod that ends is not probed
+            return known  # as in the kubelet, a terminating pod is not probed
 
         def tell(kind: Kind, verdict: Verdict, said: str | None) -> None:
             turned = verdict.passing != known.verdicts.get(kind, initial(kind)).passing
@@ -128,7 +128,7 @@ class PodProbes:
         ip: str,
         tell: Callable[[Kind, Verdict, str | None], None],
     ) -> None:
-        """Probe for ever; liveness and readiness begin once startup has passed."""
+        """Run one probe's loop; liveness and readiness wait for the startup probe."""
         if kind is not Kind.STARTUP and container.startup_probe is not None:
             startup = next((t for t in known.tasks if t.get_name().startswith("Startup")), None)
             if startup is not None and not known.verdicts.get(Kind.STARTUP, Verdict(False)).passing:
@@ -147,7 +147,7 @@ class PodProbes:
 def _needs_startup_check(
     pod: Pod, container: Container, run: ContainerRun, known: _Followed
 ) -> bool:
-    """Return whether nothing but its running would make a new container ready."""
+    """Return whether a new container would become ready merely by running."""
     if container in pod.spec.init_containers and not is_sidecar(container):
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
@@ -156,7 +156,7 @@ def _needs_startup_check(
 
 
 def _before(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:
-    """Return what was known of a run before this agent started: a restart disturbs nobody."""
+    """Restore verdicts from the pod's status, so that an agent restart changes nothing."""
     every = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     for each in every:
         if each.name == container.name and each.container_id == run_id:

@@ -27,7 +27,7 @@ T = TypeVar("T", ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)
 
 
 class ReferenceReader:
-    """Reads what a pod refers to; Services come from a cache."""
+    """Fetches the objects that a pod references; Services come from an informer."""
 
     def __init__(
         self, client: ObjectsClient, services: Informer[Service], tokens: Tokens, sources: Sources
@@ -38,10 +38,10 @@ class ReferenceReader:
         self._sources = sources
 
     async def read(self, pod: Pod, *, fresh: bool = True) -> References:
-        """Return everything that `pod` refers to; ApiError when the API server does not answer.
+        """Return the objects that `pod` references. Raises ApiError if a request fails.
 
-        From now on the pod is told when its ConfigMaps and Secrets change, and unless they have to
-        be `fresh` they are as it was told.
+        Also watches the pod's ConfigMaps and Secrets; unless `fresh` is set, they are read from
+        that cache.
         """
         maps, secrets = referenced_names(pod)
         namespace = pod.metadata.namespace
@@ -65,14 +65,14 @@ class ReferenceReader:
         )
 
     async def runtime_class(self, name: str) -> RuntimeClass | None:
-        """Return a RuntimeClass; None: there is none."""
+        """Return a RuntimeClass, or None if it does not exist."""
         try:
             return await self._client.get(RuntimeClass, name)
         except NotFound:
             return None
 
     def forget(self, uid: str) -> None:
-        """Drop what was held for a pod that is gone."""
+        """Drop the tokens and watches of a removed pod."""
         self._tokens.forget(uid)
         self._sources.forget(uid)
 
