@@ -29,7 +29,7 @@ from .node.credentials import credentials_of, rotate_certificates
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
-from .node.image_garbage import ImageGarbage
+from .node.image_garbage import ImageGarbageCollector
 from .node.plugins import Plugins
 from .node.settings import overlaid, read
 from .node.shutdown import Shutdown
@@ -88,12 +88,12 @@ async def start(
     )
     manager = PodManager(pods, actions, client, clock, tasks, extension)
     volumes, devices = actions.volumes, actions.devices
-    sources.on_change = volumes.on_change = devices.on_change = manager.on_provided
+    sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)
     serve_progress(progress, server := RpcServer(config.listen, credentials.serving))
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
-    images = ImageGarbage(config, settings, runtime, clock)
+    images = ImageGarbageCollector(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
     manager.host = partial(evictions.host, keeps_strict_groups=runtime.keeps_strict_groups)
     stop_serving = await serve(
@@ -133,11 +133,11 @@ def _connect(
 ) -> None:
     def refresh_tokens(node: Node) -> None:
         for uid in tokens.follow(node, manager.running):
-            manager.on_provided(uid)
+            manager.on_dependency_change(uid)
 
     heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
-    heartbeat.on_registered = manager.tell_of_static
+    heartbeat.on_registered = manager.resync_static
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 
 

@@ -26,7 +26,7 @@ from ..core.node.usage import NANOS
 from ..core.resources.files import Usage, total
 from ..core.resources.traffic import Traffic, traffic_of
 from ..node.machine import measure
-from ..node.meter import Measured
+from ..node.meter import Measurement
 from ..node.statistics import Statistics
 
 PROC: Final = Path("/proc")
@@ -62,7 +62,7 @@ class StatsProvider:
         measured = await self._statistics.meter.measure({each.metadata.uid for each in pods})
         return await asyncio.to_thread(self._format_cadvisor, pods, measured)
 
-    def _format_cadvisor(self, pods: Sequence[Pod], measured: Measured) -> bytes:
+    def _format_cadvisor(self, pods: Sequence[Pod], measured: Measurement) -> bytes:
         now, machine = self._clock.now(), measure(self._config.data_dir)
         traffic = self._traffic(pods, measured)
         usage: dict[str, dict[str, Usage]] = {}
@@ -93,7 +93,7 @@ class StatsProvider:
             )
         )
 
-    def _traffic(self, pods: Iterable[Pod], measured: Measured) -> dict[str, Sequence[Traffic]]:
+    def _traffic(self, pods: Iterable[Pod], measured: Measurement) -> dict[str, Sequence[Traffic]]:
         """Return interface counters by UID for pods with their own network; "" is the node."""
         uids = {each.metadata.uid for each in pods if not each.spec.host_network}
         pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in uids}

@@ -36,5 +36,5 @@ async def keep(
             keys=(key,),
         )
         store.add(image)
-        store.call(image, names)
+        store.tag(image, names)
     return image

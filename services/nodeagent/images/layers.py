@@ -48,7 +48,7 @@ class Layer:
     blob: Blob
     diff_id: str
     """The digest of the uncompressed tar."""
-    children: tuple[str, ...]
+    lower_layers: tuple[str, ...]
     """Names of the layers below it, topmost first."""
 
 
@@ -109,7 +109,7 @@ async def _ensure_layer(
         if below is not None:
             await asyncio.wait([below])
             below.result()
-        lower = [store.layer(name) for name in layer.children]
+        lower = [store.layer(name) for name in layer.lower_layers]
         await in_thread(_inherit_all, directory, lower, implied)
         store.finish(layer.name, lock)
         pending.clear()

@@ -150,7 +150,7 @@ class LocalImages:
 
     def _flush_in_background(self) -> None:
         """Flush new images to disk in the background, since that may be slow."""
-        Thread(target=self._store.settle, name="images-settle", daemon=True).start()
+        Thread(target=self._store.flush, name="images-settle", daemon=True).start()
 
     async def images(self) -> list[Image]:
         if self._mode == NEVER:

@@ -94,5 +94,5 @@ class Puller:
         digest = await registry.digest(image.tag)
         found = self._store.find(f"{image.name}@{digest}") if digest else None
         if found is not None:
-            self._store.call(replace(found, keys=(key,)), [str(image)])
+            self._store.tag(replace(found, keys=(key,)), [str(image)])
         return found

@@ -122,7 +122,7 @@ class Store:
         }
         self._replace(self._image(image.id), json.dumps(content))
 
-    def call(self, image: StoredImage, names: Iterable[str]) -> None:
+    def tag(self, image: StoredImage, names: Iterable[str]) -> None:
         """Point these fully qualified names at an image, replacing earlier targets."""
         for name in names:
             content = {"name": name, "id": image.id, "digest": image.digest}
@@ -131,7 +131,7 @@ class Store:
                 keys |= set(before.get("keys", ()))
             self._replace(self._name(name), json.dumps({**content, "keys": sorted(keys)}))
 
-    def settle(self) -> None:
+    def flush(self) -> None:
         """Flush all new images to disk; this may be slow."""
         unflushed = [
             path

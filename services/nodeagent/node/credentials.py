@@ -87,9 +87,9 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
     kubeconfig_path = config.data_dir.absolute() / "kubeconfig"
     if provided is not None or not (config.bootstrap_kubeconfig or kubeconfig_path.exists()):
         return Credentials(config.apiserver, provided, provided)
-    from .joining import joined
+    from .joining import bootstrap_credentials
 
-    return await joined(config, clock, kubeconfig_path)
+    return await bootstrap_credentials(config, clock, kubeconfig_path)
 
 
 async def rotate_certificates(

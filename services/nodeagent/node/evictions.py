@@ -25,7 +25,7 @@ from ..core.resources import eviction, pressure
 from ..core.resources.eviction import Eviction
 from ..core.resources.pressure import Availability, Pressure
 from ..pods.worker import PodWorker
-from .image_garbage import ImageGarbage
+from .image_garbage import ImageGarbageCollector
 from .machine import measure
 from .statistics import Statistics
 
@@ -52,7 +52,7 @@ class Evictions:
         config: Config,
         settings: Settings,
         statistics: Statistics,
-        images: ImageGarbage,
+        images: ImageGarbageCollector,
         workers: Callable[[], Iterable[PodWorker]],
         recorder: EventRecorder,
         clock: Clock,
@@ -112,7 +112,7 @@ class Evictions:
         terminating = [each for each in self._evicted if not each.over.is_set()]
         if terminating and self._clock.monotonic_s() < self._evicted_until_s:
             return terminating
-        await self._images.tidy_now_and_then()
+        await self._images.collect_if_due()
         workers = {each.pod.metadata.uid: each for each in self._workers() if _is_active(each)}
         evictions = await self._over_limits(workers) or await self._under_pressure(
             availability, workers
@@ -182,12 +182,14 @@ class Evictions:
             return ()
         return (found,)
 
-    def _evict(self, worker: PodWorker, why: Eviction) -> None:
-        meta = why.pod.metadata
-        log.warning("pod evicted", pod=meta.name, namespace=meta.namespace, why=why.message)
-        self._recorder.event(why.pod, "Warning", eviction.REASON, why.message)
-        self.counts[why.signal] += 1
-        worker.fail(PodFailure(eviction.REASON, why.message, why.grace_s, why.is_disruption))
+    def _evict(self, worker: PodWorker, decision: Eviction) -> None:
+        meta = decision.pod.metadata
+        log.warning("pod evicted", pod=meta.name, namespace=meta.namespace, why=decision.message)
+        self._recorder.event(decision.pod, "Warning", eviction.REASON, decision.message)
+        self.counts[decision.signal] += 1
+        worker.fail(
+            PodFailure(eviction.REASON, decision.message, decision.grace_s, decision.is_disruption)
+        )
 
     async def _wait_for_termination(self, workers: Iterable[PodWorker]) -> None:
         """Wait until the pods have terminated, or until the next check is due."""

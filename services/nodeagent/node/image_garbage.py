@@ -19,19 +19,19 @@ from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
 from .disks import disk_of
 
-LOOK_S: Final = 300.0
+GC_PERIOD_S: Final = 300.0
 """Source: ImageGCPeriod."""
 
 log = get_logger("images")
 
 
-class ImageGarbage:
+class ImageGarbageCollector:
     """Collects unused images periodically, and under disk pressure."""
 
     def __init__(
         self, config: Config, settings: Settings, runtime: ContainerRuntime, clock: Clock
     ) -> None:
-        self._place = runtime.folder or config.image_dir or config.data_dir
+        self._image_dir = runtime.folder or config.image_dir or config.data_dir
         self._runtime = runtime
         self._clock = clock
         self._policy = Policy(
@@ -40,42 +40,42 @@ class ImageGarbage:
             timedelta(seconds=settings.image_gc_age_min),
         )
         self._age_max = timedelta(seconds=settings.image_gc_age_max)
-        self._tidy_at_s = 0.0
-        self._seen: dict[str, datetime] = {}
+        self._next_run_s = 0.0
+        self._first_seen: dict[str, datetime] = {}
         """When each image was first seen here."""
 
-    async def tidy_now_and_then(self) -> None:
+    async def collect_if_due(self) -> None:
         """Collect garbage if the interval has elapsed."""
         now_s = self._clock.monotonic_s()
-        if self._runtime.name != "docker" and now_s >= self._tidy_at_s:
-            self._tidy_at_s = now_s + LOOK_S
-            await self.tidy()
+        if self._runtime.name != "docker" and now_s >= self._next_run_s:
+            self._next_run_s = now_s + GC_PERIOD_S
+            await self.collect()
 
     async def remove_unused(self) -> None:
         """Remove all unused images that have reached the minimum age."""
         if self._runtime.name != "docker":
-            for image in await self._old():
+            for image in await self._candidates():
                 await self._remove(image)
 
-    async def tidy(self) -> None:
+    async def collect(self) -> None:
         """Remove images that exceed the maximum age, or until disk usage is low enough."""
         now, disk = self._clock.now(), await self._disk()
         surplus = surplus_bytes(disk, self._policy)
-        wanted_bytes = disk.free_bytes + surplus if surplus else 0
-        for image in await self._old():
-            used_at = image.used_at or self._seen[image.id]
+        target_free_bytes = disk.free_bytes + surplus if surplus else 0
+        for image in await self._candidates():
+            used_at = image.used_at or self._first_seen[image.id]
             is_too_old = self._age_max and now - used_at > self._age_max
-            if is_too_old or (await self._disk()).free_bytes < wanted_bytes:
+            if is_too_old or (await self._disk()).free_bytes < target_free_bytes:
                 await self._remove(image)
 
-    async def _old(self) -> Sequence[Image]:
+    async def _candidates(self) -> Sequence[Image]:
         """Return the images that may be removed, least recently used first."""
         images, now = await self._runtime.images(), self._clock.now()
-        self._seen = {each.id: self._seen.get(each.id, now) for each in images}
-        return removable(images, (), self._seen, self._policy, now)
+        self._first_seen = {each.id: self._first_seen.get(each.id, now) for each in images}
+        return removable(images, (), self._first_seen, self._policy, now)
 
     async def _disk(self) -> Disk:
-        found = await in_thread(disk_of, self._place)
+        found = await in_thread(disk_of, self._image_dir)
         return Disk(found.size_bytes, found.free_bytes)
 
     async def _remove(self, image: Image) -> None:

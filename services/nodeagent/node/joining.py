@@ -44,25 +44,25 @@ CLOCK_CHECK_S: Final = 10.0
 log = get_logger("joining")
 
 
-async def joined(config: Config, clock: Clock, own: Path) -> Credentials:
+async def bootstrap_credentials(config: Config, clock: Clock, kubeconfig_path: Path) -> Credentials:
     """Return the node's credentials, bootstrapping them first if necessary.
 
     `kubeconfig_path` is the node's generated kubeconfig. Raises ConfigError on failure.
     """
-    directory = own.parent / "pki"
+    directory = kubeconfig_path.parent / "pki"
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     client, serving = KeyFiles(directory, CLIENT), KeyFiles(directory, SERVING)
-    known, has_joined = client.validity(), await in_thread(own.exists)
+    validity, has_joined = client.validity(), await in_thread(kubeconfig_path.exists)
     try:
-        if known is None or known[1] <= clock.now() or not has_joined:
-            await _join(config, clock, client, own)
-        access = kubeconfigs.load(directory, own)
+        if validity is None or validity[1] <= clock.now() or not has_joined:
+            await _join(config, clock, client, kubeconfig_path)
+        access = kubeconfigs.load(directory, kubeconfig_path)
     except KubeconfigError as error:
         raise ConfigError(f"--bootstrap-kubeconfig: {error}") from error
     if access.tls is None or isinstance(access.tls, Path):
-        raise ConfigError(f"{own}: a node needs https and a client certificate")
+        raise ConfigError(f"{kubeconfig_path}: a node needs https and a client certificate")
     if serving.is_provisional:
-        await in_thread(serving.vouch_for_ourselves, _hosts(config), clock.now())
+        await in_thread(serving.self_sign, _hosts(config), clock.now())
     ca = access.tls.ca
     return Credentials(
         access.target,
@@ -72,16 +72,16 @@ async def joined(config: Config, clock: Clock, own: Path) -> Credentials:
     )
 
 
-async def _join(config: Config, clock: Clock, files: KeyFiles, own: Path) -> None:
+async def _join(config: Config, clock: Clock, files: KeyFiles, kubeconfig_path: Path) -> None:
     """Request a client certificate with the bootstrap token, and write the kubeconfig."""
     if config.bootstrap_kubeconfig is None:
         raise ConfigError(
             f"the certificate in {files.current} has expired: set --bootstrap-kubeconfig"
         )
-    access = kubeconfigs.load_token(own.parent / "pki", config.bootstrap_kubeconfig)
+    access = kubeconfigs.load_token(kubeconfig_path.parent / "pki", config.bootstrap_kubeconfig)
     log.info("joining", server=access.server, node=config.node_name)
     await _until_signed(CLIENT, config, clock, files, BootstrapTokenClient(access))
-    await in_thread(_write_kubeconfig, own, access, files.current)
+    await in_thread(_write_kubeconfig, kubeconfig_path, access, files.current)
 
 
 async def renew(
@@ -93,12 +93,15 @@ async def renew(
 ) -> None:
     """Rotate both certificates until cancelled."""
     assert credentials.directory is not None
-    uses = {CLIENT: lambda: rpc_channel.renew(channel), SERVING: lambda: None}  # servers reload
+    reloaders = {
+        CLIENT: lambda: rpc_channel.renew(channel),
+        SERVING: lambda: None,
+    }  # servers reload
     async with asyncio.TaskGroup() as tasks:
-        for purpose, use in uses.items():
+        for purpose, on_rotated in reloaders.items():
             files = KeyFiles(credentials.directory, purpose)
-            failed = partial(credentials.renew_errors.update, [purpose.file_name])
-            work = _renew(purpose, config, clock, files, ByClient(client), use, failed)
+            on_error = partial(credentials.renew_errors.update, [purpose.file_name])
+            work = _renew(purpose, config, clock, files, ByClient(client), on_rotated, on_error)
             tasks.create_task(work, name=f"renew-{purpose.file_name}")
 
 
@@ -107,19 +110,19 @@ async def _renew(
     config: Config,
     clock: Clock,
     files: KeyFiles,
-    asker: CsrClient,
-    use: Callable[[], None],
-    failed: Callable[[], None],
+    csr_client: CsrClient,
+    on_rotated: Callable[[], None],
+    on_error: Callable[[], None],
 ) -> None:
     rng = random.Random()
     while True:
-        known = files.validity()
-        if known is not None and not files.is_provisional:
-            due = rotation_deadline(*known, rng.random())
-            while (left_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
-                await asyncio.sleep(min(left_s, CLOCK_CHECK_S))
-        await _until_signed(purpose, config, clock, files, asker, failed)
-        use()
+        validity = files.validity()
+        if validity is not None and not files.is_provisional:
+            due = rotation_deadline(*validity, rng.random())
+            while (remaining_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
+                await asyncio.sleep(min(remaining_s, CLOCK_CHECK_S))
+        await _until_signed(purpose, config, clock, files, csr_client, on_error)
+        on_rotated()
 
 
 async def _until_signed(
@@ -127,17 +130,17 @@ async def _until_signed(
     config: Config,
     clock: Clock,
     files: KeyFiles,
-    asker: CsrClient,
-    failed: Callable[[], None] = lambda: None,
+    csr_client: CsrClient,
+    on_error: Callable[[], None] = lambda: None,
 ) -> None:
     """Request a certificate until one is issued, and install it."""
     delay_s = RETRY_MIN_S
     while True:
         try:
-            await _request(purpose, config, clock, files, asker)
+            await _request(purpose, config, clock, files, csr_client)
         except Refused as error:
             log.error("no certificate", why=str(error))
-            await in_thread(files.forget_key)
+            await in_thread(files.discard_pending_key)
         except (ApiError, TimeoutError, OSError) as error:  # OSError: also a full disk
             log.warning(
                 "cannot create a CertificateSigningRequest",
@@ -146,13 +149,13 @@ async def _until_signed(
         else:
             log.info("certificate renewed", purpose=purpose.file_name)
             return
-        failed()
+        on_error()
         await asyncio.sleep(delay_s)
         delay_s = min(2 * delay_s, RETRY_MAX_S)
 
 
 async def _request(
-    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: CsrClient
+    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, csr_client: CsrClient
 ) -> None:
     hosts = _hosts(config) if purpose is SERVING else ()
     key = await in_thread(files.pending_key)
@@ -161,7 +164,7 @@ async def _request(
         tree["metadata"]["annotations"] = {PREVIOUS_CERTIFICATE: files.certificate()}
     name = tree["metadata"]["name"]
     log.info("requesting a certificate", purpose=purpose.file_name, request=name)
-    await in_thread(files.replace, await asker.sign(tree), clock.now())
+    await in_thread(files.replace, await csr_client.sign(tree), clock.now())
 
 
 def _hosts(config: Config) -> tuple[str, ...]:

@@ -18,7 +18,7 @@ from ..core.node.certificates import Purpose
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
-PROVISIONAL_LIFE: Final = timedelta(days=365)
+SELF_SIGNED_LIFETIME: Final = timedelta(days=365)
 
 
 class KeyFiles:
@@ -29,7 +29,7 @@ class KeyFiles:
         """The certificate and its key."""
         self._directory = directory
         self._name = purpose.file_name
-        self._own_work = directory / f"{purpose.file_name}-self-signed.pem"
+        self._self_signed = directory / f"{purpose.file_name}-self-signed.pem"
         self._pending = directory / f"{purpose.file_name}.key.tmp"
 
     def validity(self) -> tuple[datetime, datetime] | None:
@@ -47,9 +47,9 @@ class KeyFiles:
     @property
     def is_provisional(self) -> bool:
         """Whether the certificate is self-signed or missing."""
-        return not self.current.exists() or self.current.readlink().name == self._own_work.name
+        return not self.current.exists() or self.current.readlink().name == self._self_signed.name
 
-    def vouch_for_ourselves(self, hosts: Sequence[str], now: datetime) -> None:
+    def self_sign(self, hosts: Sequence[str], now: datetime) -> None:
         """Install a self-signed certificate, which only allows the server to start listening."""
         from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
@@ -65,11 +65,11 @@ class KeyFiles:
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
             .not_valid_before(now)
-            .not_valid_after(now + PROVISIONAL_LIFE)
+            .not_valid_after(now + SELF_SIGNED_LIFETIME)
             .sign(key, hashes.SHA256())
         )
-        write(self._own_work, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key))
-        self._link(self._own_work)
+        write(self._self_signed, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key))
+        self._link(self._self_signed)
 
     def pending_key(self) -> "EllipticCurvePrivateKey":
         """Return the key of the pending CSR, generating one if there is none.
@@ -89,7 +89,7 @@ class KeyFiles:
         write(self._pending, _pem(key))
         return key
 
-    def forget_key(self) -> None:
+    def discard_pending_key(self) -> None:
         """Discard the pending key, so that the next CSR uses a new one."""
         self._pending.unlink(missing_ok=True)
 
@@ -98,8 +98,8 @@ class KeyFiles:
         new = self._directory / f"{self._name}-{now:%Y-%m-%d-%H-%M-%S-%f}.pem"
         write(new, certificate.rstrip() + b"\n" + _pem(self.pending_key()))
         self._link(new)
-        self.forget_key()
-        for old in (*self._directory.glob(f"{self._name}-[0-9]*.pem"), self._own_work):
+        self.discard_pending_key()
+        for old in (*self._directory.glob(f"{self._name}-[0-9]*.pem"), self._self_signed):
             if old != new:
                 old.unlink(missing_ok=True)
 

@@ -25,7 +25,7 @@ from ..runtime.protocol import ContainerRuntime
 PROC: Final = Path("/proc")
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 
-Known = Callable[[str], Observed | None]
+ObservedLookup = Callable[[str], Observed | None]
 """Returns a pod's cached observed state by UID."""
 
 
@@ -41,7 +41,7 @@ class MeasuredUsage:
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class Measurement:
     """The usage of a node and some of its pods over a recent window."""
 
     window_s: float
@@ -54,13 +54,13 @@ class Measured:
 
 
 @dataclass(frozen=True, slots=True)
-class _Seen:
+class _Snapshot:
     """A snapshot of all containers' counters."""
 
     reading: Reading
     runs: Mapping[Run, ContainerRun]
-    counted: Mapping[Run, Usage]
-    families: Mapping[Run, list[int]]
+    cgroup_usage: Mapping[Run, Usage]
+    process_trees: Mapping[Run, list[int]]
     """The PIDs of the runs that have no cgroup."""
 
 
@@ -72,82 +72,86 @@ class Meter:
         runtime: ContainerRuntime,
         clock: Clock,
         groups: PodGroups | None = None,
-        known: Known = lambda _: None,
+        cached: ObservedLookup = lambda _: None,
     ) -> None:
         """`cached` returns a pod's last observed state, which saves a runtime call."""
         self._runtime = runtime
-        self._known = known
+        self._cached = cached
         self._clock = clock
         self._groups = groups or PodGroups()
         self._readings = Readings()
         self._measuring = asyncio.Lock()
 
-    async def measure(self, uids: AbstractSet[str]) -> Measured:
+    async def measure(self, uids: AbstractSet[str]) -> Measurement:
         """Measure the node and these pods."""
         async with self._measuring:
-            then = self._readings.before(self._clock.monotonic_s())
-            if then is None:
-                then = (await self._read()).reading
-            young_s = usage.WINDOW_MIN_S - (self._clock.monotonic_s() - then.at_s)
-            if young_s > 0:
-                await asyncio.sleep(young_s)
-            seen = await self._read()
-        now = seen.reading
+            previous = self._readings.before(self._clock.monotonic_s())
+            if previous is None:
+                previous = (await self._read()).reading
+            wait_s = usage.WINDOW_MIN_S - (self._clock.monotonic_s() - previous.at_s)
+            if wait_s > 0:
+                await asyncio.sleep(wait_s)
+            snapshot = await self._read()
+        now = snapshot.reading
         node = MeasuredUsage(
-            usage.nanocores(now, then),
+            usage.nanocores(now, previous),
             usage.node_memory_bytes((PROC / "meminfo").read_text()),
             now.node_cpu_s,
         )
-        wanted = {run: pids for run, pids in seen.families.items() if run.uid in uids}
-        counted = {run: found for run, found in seen.counted.items() if run.uid in uids}
-        counted |= await asyncio.to_thread(_usage_of, wanted, now.cpu_s)
+        trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
+        cgroup_usage = {
+            run: found for run, found in snapshot.cgroup_usage.items() if run.uid in uids
+        }
+        cgroup_usage |= await asyncio.to_thread(_usage_of, trees, now.cpu_s)
         runs = {
             run: MeasuredUsage(
-                usage.nanocores(now, then, run), found.working_set_bytes, now.cpu_s[run]
+                usage.nanocores(now, previous, run), found.working_set_bytes, now.cpu_s[run]
             )
-            for run, found in counted.items()
+            for run, found in cgroup_usage.items()
         }
-        pids = {run: seen.runs[run].pid for run in counted}
-        return Measured(now.at_s - then.at_s, node, runs, pids, counted)
+        pids = {run: snapshot.runs[run].pid for run in cgroup_usage}
+        return Measurement(now.at_s - previous.at_s, node, runs, pids, cgroup_usage)
 
-    async def _read(self) -> _Seen:
+    async def _read(self) -> _Snapshot:
         """Read the counters of the node and all containers."""
         runs: dict[Run, ContainerRun] = {}
         for uid in await self._runtime.pods():
-            for each in (self._known(uid) or await self._runtime.inspect(uid)).running():
+            for each in (self._cached(uid) or await self._runtime.inspect(uid)).running():
                 if each.pid:
                     runs[Run(uid, each.name, each.attempt)] = each
-        seen = await asyncio.to_thread(self._count, runs)
-        self._readings.add(seen.reading)
-        return seen
+        snapshot = await asyncio.to_thread(self._count, runs)
+        self._readings.add(snapshot.reading)
+        return snapshot
 
-    def _count(self, runs: Mapping[Run, ContainerRun]) -> _Seen:
-        every = {run: self._groups.usage(each) for run, each in runs.items()}
-        counted = {run: found for run, found in every.items() if found is not None}
-        cpu_s = {run: found.cpu_ns / NANOS for run, found in counted.items()}
-        families: dict[Run, list[int]] = {}
-        if len(counted) < len(runs):
+    def _count(self, runs: Mapping[Run, ContainerRun]) -> _Snapshot:
+        all_usage = {run: self._groups.usage(each) for run, each in runs.items()}
+        cgroup_usage = {run: found for run, found in all_usage.items() if found is not None}
+        cpu_s = {run: found.cpu_ns / NANOS for run, found in cgroup_usage.items()}
+        process_trees: dict[Run, list[int]] = {}
+        if len(cgroup_usage) < len(runs):
             processes = dict(_processes())
             children = usage.children_by_parent(processes)
-            for run in runs.keys() - counted.keys():
+            for run in runs.keys() - cgroup_usage.keys():
                 if runs[run].pid in processes:
-                    pids = families[run] = list(usage.process_tree(runs[run].pid, children))
+                    pids = process_trees[run] = list(usage.process_tree(runs[run].pid, children))
                     cpu_s[run] = sum(processes[pid].ticks for pid in pids) / TICKS_PER_S
         node_cpu_s = usage.node_cpu_ticks((PROC / "stat").read_text()) / TICKS_PER_S
         reading = Reading(self._clock.monotonic_s(), node_cpu_s, cpu_s)
-        return _Seen(reading, runs, counted, families)
+        return _Snapshot(reading, runs, cgroup_usage, process_trees)
 
 
-def _usage_of(families: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]) -> dict[Run, Usage]:
+def _usage_of(
+    process_trees: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]
+) -> dict[Run, Usage]:
     """Sum the usage of each run's processes."""
     found = {}
-    for run, pids in families.items():
-        held = sum(map(_memory_bytes, pids))
+    for run, pids in process_trees.items():
+        used_bytes = sum(map(_memory_bytes, pids))
         found[run] = Usage(
             cpu_ns=round(cpu_s[run] * NANOS),
-            memory_bytes=held,
-            working_set_bytes=held,
-            rss_bytes=held,
+            memory_bytes=used_bytes,
+            working_set_bytes=used_bytes,
+            rss_bytes=used_bytes,
             pids=len(pids),
         )
     return found

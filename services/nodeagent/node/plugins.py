@@ -42,10 +42,10 @@ class Plugin(Protocol):
         ...
 
 
-class Kind(Protocol):
+class PluginHandler(Protocol):
     """The handler for plugins of one type."""
 
-    async def connect(self, about: pb.PluginInfo, endpoint: str) -> Plugin:
+    async def connect(self, info: pb.PluginInfo, endpoint: str) -> Plugin:
         """Validate a plugin and connect to it. Raises ConfigError to reject it."""
         ...
 
@@ -54,7 +54,7 @@ class Kind(Protocol):
         ...
 
 
-def folder_of(config: Config) -> Path:
+def registry_dir(config: Config) -> Path:
     """Return the directory in which plugins create their registration sockets."""
     return config.data_dir.absolute() / "plugins_registry"
 
@@ -62,56 +62,56 @@ def folder_of(config: Config) -> Path:
 class Plugins:
     """Watches the plugin directory and notifies each handler of its plugins."""
 
-    def __init__(self, config: Config, kinds: Mapping[str, Kind]) -> None:
+    def __init__(self, config: Config, kinds: Mapping[str, PluginHandler]) -> None:
         """`kinds` is keyed by plugin type."""
         self._config = config
         self._kinds = kinds
-        self._known: dict[Socket, tuple[str, Plugin] | None] = {}
-        self._near = ""
+        self._registered: dict[Socket, tuple[str, Plugin] | None] = {}
+        self._short_dir = ""
         """A short alias of the directory, for socket paths."""
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
-        with short_path(folder_of(self._config)) as self._near:
+        with short_path(registry_dir(self._config)) as self._short_dir:
             await self._follow()
 
     async def _follow(self) -> None:
-        folder = DirectoryWatcher(folder_of(self._config))
-        here: set[Path] = set()
+        watcher = DirectoryWatcher(registry_dir(self._config))
+        entries: set[Path] = set()
         failures = 0
         try:
             while True:
                 wait_s = doubled_s(failures, initial_s=RETRY_S, max_s=RETRY_MAX_S)
                 try:
                     async with asyncio.timeout(wait_s if failures else None):
-                        here = await folder.changed()
+                        entries = await watcher.changed()
                 except TimeoutError:
                     log.debug("retrying plugin registration", failures=failures)
-                failures = 0 if await self._look_at(here) else failures + 1
+                failures = 0 if await self._reconcile(entries) else failures + 1
         finally:
-            folder.close()
-            for each in self._known.values():
+            watcher.close()
+            for each in self._registered.values():
                 if each is not None:
                     await each[1].close()
 
-    async def _look_at(self, paths: set[Path]) -> bool:
+    async def _reconcile(self, paths: set[Path]) -> bool:
         """Register new plugins and deregister removed ones; return whether all succeeded."""
-        here = set(_sockets(paths))
-        for socket in self._known.keys() - here:
-            if (gone := self._known.pop(socket)) is not None:
-                log.info("plugin unregistered", name=gone[1].name, type=gone[0])
-                await gone[1].close()
+        sockets = set(_sockets(paths))
+        for socket in self._registered.keys() - sockets:
+            if (removed := self._registered.pop(socket)) is not None:
+                log.info("plugin unregistered", name=removed[1].name, type=removed[0])
+                await removed[1].close()
         has_failed = False
-        for socket in sorted(here - self._known.keys()):
+        for socket in sorted(sockets - self._registered.keys()):
             try:
-                self._known[socket] = await self._register(socket[1])
+                self._registered[socket] = await self._register(socket[1])
             except grpc.aio.AioRpcError as error:
                 log.warning("plugin not registered", socket=str(socket[1]), why=error.details())
                 has_failed = True
         for type_, kind in self._kinds.items():
             try:
                 await kind.changed(
-                    [each[1] for each in self._known.values() if each and each[0] == type_]
+                    [each[1] for each in self._registered.values() if each and each[0] == type_]
                 )
             except errors.ApiError as error:  # the node may have to register first
                 log.info("cannot publish registered plugins", type=type_, why=error.message)
@@ -120,26 +120,26 @@ class Plugins:
 
     async def _register(self, path: Path) -> tuple[str, Plugin] | None:
         """Call GetInfo on a plugin, and notify it of its registration status."""
-        near = f"{self._near}/{path.name}"
-        async with dial(f"unix:{near}", None) as channel:
+        short_socket = f"{self._short_dir}/{path.name}"
+        async with dial(f"unix:{short_socket}", None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
-            about = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
-            found, why = None, ""
-            if (kind := self._kinds.get(about.type)) is None:
-                why = f"no handler registered for plugin type: {about.type} at socket {path}"
+            info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
+            found, message = None, ""
+            if (kind := self._kinds.get(info.type)) is None:
+                message = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:
                 try:
-                    found = about.type, await kind.connect(about, about.endpoint or near)
+                    found = info.type, await kind.connect(info, info.endpoint or short_socket)
                 except ConfigError as error:
-                    why = str(error)
-            status = pb.RegistrationStatus(plugin_registered=not why, error=why)
+                    message = str(error)
+            status = pb.RegistrationStatus(plugin_registered=not message, error=message)
             try:
                 await stub.NotifyRegistrationStatus(status, timeout=TIMEOUT_S)
             except grpc.aio.AioRpcError:
                 if found is not None:
                     await found[1].close()
                 raise
-        log.info("plugin registration", name=about.name, type=about.type, refused=why)
+        log.info("plugin registration", name=info.name, type=info.type, refused=message)
         return found
 
 

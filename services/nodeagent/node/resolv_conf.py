@@ -9,18 +9,18 @@ from ..core.pods.resolver import Resolver, parse
 
 STUB: Final = "127.0.0.53"
 """The stub resolver of systemd-resolved, unreachable from a pod's network namespace."""
-BEHIND_STUB: Final = Path("/run/systemd/resolve/resolv.conf")
+UPSTREAM_RESOLV_CONF: Final = Path("/run/systemd/resolve/resolv.conf")
 """Lists the stub's upstream servers. Source: systemd-resolved.service(8)."""
 
 log = get_logger("resolv-conf")
 
 
-def read(path: Path, behind_stub: Path = BEHIND_STUB) -> Resolver:
+def read(path: Path, upstream: Path = UPSTREAM_RESOLV_CONF) -> Resolver:
     """Parse a resolv.conf; return empty settings if it cannot be read."""
     try:
         found = parse(path.read_text(errors="replace"))
-        is_stub = found.servers == (STUB,) and behind_stub.exists()
-        return parse(behind_stub.read_text()) if is_stub else found
+        is_stub = found.servers == (STUB,) and upstream.exists()
+        return parse(upstream.read_text()) if is_stub else found
     except OSError as error:
         log.warning("no resolver settings", path=str(error.filename), why=error.strerror)
         return Resolver()

@@ -35,11 +35,11 @@ def read(file: Path | None) -> Settings:
     if file is None:
         return LOCAL
     try:
-        settings, idle = settings_of(yaml_text.read(file))
+        settings, ignored = settings_of(yaml_text.read(file))
     except ValueError as error:
         raise ConfigError(f"--config {file}: {error}") from error
-    if idle:
-        log.warning("ignoring unsupported settings", file=str(file), fields=" ".join(idle))
+    if ignored:
+        log.warning("ignoring unsupported settings", file=str(file), fields=" ".join(ignored))
     return settings
 
 
@@ -48,8 +48,10 @@ def overlaid(config: Config, settings: Settings) -> Config:
 
     Raises ValueError for values that are invalid as flags.
     """
-    usual, told = Config(), settings.flags()
+    defaults, file_values = Config(), settings.flags()
     changes = {
-        name: value for name, value in told.items() if getattr(config, name) == getattr(usual, name)
+        name: value
+        for name, value in file_values.items()
+        if getattr(config, name) == getattr(defaults, name)
     }
     return replace(config, **changes)

@@ -25,8 +25,8 @@ from .heartbeat import Heartbeat
 
 SYSTEMD: Final = Path("/run/systemd/system")
 """Exists if the host was booted with systemd. Source: sd_booted(3)."""
-ASK_S: Final = 2.0
-KILLED_S: Final = 1.0
+SYSTEMCTL_TIMEOUT_S: Final = 2.0
+KILL_MARGIN_S: Final = 1.0
 """Extra time to kill and report pods that exceed their grace period."""
 
 log = get_logger("shutdown")
@@ -52,11 +52,11 @@ class Shutdown:
     @property
     def longest_s(self) -> float:
         """The total time that pods may take to terminate."""
-        return sum(period.seconds + KILLED_S for period in self._periods)
+        return sum(period.seconds + KILL_MARGIN_S for period in self._periods)
 
     async def run(self) -> None:
         """Terminate the pods if the host is shutting down; otherwise leave them running."""
-        if not self._periods or not await machine_stops(self._config.shutdown_on_sigterm):
+        if not self._periods or not await is_host_shutting_down(self._config.shutdown_on_sigterm):
             return
         log.info("the host is shutting down", seconds=self.longest_s)
         text = "Shutdown manager detected shutdown event"
@@ -73,25 +73,25 @@ class Shutdown:
             for worker in members:
                 worker.fail(pod_failure(group.seconds))
             with suppress(TimeoutError):
-                async with asyncio.timeout(group.seconds + KILLED_S):
+                async with asyncio.timeout(group.seconds + KILL_MARGIN_S):
                     for worker in members:
                         await worker.over.wait()
         await self._recorder.flushed()
 
 
-async def machine_stops(mode: str, systemd: Path = SYSTEMD) -> bool:
+async def is_host_shutting_down(mode: str, systemd: Path = SYSTEMD) -> bool:
     """Return whether the host is shutting down. Source: systemctl(1), is-system-running."""
     if mode != "auto":
         return mode == "always"
     if not await in_thread(systemd.is_dir):
         return False
     try:
-        async with asyncio.timeout(ASK_S):
-            asked = await asyncio.create_subprocess_exec(
+        async with asyncio.timeout(SYSTEMCTL_TIMEOUT_S):
+            process = await asyncio.create_subprocess_exec(
                 "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE
             )
-            said, _ = await asked.communicate()
+            output, _ = await process.communicate()
     except (OSError, TimeoutError) as error:
         log.warning("cannot get the shutdown state from systemd", why=str(error))
         return False
-    return said.strip() == b"stopping"
+    return output.strip() == b"stopping"

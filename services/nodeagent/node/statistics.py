@@ -27,7 +27,7 @@ from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
 from ..volumes import files, usage
 from .disks import disk_of
-from .meter import Known, Measured, Meter
+from .meter import Measurement, Meter, ObservedLookup
 
 PROC: Final = Path("/proc")
 
@@ -42,14 +42,14 @@ class Statistics:
         groups: PodGroups,
         pods: Callable[[], Iterable[Pod]],
         clock: Clock,
-        known: Known = lambda _: None,
+        cached: ObservedLookup = lambda _: None,
     ) -> None:
         self._config = config
         self._runtime = runtime
         self._groups = groups
-        self.meter = Meter(runtime, clock, groups, known)
+        self.meter = Meter(runtime, clock, groups, cached)
         self._pods = pods
-        self._known = known
+        self._cached = cached
         self._clock = clock
 
     @property
@@ -66,10 +66,10 @@ class Statistics:
         # Without a reserve, the machine runs out of memory before the pods reach their allowance.
         has_reserve = self._groups.memory_bytes < self._groups.machine_bytes
         if has_reserve and not self._runtime.uses_pod_cgroups:
-            seen = filter(None, (self._known(each.metadata.uid) for each in self._pods()))
-            runs = [run for each in seen for run in each.running()]
+            observed = filter(None, (self._cached(each.metadata.uid) for each in self._pods()))
+            runs = [run for each in observed for run in each.running()]
             used = await in_thread(total, filter(None, map(self._groups.usage, runs)))
-        return node_stats(await in_thread(self._look, used), self._clock.now())
+        return node_stats(await in_thread(self._read_node, used), self._clock.now())
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
         """Return the usage of a pod's cgroup; None if its containers must be summed instead."""
@@ -81,38 +81,38 @@ class Statistics:
         measured = await self.meter.measure({each.metadata.uid for each in pods})
         images = sum(each.size_bytes for each in await self._runtime.images())
         node = node_stats(
-            await in_thread(self._look, total(measured.usage.values())),
+            await in_thread(self._read_node, total(measured.usage.values())),
             self._clock.now(),
             nanocores=measured.node.cpu_nanocores,
             cpu_ns=round(measured.node.cpu_s * NANOS),
             image_bytes=images,
             network=_network(os.getpid(), self._clock.now()),
-            stalls=stalls_of({kind: _told(PROC / "pressure" / kind) for kind in KINDS}),
+            stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
-        seen = await self._measured(pods, measured, with_storage=with_storage)
-        return Summary(node=node, pods=seen)
+        pod_stats_list = await self._pod_stats_of(pods, measured, with_storage=with_storage)
+        return Summary(node=node, pods=pod_stats_list)
 
     async def pods(self, pods: Sequence[Pod]) -> tuple[PodStats, ...]:
         """Return the current usage of those pods that have running containers."""
         measured = await self.meter.measure({each.metadata.uid for each in pods})
-        return await self._measured(pods, measured)
+        return await self._pod_stats_of(pods, measured)
 
-    async def _measured(
-        self, pods: Iterable[Pod], measured: Measured, *, with_storage: bool = True
+    async def _pod_stats_of(
+        self, pods: Iterable[Pod], measured: Measurement, *, with_storage: bool = True
     ) -> tuple[PodStats, ...]:
         running: dict[str, dict[str, Run]] = {}
         for run in measured.runs:
             running.setdefault(run.uid, {})[run.container] = run
-        seen = [(pod, running[pod.metadata.uid]) for pod in pods if pod.metadata.uid in running]
-        kept: dict[str, Mapping[str, Storage]] = {}
-        for pod, _ in seen if with_storage else ():
-            kept[pod.metadata.uid] = await self._runtime.storage(pod.metadata.uid)
+        active = [(pod, running[pod.metadata.uid]) for pod in pods if pod.metadata.uid in running]
+        storage: dict[str, Mapping[str, Storage]] = {}
+        for pod, _ in active if with_storage else ():
+            storage[pod.metadata.uid] = await self._runtime.storage(pod.metadata.uid)
         disk = disk_of(self._config.data_dir)
 
         def stats() -> tuple[PodStats, ...]:
             return tuple(
-                self._pod(pod, runs, measured, kept.get(pod.metadata.uid), disk)
-                for pod, runs in seen
+                self._pod(pod, runs, measured, storage.get(pod.metadata.uid), disk)
+                for pod, runs in active
             )
 
         return await in_thread(stats)
@@ -121,33 +121,33 @@ class Statistics:
         self,
         pod: Pod,
         runs: Mapping[str, Run],
-        measured: Measured,
-        kept: Mapping[str, Storage] | None,
+        measured: Measurement,
+        storage: Mapping[str, Storage] | None,
         disk: Disk,
     ) -> PodStats:
         """Build a pod's statistics; `storage` is None if disk usage was not requested."""
         uid, now = pod.metadata.uid, self._clock.now()
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-        began = {
+        started_at = {
             each.name: each.state.running.started_at for each in statuses if each.state.running
         }
         containers = tuple(
             Container(
                 name=name,
-                started_at=began.get(name) or now,
+                started_at=started_at.get(name) or now,
                 usage=measured.usage[run],
                 nanocores=measured.runs[run].cpu_nanocores,
-                storage=(kept or {}).get(name, Storage()),
+                storage=(storage or {}).get(name, Storage()),
             )
             for name, run in sorted(runs.items())
         )
         pid = next(iter(measured.pids[run] for run in runs.values()))
         root = files.root_of(self._config.data_dir, uid)
-        held = usage.of_pod(root, pod) if kept is not None else {}
-        volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in held.items()}
+        volume_usage = usage.of_pod(root, pod) if storage is not None else {}
+        volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in volume_usage.items()}
         in_memory = (each for each in pod.spec.volumes if each.empty_dir and each.empty_dir.medium)
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
-        seen = PodMeasurements(
+        measurements = PodMeasurements(
             containers=containers,
             usage=self.usage_of_pod(pod),
             network=_network(pid, now) if has_network else None,
@@ -155,27 +155,27 @@ class Statistics:
             volumes=volumes,
             in_memory=frozenset(each.name for each in in_memory),
         )
-        return pod_stats(pod, seen, disk, now)
+        return pod_stats(pod, measurements, disk, now)
 
-    def _look(self, containers: Usage | None) -> Node:
+    def _read_node(self, containers: Usage | None) -> Node:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
-        own, folder = self._config.data_dir, self._runtime.folder
+        data_dir, folder = self._config.data_dir, self._runtime.folder
         return Node(
             name=self._config.node_name,
             booted_at=datetime.fromtimestamp(stat["btime"], UTC),
             meminfo={line.partition(":")[0]: int(line.split()[1]) for line in meminfo},
             pids=int((PROC / "loadavg").read_text().split()[3].partition("/")[2]),
             pids_max=int((PROC / "sys/kernel/pid_max").read_text()),
-            disk=disk_of(own),
+            disk=disk_of(data_dir),
             image_disk=disk_of(folder) if folder else None,
             pods=self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else containers,
             pods_memory_bytes=self._groups.memory_bytes,
         )
 
 
-def _told(path: Path) -> str:
+def _read_optional(path: Path) -> str:
     """Read a kernel file; return "" if it is unsupported or unavailable."""
     try:
         return path.read_text()

@@ -142,19 +142,19 @@ class PodActions:
         except env.ConfigError as error:
             raise StartError("CreateContainerConfigError", str(error)) from error
 
-        told: set[str] = set()
+        emitted: set[str] = set()
 
-        def tell(reason: str, message: str) -> None:
-            told.add(reason)
+        def emit(reason: str, message: str) -> None:
+            emitted.add(reason)
             type_ = "Normal" if reason in ("Pulling", "Pulled", "Created") else "Warning"
             self.event(pod, container.name, type_, reason, message)
 
-        await self.runtime.start_container(pod.metadata.uid, config, tell)
-        if "Created" not in told:
-            tell("Created", "Container created")
+        await self.runtime.start_container(pod.metadata.uid, config, emit)
+        if "Created" not in emitted:
+            emit("Created", "Container created")
         self.event(pod, container.name, "Normal", "Started", "Container started")
-        after = container.lifecycle.post_start if container.lifecycle else None
-        if after is not None and not await self._hook(pod, container, after, ip):
+        post_start = container.lifecycle.post_start if container.lifecycle else None
+        if post_start is not None and not await self._hook(pod, container, post_start, ip):
             text = "PostStartHook failed"
             self.event(pod, container.name, "Warning", "FailedPostStartHook", text)
             stop = StopContainer(container.name, spec_grace_s(pod), "FailedPostStartHook")
@@ -164,15 +164,17 @@ class PodActions:
         self, pod: Pod, container: Container, attempt: int, references: env.References, ip: str
     ) -> ContainerConfig:
         """Mount a container's volumes and return its runtime config. Raises ConfigError."""
-        files = await in_thread(env_files.read, self.folder_of(pod), container)
+        files = await in_thread(env_files.read, self.pod_dir(pod), container)
         references = replace(references, files=files)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
         bound = await self.volumes.bind(pod, container, variables, references, ip)
-        own = termination.mount(self.folder_of(pod), container, attempt, bound.mounts)
+        termination_mounts = termination.mount(self.pod_dir(pod), container, attempt, bound.mounts)
         names, edits = await self.devices.edits(pod, container)
-        given = [BoundMount(each.source, each.target, each.read_only) for each in edits.mounts]
+        device_mounts = [
+            BoundMount(each.source, each.target, each.read_only) for each in edits.mounts
+        ]
         command, arguments = env.command(container, variables)
-        identity, kept = identity_of(pod, container), with_effective_resources(pod)
+        identity, effective = identity_of(pod, container), with_effective_resources(pod)
         return ContainerConfig(
             name=container.name,
             attempt=attempt,
@@ -182,7 +184,7 @@ class PodActions:
             args=arguments,
             env={**edits.default_env, **variables, **edits.env},
             working_dir=container.working_dir,
-            mounts=[*bound.mounts, *own, *given],
+            mounts=[*bound.mounts, *termination_mounts, *device_mounts],
             devices={**bound.devices, **edits.devices},
             cdi_devices=names,
             annotations=edits.annotations,
@@ -194,7 +196,7 @@ class PodActions:
             stdin=container.stdin,
             stdin_once=container.stdin_once,
             target=target_of(pod, container.name),
-            limits=limits_of(kept, _container(kept, container.name)),
+            limits=limits_of(effective, _container(effective, container.name)),
             oom_score=oom_score(pod, container, self.groups.machine_bytes),
             security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
@@ -216,11 +218,11 @@ class PodActions:
 
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
         """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL."""
-        ended = {step.name: asyncio.Event() for step in steps}
+        stopped = {step.name: asyncio.Event() for step in steps}
         async with asyncio.TaskGroup() as tasks:
             for step in steps:
-                before = [ended[name] for name in step.after if name in ended]
-                stopping = self._stop_container(pod, step, ip, before, ended[step.name])
+                before = [stopped[name] for name in step.after if name in stopped]
+                stopping = self._stop_container(pod, step, ip, before, stopped[step.name])
                 tasks.create_task(stopping, name=f"stop-{step.name}")
 
     async def _stop_container(
@@ -229,24 +231,24 @@ class PodActions:
         step: StopContainer,
         ip: str,
         before: Sequence[asyncio.Event],
-        ended: asyncio.Event,
+        stopped: asyncio.Event,
     ) -> None:
         """Stop one container, waiting within the grace period for those `before` it."""
         container = _container(pod, step.name)
         self.event(pod, step.name, "Normal", "Killing", step.message)
-        over_at_s = asyncio.get_running_loop().time() + step.grace_s
+        deadline_s = asyncio.get_running_loop().time() + step.grace_s
         hook = container.lifecycle.pre_stop if container.lifecycle else None
         if step.grace_s > 0:
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(over_at_s):
+                async with asyncio.timeout_at(deadline_s):
                     if hook is not None and not await self._hook(pod, container, hook, ip):
                         text = "PreStopHook failed"
                         self.event(pod, step.name, "Warning", "FailedPreStopHook", text)
                     for each in before:
                         await each.wait()
-        left_s = max(GRACE_MIN_S, over_at_s - asyncio.get_running_loop().time())
-        await self.runtime.stop_container(pod.metadata.uid, step.name, left_s)
-        ended.set()
+        remaining_s = max(GRACE_MIN_S, deadline_s - asyncio.get_running_loop().time())
+        await self.runtime.stop_container(pod.metadata.uid, step.name, remaining_s)
+        stopped.set()
 
     async def resize_container(self, pod: Pod, step: ResizeContainer) -> None:
         """Update a running container's limits. Raises StartError if that is not possible."""
@@ -287,8 +289,8 @@ class PodActions:
 
     async def pods(self) -> set[str]:
         """Return the UIDs of all pods that still have resources on this node."""
-        held = self.volumes.pods() | self.devices.pods() | await in_thread(self.groups.uids)
-        return await self.runtime.pods() | held
+        uids = self.volumes.pods() | self.devices.pods() | await in_thread(self.groups.uids)
+        return await self.runtime.pods() | uids
 
     async def remove(self, pod: Pod) -> None:
         """Remove all of a pod's resources from this node. Idempotent."""
@@ -304,10 +306,10 @@ class PodActions:
         self.references.forget(pod.metadata.uid)
 
     async def _hook(self, pod: Pod, container: Container, hook: LifecycleHandler, ip: str) -> bool:
-        def tell(reason: str, message: str) -> None:
+        def emit(reason: str, message: str) -> None:
             self.event(pod, "", "Warning", reason, message)
 
-        return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, tell)
+        return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, emit)
 
     def event(self, pod: Pod, name: str, type_: str, reason: str, text: str) -> None:
         """Emit an event for a container, or for the pod if `name` is empty."""
@@ -317,10 +319,10 @@ class PodActions:
             "containers": [each.name for each in spec.containers],
             "ephemeralContainers": [each.name for each in spec.ephemeral_containers],
         }
-        paths = [f"spec.{listed}{{{name}}}" for listed, found in names.items() if name in found]
+        paths = [f"spec.{field}{{{name}}}" for field, found in names.items() if name in found]
         self.recorder.event(pod, type_, reason, text, field_path="".join(paths))
 
-    def folder_of(self, pod: Pod) -> Path:
+    def pod_dir(self, pod: Pod) -> Path:
         """Return the pod's directory in the agent's data directory."""
         return files.root_of(self.config.data_dir, pod.metadata.uid)
 
@@ -328,10 +330,10 @@ class PodActions:
         """Return the pod's resolv.conf, and emit warnings about dropped entries."""
         config = self.config
         node = resolv_conf.read(config.resolv_conf)
-        fitted = resolver_of(pod, node, config.dns_address, config.cluster_domain)
-        for warning in fitted.warnings:
+        result = resolver_of(pod, node, config.dns_address, config.cluster_domain)
+        for warning in result.warnings:
             self.recorder.event(pod, "Warning", "DNSConfigForming", warning)
-        return fitted.resolver.text
+        return result.resolver.text
 
 
 def _hosts(pod: Pod, name: Name, ip: str) -> str:
@@ -339,8 +341,8 @@ def _hosts(pod: Pod, name: Name, ip: str) -> str:
 
 
 def _sysctls(spec: PodSpec) -> dict[str, str]:
-    given = spec.security_context.sysctls if spec.security_context else ()
-    return {each.name: each.value for each in given}
+    sysctls = spec.security_context.sysctls if spec.security_context else ()
+    return {each.name: each.value for each in sysctls}
 
 
 def _container(pod: Pod, name: str) -> Container:

@@ -22,9 +22,9 @@ STARTS_S: Final = (
     *(120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
 )
 PROBE: Final = ("probe_type", "container", "pod", "namespace")
-GOOD, BAD = "successful", "failed"
+SUCCESSFUL, FAILED = "successful", "failed"
 
-Probed = tuple[str, str, str, str]
+ProbeLabels = tuple[str, str, str, str]
 """Label values for `PROBE`."""
 
 
@@ -34,7 +34,7 @@ class Counts:
     def __init__(self) -> None:
         self._operations = Timings(OPERATIONS_S)
         self._errors: Counter[tuple[str, ...]] = Counter()
-        self._passes = Timings(DEFAULT_BUCKETS_S)
+        self._syncs = Timings(DEFAULT_BUCKETS_S)
         self._starts = Timings(STARTS_S)
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
@@ -54,41 +54,41 @@ class Counts:
         """Count an error of a runtime operation."""
         self._errors[name,] += 1
 
-    def passed(self, kind: str, took_s: float) -> None:
+    def record_sync(self, kind: str, duration_s: float) -> None:
         """Record a pod sync of type `create`, `sync` or `kill`."""
-        self._passes.add((kind,), took_s)
+        self._syncs.add((kind,), duration_s)
 
-    def started(self, took_s: float) -> None:
+    def started(self, duration_s: float) -> None:
         """Record the time from first seeing a pod until it runs."""
-        self._starts.add((), took_s)
+        self._starts.add((), duration_s)
 
     def terminated(self, runs: Iterable[tuple[str, str, str]]) -> None:
         """Count container terminations by container type, exit code and reason."""
         self._terminations.update(runs)
 
-    def probed(self, which: Probed, uid: str, took_s: float, *, good: bool) -> None:
+    def record_probe(self, labels: ProbeLabels, uid: str, duration_s: float, *, good: bool) -> None:
         """Record a probe's result and duration."""
-        self._probes[(*which, uid, GOOD if good else BAD)] += 1
-        self._probe_times.add(which, took_s)
+        self._probes[(*labels, uid, SUCCESSFUL if good else FAILED)] += 1
+        self._probe_times.add(labels, duration_s)
 
-    def forget_probes(self, which: Probed, uid: str) -> None:
+    def forget_probes(self, labels: ProbeLabels, uid: str) -> None:
         """Drop the probe series of a removed container."""
-        for result in (GOOD, BAD):
-            self._probes.pop((*which, uid, result), None)
-        self._probe_times.forget(which)
+        for result in (SUCCESSFUL, FAILED):
+            self._probes.pop((*labels, uid, result), None)
+        self._probe_times.forget(labels)
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield all metrics except those of probes."""
         operations = "kubelet_runtime_operations"
         by_type = ("operation_type",)
-        took = self._operations.items()
+        durations = self._operations.items()
         yield labelled(
             f"{operations}_total",
             "Container runtime operations.",
             by_type,
-            [(labels, each.count) for labels, each in took],
+            [(labels, each.count) for labels, each in durations],
         )
-        errors = [(labels, self._errors[labels]) for labels, _ in took]
+        errors = [(labels, self._errors[labels]) for labels, _ in durations]
         yield labelled(
             f"{operations}_errors_total", "Failed container runtime operations.", by_type, errors
         )
@@ -109,7 +109,7 @@ class Counts:
                 "kubelet_pod_worker_duration_seconds",
                 "Duration of pod syncs.",
                 by_type,
-                self._passes,
+                self._syncs,
             ),
             (
                 "kubelet_pod_start_duration_seconds",
@@ -128,6 +128,6 @@ class Counts:
         yield labelled_histogram(name, "Probe latency.", PROBE, self._probe_times.items())
 
 
-def probed(pod: Pod, container: str, kind: Kind) -> Probed:
+def probe_labels(pod: Pod, container: str, kind: Kind) -> ProbeLabels:
     """Return the label values of a probe."""
     return kind.value, container, pod.metadata.name, pod.metadata.namespace

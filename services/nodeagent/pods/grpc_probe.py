@@ -28,7 +28,7 @@ async def _check(action: GRPCAction, address: str, target: str) -> str:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
         try:
-            answer = await stub.Check(request)
+            response = await stub.Check(request)
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 return (
@@ -38,7 +38,7 @@ async def _check(action: GRPCAction, address: str, target: str) -> str:
             if error.code() is grpc.StatusCode.UNAVAILABLE:
                 return f'failed to connect service "{target}": {error.details()}'
             return f"error: health rpc probe failed: {error.details()}"
-    if answer.status == SERVING:
+    if response.status == SERVING:
         return ""
-    name = health_pb2.HealthCheckResponse.ServingStatus.Name(answer.status)
+    name = health_pb2.HealthCheckResponse.ServingStatus.Name(response.status)
     return f'service unhealthy (responded with "{name}")'

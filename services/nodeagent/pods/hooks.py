@@ -26,30 +26,30 @@ async def perform(
     container: Container,
     hook: LifecycleHandler,
     ip: str,
-    tell: Callable[[str, str], None],
+    emit: Callable[[str, str], None],
 ) -> bool:
     """Run a hook to completion; return whether it succeeded. `emit` records an event."""
-    why = ""
+    failure = ""
     if hook.sleep is not None:
         await asyncio.sleep(hook.sleep.seconds)
     elif hook.exec is not None:
-        good, said = await prober.run(uid, container.name, hook.exec.command)
-        why = "" if good else said or "command failed"
+        success, output = await prober.run(uid, container.name, hook.exec.command)
+        failure = "" if success else output or "command failed"
     elif hook.http_get is not None:
-        why = await _ask(prober, container, hook.http_get, ip, tell)
+        failure = await _http_get(prober, container, hook.http_get, ip, emit)
     else:
-        why = "invalid handler"
-    if why:  # only logged, since the output may contain secrets
-        log.info("hook failed", pod_uid=uid, container=container.name, why=why)
-    return not why
+        failure = "invalid handler"
+    if failure:  # only logged, since the output may contain secrets
+        log.info("hook failed", pod_uid=uid, container=container.name, why=failure)
+    return not failure
 
 
-async def _ask(
+async def _http_get(
     prober: Prober,
     container: Container,
     action: HTTPGetAction,
     ip: str,
-    tell: Callable[[str, str], None],
+    emit: Callable[[str, str], None],
 ) -> str:
     """Send an httpGet hook; return an error message, or "" for a response of any status."""
     port = port_number(container, action.port)
@@ -61,8 +61,8 @@ async def _ask(
             await http_probe.get(prober.socket_for, plain, ip, port, AGENT)
         except http_probe.ProbeError:
             return str(error)
-        what = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"
-        tell(FALLBACK, f"{what}, retry with HTTP succeeded")
+        prefix = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"
+        emit(FALLBACK, f"{prefix}, retry with HTTP succeeded")
     except http_probe.ProbeError as error:
         return str(error)
     return ""

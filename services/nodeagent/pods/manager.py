@@ -20,9 +20,9 @@ from ..extension import Extension
 from .actions import PodActions
 from .worker import PodWorker
 
-SWEEP_S = 30.0
+SWEEP_INTERVAL_S = 30.0
 """Interval between sweeps for orphaned pods, which exist only after failures."""
-STUCK_S = 300.0
+SYNC_LOOP_TIMEOUT_S = 300.0
 """A slower sweep fails the health check. Source: kubelet's syncloop health check."""
 
 log = get_logger("pods")
@@ -72,9 +72,9 @@ class PodManager:
         if not self.known.is_set():
             yield "existing pods are not listed yet"
         for worker in self._workers.values():
-            if left := worker.left():
+            if pending := worker.left():
                 meta = worker.pod.metadata
-                yield f"{meta.namespace}/{meta.name} ({left})"
+                yield f"{meta.namespace}/{meta.name} ({pending})"
 
     async def run(self) -> None:
         """Adopt existing pods, handle informer events, and periodically remove orphans."""
@@ -83,9 +83,9 @@ class PodManager:
             if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
                 self._actions.addresses.keep(uid, observed.sandbox.ip)
             elif observed == Observed():  # partially created: no IP address was recorded
-                await self._remove_begun(uid)
+                await self._remove_partial(uid)
         self._adopted = True
-        self._match_static()
+        self._sync_static()
         await self._pods.synced.wait()
         self._pods.add_handler(self._changed)
         self.known.set()
@@ -93,10 +93,10 @@ class PodManager:
         self._progress.moved()
         while True:
             self._swept_at_s = self._clock.monotonic_s()
-            await self._remove_strangers()
-            await asyncio.sleep(SWEEP_S)
+            await self._remove_orphans()
+            await asyncio.sleep(SWEEP_INTERVAL_S)
 
-    def tell_of_static(self) -> None:
+    def resync_static(self) -> None:
         """Resync static pods, so that their mirror pods are updated after an API server outage."""
         for worker in self._workers.values():
             if is_static(worker.pod):
@@ -105,33 +105,33 @@ class PodManager:
     def follow_static(self, pods: Iterable[Pod]) -> None:
         """Set the desired static pods."""
         self._static = {each.metadata.uid: each for each in pods}
-        self._match_static()
+        self._sync_static()
 
-    def _match_static(self) -> None:
+    def _sync_static(self) -> None:
         """Stop removed static pods, and start new ones once their names are free."""
         if not self._adopted:
             return
-        here = [each for each in self._workers.values() if is_static(each.pod)]
-        for worker in here:
+        static_workers = [each for each in self._workers.values() if is_static(each.pod)]
+        for worker in static_workers:
             if worker.pod.metadata.uid not in self._static:
                 worker.end()
-        names = {_name(each.pod) for each in here}
+        names = {_name(each.pod) for each in static_workers}
         for pod in self._static.values():
             if _name(pod) not in names:
-                self._begin(pod)
+                self._start_worker(pod)
 
-    async def _remove_begun(self, uid: str) -> None:
+    async def _remove_partial(self, uid: str) -> None:
         try:
-            await self._actions.remove(_stranger(uid))
+            await self._actions.remove(_orphan(uid))
         except OSError as error:  # the orphan's worker will retry
             log.warning("cannot clean up a partially created pod", uid=uid, why=str(error))
 
-    async def _remove_strangers(self) -> None:
+    async def _remove_orphans(self) -> None:
         """Remove orphaned pods, each through its own worker, and stale mirror pods."""
         for uid in sorted(await self._actions.pods()):
             if uid not in self._workers:
                 log.info("removing an orphaned pod", uid=uid)
-                self._begin(_stranger(uid))
+                self._start_worker(_orphan(uid))
                 self._workers[uid].vanish()
         static = {_name(each.pod) for each in self._workers.values() if is_static(each.pod)}
         for pod in self._pods.list():
@@ -150,7 +150,7 @@ class PodManager:
     def fault(self) -> str:
         """Return the error of the `syncloop` health check; empty if healthy."""
         since_s = self._swept_at_s
-        if since_s is None or self._clock.monotonic_s() - since_s < STUCK_S:
+        if since_s is None or self._clock.monotonic_s() - since_s < SYNC_LOOP_TIMEOUT_S:
             return ""
         return "sync Loop took longer than expected"
 
@@ -160,7 +160,7 @@ class PodManager:
         if worker is not None:
             worker.poke()
 
-    def on_provided(self, uid: str) -> None:
+    def on_dependency_change(self, uid: str) -> None:
         """Notify a pod's worker that a dependency has changed or become available."""
         worker = self._workers.get(uid)
         if worker is not None:
@@ -185,7 +185,9 @@ class PodManager:
 
     def running(self) -> Iterator[Pod]:
         """Yield the pods that had a running container when they were last observed."""
-        return (it.pod for it in self._workers.values() if it.observed and it.observed.running())
+        return (
+            each.pod for each in self._workers.values() if each.observed and each.observed.running()
+        )
 
     def observed(self, uid: str) -> Observed | None:
         """Return a pod's last observed runtime state, which is refreshed on every change."""
@@ -197,9 +199,9 @@ class PodManager:
         return self._workers.values()
 
     def _changed(self, old: Pod | None, new: Pod | None) -> None:
-        if (told := new or old) is not None and is_mirror(told):
+        if (changed := new or old) is not None and is_mirror(changed):
             for each in self._workers.values():
-                if is_static(each.pod) and _name(each.pod) == _name(told):
+                if is_static(each.pod) and _name(each.pod) == _name(changed):
                     each.poke()
             return
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
@@ -209,20 +211,22 @@ class PodManager:
         if new is not None:
             worker = self._workers.get(new.metadata.uid)
             if worker is None:
-                self._begin(new)
+                self._start_worker(new)
             else:
                 worker.update(new)
         self._retry_deferred()  # the pod may have finished, or shrunk
 
-    def _begin(self, pod: Pod) -> None:
+    def _start_worker(self, pod: Pod) -> None:
         uid = pod.metadata.uid
         if uid in self._workers:
             return
-        why = None
+        rejection = None
         if not admission.is_admitted(pod):
-            why = self.refusal or admission.refusal(pod, self._admitted(), self.host())
-        worker = self._workers[uid] = PodWorker(pod, self._actions, self._client, self._clock, why)
-        worker.shortage = self._lack
+            rejection = self.refusal or admission.refusal(pod, self._admitted(), self.host())
+        worker = self._workers[uid] = PodWorker(
+            pod, self._actions, self._client, self._clock, rejection
+        )
+        worker.shortage = self._admit_resize
         work = self._work(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")
@@ -237,21 +241,21 @@ class PodManager:
             pod is None or pod.metadata.deletion_timestamp is not None or admission.is_terminal(pod)
         )
 
-    def _lack(self, pod: Pod) -> str:
+    def _admit_resize(self, pod: Pod) -> str:
         """Admit a pod's resize; return why it is deferred, or "" if it fits."""
-        uid, why = pod.metadata.uid, ""
+        uid, message = pod.metadata.uid, ""
         if not requests_increase(pod):
             self._granted.pop(uid, None)
         elif self._granted.get(uid) != pod.spec:
             others = (each for each in self._admitted() if each.metadata.uid != uid)
-            why = deferral(pod, others, self.host(), [*self._deferred])
-            if not why:
+            message = deferral(pod, others, self.host(), [*self._deferred])
+            if not message:
                 self._granted[uid] = pod.spec
-        if why:
+        if message:
             self._deferred.setdefault(uid)
         else:
             self._deferred.pop(uid, None)
-        return why
+        return message
 
     def _retry_deferred(self) -> None:
         for uid in self._deferred:
@@ -280,7 +284,7 @@ class PodManager:
             self._granted.pop(uid, None)
             self._deferred.pop(uid, None)
             self._retry_deferred()
-            self._match_static()
+            self._sync_static()
             self._progress.moved()
 
 
@@ -288,6 +292,6 @@ def _name(pod: Pod) -> tuple[str, str]:
     return pod.metadata.namespace, pod.metadata.name
 
 
-def _stranger(uid: str) -> Pod:
+def _orphan(uid: str) -> Pod:
     """Return a placeholder Pod with only the UID, which suffices for removal."""
     return Pod(metadata=ObjectMeta(uid=uid))

@@ -11,7 +11,7 @@ from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict
 from ..runtime.protocol import ContainerRuntime, StartError
 from . import connections, grpc_probe, http_probe
-from .counts import Counts, probed
+from .counts import Counts, probe_labels
 
 OUTPUT_BYTES_MAX = 10 << 10
 
@@ -37,19 +37,19 @@ class Prober:
         try:
             async with asyncio.timeout(timeout_s):
                 if probe.exec is not None:
-                    words = probe_command(container, probe.exec.command)
-                    return await self.run(uid, container.name, words)
+                    command = probe_command(container, probe.exec.command)
+                    return await self.run(uid, container.name, command)
                 if probe.http_get is not None:
                     return await self._http(container, probe.http_get, ip)
                 if probe.tcp_socket is not None:
                     return await self._tcp(container, probe.tcp_socket, ip)
                 if probe.grpc is not None:
-                    said = await grpc_probe.check(self.socket_for, probe.grpc, ip)
-                    return not said, said
+                    output = await grpc_probe.check(self.socket_for, probe.grpc, ip)
+                    return not output, output
         except ConfigError as error:
             return False, str(error)
         except TimeoutError:
-            return False, _late(container, probe, ip, timeout_s)
+            return False, _timeout_message(container, probe, ip, timeout_s)
         return False, f"missing probe handler for {container.name}"
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
@@ -59,24 +59,24 @@ class Prober:
         except StartError as error:
             return False, str(error)
         try:
-            said = b""
+            output = b""
             async for _, data in session.output():
-                said = (said + data)[:OUTPUT_BYTES_MAX]
-            return await session.wait() == 0, said.decode(errors="replace")
+                output = (output + data)[:OUTPUT_BYTES_MAX]
+            return await session.wait() == 0, output.decode(errors="replace")
         finally:
             await session.close()
 
     async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
-            answer = await http_probe.get(self.socket_for, action, ip, port)
+            response = await http_probe.get(self.socket_for, action, ip, port)
         except http_probe.ProbeError as error:
             return False, str(error)
-        if answer.status in http_probe.WARNING:
-            body = answer.body.decode(errors="replace")
+        if response.status in http_probe.WARNING:
+            body = response.body.decode(errors="replace")
             return True, f"Probe terminated redirects, Response body: {body}"
-        good = answer.status in http_probe.GOOD
-        return good, "" if good else f"HTTP probe failed with statuscode: {answer.status}"
+        success = response.status in http_probe.SUCCESS
+        return success, "" if success else f"HTTP probe failed with statuscode: {response.status}"
 
     async def _tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
         host, port = action.host or ip, port_number(container, action.port)
@@ -102,49 +102,49 @@ class NoProber(Prober):
         return True, ""
 
 
-async def probe_for_ever(
+async def probe_loop(
     prober: Prober,
     pod: Pod,
     container: Container,
     kind: Kind,
     probe: Probe,
     ip: str,
-    known: Verdict,
-    tell: Callable[[Kind, Verdict, str | None], None],
+    initial_verdict: Verdict,
+    on_result: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[Kind, str], None] = lambda _kind, _text: None,
 ) -> None:
     """Probe periodically; pass each verdict, with a failure's output, to `on_result`.
 
     A startup probe stops after its first success.
     """
-    verdict, counts = known, prober.counts
-    which, uid = probed(pod, container.name, kind), pod.metadata.uid
+    verdict, counts = initial_verdict, prober.counts
+    labels, uid = probe_labels(pod, container.name, kind), pod.metadata.uid
     await asyncio.sleep(probe.initial_delay_seconds)
     try:
         while True:
-            timeout_s, began_s = float(probe.timeout_seconds or 1), perf_counter()
-            good, said = await prober.perform(uid, container, probe, ip, timeout_s)
-            counts.probed(which, uid, perf_counter() - began_s, good=good)
-            verdict = verdict.with_result(probe, success=good)
-            tell(kind, verdict, None if good else said)
-            if good and said and probe.http_get is not None:
-                warn(kind, said)
+            timeout_s, started_s = float(probe.timeout_seconds or 1), perf_counter()
+            success, output = await prober.perform(uid, container, probe, ip, timeout_s)
+            counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
+            verdict = verdict.with_result(probe, success=success)
+            on_result(kind, verdict, None if success else output)
+            if success and output and probe.http_get is not None:
+                warn(kind, output)
             if kind is Kind.STARTUP and verdict.passing:
                 return
             await asyncio.sleep(probe.period_seconds or 10)
     finally:
-        counts.forget_probes(which, uid)
+        counts.forget_probes(labels, uid)
 
 
-def _late(container: Container, probe: Probe, ip: str, timeout_s: float) -> str:
+def _timeout_message(container: Container, probe: Probe, ip: str, timeout_s: float) -> str:
     """Return the timeout message that the kubelet would report."""
     if probe.exec is not None:
-        words = " ".join(probe_command(container, probe.exec.command))
-        return f'command timed out: "{words}" timed out after {timeout_s:g}s'
+        command = " ".join(probe_command(container, probe.exec.command))
+        return f'command timed out: "{command}" timed out after {timeout_s:g}s'
     if probe.http_get is not None:
         url = http_probe.url_of(probe.http_get, ip, port_number(container, probe.http_get.port))
-        why = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
-        return f'Get "{url}": {why}'
+        detail = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        return f'Get "{url}": {detail}'
     if probe.tcp_socket is not None:
         port = port_number(container, probe.tcp_socket.port)
         return f"dial tcp {probe.tcp_socket.host or ip}:{port}: i/o timeout"

@@ -45,11 +45,11 @@ class ReferenceReader:
         """
         maps, secrets = referenced_names(pod)
         namespace = pod.metadata.namespace
-        followed: list[Key] = [(ConfigMap, namespace, name) for name in sorted(maps)]
-        followed += [(Secret, namespace, name) for name in sorted(secrets)]
-        self._sources.follow(pod.metadata.uid, followed)
-        claimed = {volumes.claim_name(pod, each) for each in pod.spec.volumes} - {""}
-        claims = await self._fetch(PersistentVolumeClaim, claimed, namespace)
+        watched: list[Key] = [(ConfigMap, namespace, name) for name in sorted(maps)]
+        watched += [(Secret, namespace, name) for name in sorted(secrets)]
+        self._sources.follow(pod.metadata.uid, watched)
+        pvc_names = {volumes.claim_name(pod, each) for each in pod.spec.volumes} - {""}
+        claims = await self._fetch(PersistentVolumeClaim, pvc_names, namespace)
         bound = {each.spec.volume_name for each in claims.values() if each is not None} - {""}
         return References(
             config_maps=await self._follow(ConfigMap, maps, namespace, fresh=fresh),
@@ -86,8 +86,8 @@ class ReferenceReader:
     ) -> dict[str, Followed | None]:
         found: dict[str, Followed | None] = {}
         for name in sorted(names):
-            is_known, found[name] = self._sources.get(kind, namespace, name)
-            if fresh or not is_known:
+            is_cached, found[name] = self._sources.get(kind, namespace, name)
+            if fresh or not is_cached:
                 found |= await self._fetch(kind, (name,), namespace)
         return found
 

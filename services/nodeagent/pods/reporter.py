@@ -36,7 +36,7 @@ class Reporter:
         runs = [run for runs in seen.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
         self._messages = await termination.messages(
-            runtime, self._actions.folder_of(pod), pod, seen.observed, self._messages
+            runtime, self._actions.pod_dir(pod), pod, seen.observed, self._messages
         )
         wanted = status(
             Report(

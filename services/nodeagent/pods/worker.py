@@ -235,7 +235,7 @@ class PodWorker:
             return plan
         finally:
             self._is_seen = True
-            self._counts.passed(kind, self._clock.monotonic_s() - began_s)
+            self._counts.record_sync(kind, self._clock.monotonic_s() - began_s)
         self._errors += 1
         return Plan()
 

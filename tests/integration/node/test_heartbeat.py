@@ -24,7 +24,7 @@ from pybernetes.services.nodeagent.node.addresses import AddressPool
 from pybernetes.services.nodeagent.node.evictions import Evictions
 from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE, Heartbeat
 from pybernetes.services.nodeagent.node.host_ports import HostPorts
-from pybernetes.services.nodeagent.node.image_garbage import ImageGarbage
+from pybernetes.services.nodeagent.node.image_garbage import ImageGarbageCollector
 from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from tests.support.objects import FakeObjects
@@ -44,7 +44,7 @@ class Bench:
         addresses = AddressPool(config.pod_cidr)
         host_ports = HostPorts(tuple, addresses, shares_network=False)
         statistics = Statistics(config, self.runtime, PodGroups(), tuple, self.clock)
-        images = ImageGarbage(config, settings, self.runtime, self.clock)
+        images = ImageGarbageCollector(config, settings, self.runtime, self.clock)
         evictions = Evictions(config, settings, statistics, images, tuple, self.events, self.clock)
         return Heartbeat(
             self.client,

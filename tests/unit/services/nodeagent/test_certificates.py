@@ -43,7 +43,7 @@ def test_a_certificate_and_its_key_are_replaced_together(tmp_path: Path) -> None
     files = KeyFiles(tmp_path / "pki", SERVING)
     assert files.validity() is None
     assert files.is_provisional
-    files.vouch_for_ourselves(("node-9",), NOW)
+    files.self_sign(("node-9",), NOW)
     assert files.is_provisional
     assert files.validity() == (NOW, NOW + timedelta(days=365))
     provisional = files.current.read_bytes()

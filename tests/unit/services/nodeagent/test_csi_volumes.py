@@ -19,7 +19,7 @@ from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
-from pybernetes.services.nodeagent.node.plugins import Plugins, folder_of
+from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from pybernetes.services.nodeagent.runtime.protocol import Rejected
 from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
@@ -57,7 +57,7 @@ class Bench:
         self.driver = FolderDriver(
             NAME, self.disks, [Feature.STAGE_UNSTAGE_VOLUME, Feature.EXPAND_VOLUME]
         )
-        self.socket = folder_of(self.config) / "d.sock"
+        self.socket = registry_dir(self.config) / "d.sock"
 
     async def until(self, holds: Callable[[], object]) -> None:
         async with asyncio.timeout(10):

@@ -9,7 +9,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Seconds, Settings
 from pybernetes.services.nodeagent.core.pods.observed import Image
-from pybernetes.services.nodeagent.node.image_garbage import ImageGarbage
+from pybernetes.services.nodeagent.node.image_garbage import ImageGarbageCollector
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 
 
@@ -37,11 +37,11 @@ async def test_images_go_when_they_are_too_old_or_the_disk_is_full(
     config, clock = Config(data_dir=tmp_path), FakeClock()
     runtime = Pretending(config, clock)
     settings = Settings(image_gc_high=100, image_gc_age_max=Seconds(age_max_s))
-    garbage = ImageGarbage(config, settings, runtime, clock)
+    garbage = ImageGarbageCollector(config, settings, runtime, clock)
     await garbage.remove_unused()
     assert len(runtime.held) == 3  # they have only just come
     clock.advance(timedelta(hours=2).total_seconds())
-    await garbage.tidy()
+    await garbage.collect()
     assert set(runtime.held) == left
     await garbage.remove_unused()
     assert set(runtime.held) == {"used"}

@@ -21,7 +21,7 @@ from pybernetes.services.nodeagent.devices.drivers import TYPE, Drivers
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
 from pybernetes.services.nodeagent.inotify import short_path
-from pybernetes.services.nodeagent.node.plugins import Plugins, folder_of
+from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver
 from tests.support import builders
@@ -42,7 +42,7 @@ class Bench:
         self.api = api
         self.config = Config(node_name="n", data_dir=folder, runtime="cri")
         self.driver = NameDriver(NAME, folder / "cdi")
-        self.socket = folder_of(self.config) / "names.sock"
+        self.socket = registry_dir(self.config) / "names.sock"
         self.socket.parent.mkdir()
         self._client = client
         self.begin()

@@ -9,7 +9,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.services.nodeagent.core.node.settings import settings_of
 from pybernetes.services.nodeagent.core.node.shutdown import Period, groups, periods
-from pybernetes.services.nodeagent.node.shutdown import machine_stops
+from pybernetes.services.nodeagent.node.shutdown import is_host_shutting_down
 
 
 def periods_of(**fields: Any) -> tuple[Period, ...]:
@@ -75,11 +75,11 @@ def test_periods_that_make_no_sense_are_refused(fields: dict[str, Any], why: str
 async def test_systemd_says_whether_the_machine_stops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, stops: bool
 ) -> None:
-    assert await machine_stops("always", tmp_path / "absent")
-    assert not await machine_stops("auto", tmp_path / "absent")
+    assert await is_host_shutting_down("always", tmp_path / "absent")
+    assert not await is_host_shutting_down("auto", tmp_path / "absent")
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(f'#!/bin/sh\n[ "$1" = is-system-running ] && echo {state}\nexit 1\n')
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/bin")
-    assert await machine_stops("auto", tmp_path) is stops
-    assert not await machine_stops("never", tmp_path)
+    assert await is_host_shutting_down("auto", tmp_path) is stops
+    assert not await is_host_shutting_down("never", tmp_path)
