@@ -29,7 +29,7 @@ from .node.credentials import credentials_of, rotate_certificates
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
-from .node.image_garbage import ImageGarbageCollector
+from .node.image_gc import ImageGarbageCollector
 from .node.plugins import Plugins
 from .node.settings import overlaid, read
 from .node.shutdown import Shutdown

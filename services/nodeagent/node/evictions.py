@@ -25,7 +25,7 @@ from ..core.resources import eviction, pressure
 from ..core.resources.eviction import Eviction
 from ..core.resources.pressure import Availability, Pressure
 from ..pods.worker import PodWorker
-from .image_garbage import ImageGarbageCollector
+from .image_gc import ImageGarbageCollector
 from .machine import measure
 from .statistics import Statistics
 

@@ -24,7 +24,7 @@ from pybernetes.services.nodeagent.node.addresses import AddressPool
 from pybernetes.services.nodeagent.node.evictions import Evictions
 from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE, Heartbeat
 from pybernetes.services.nodeagent.node.host_ports import HostPorts
-from pybernetes.services.nodeagent.node.image_garbage import ImageGarbageCollector
+from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from tests.support.objects import FakeObjects

@@ -9,7 +9,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Seconds, Settings
 from pybernetes.services.nodeagent.core.pods.observed import Image
-from pybernetes.services.nodeagent.node.image_garbage import ImageGarbageCollector
+from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 
 
