@@ -1,6 +1,6 @@
 """Server-side apply on JSON trees: list fields, compare, merge and remove fields.
 
-Nothing here changes a tree that it is given; results share the parts that stay.
+No function modifies its input trees; results share the unchanged parts.
 
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """
@@ -17,7 +17,7 @@ _MISSING: Final = object()
 
 
 def fields_of(shape: Shape, value: Any) -> Fields:
-    """Return every field that a value has; of an item that is there twice only that it is.
+    """Return the field set of a value; a duplicate list item is recorded as a leaf.
 
     Raises ValueError for a list with items that have no keys.
     """
@@ -38,18 +38,18 @@ def fields_of(shape: Shape, value: Any) -> Fields:
 
 @dataclass(slots=True)
 class Differences:
-    """What changed between two trees."""
+    """The fields that differ between two trees."""
 
     changed: Fields = field(default_factory=dict)
-    """Added, or with another value."""
+    """Added or modified fields."""
     removed: Fields = field(default_factory=dict)
 
 
 def compare(shape: Shape, old: Any, new: Any) -> Differences:
-    """Return in which fields two values of a divided shape differ.
+    """Return the fields in which two values of a granular (non-atomic) shape differ.
 
-    What is equal is most of every object, and is not looked into: so an item without keys, or what
-    is no list where one belongs, raises ValueError only if it changed.
+    Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
+    where a list belongs, raises ValueError only if it changed.
     """
     made = Differences()
     is_list = shape.items is not None
@@ -81,7 +81,7 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
 
 
 def _all_fields(shape: Shape, value: Any) -> Fields:
-    """Return a value that was added or removed as a set: the value itself, and all below it."""
+    """Return the field set of an added or removed value, including the value itself."""
     if shape.is_open:
         shape = seen(shape, value)
     if shape is WHOLE or not value:
@@ -113,9 +113,9 @@ def _is_empty(value: Any) -> bool:
 
 
 def merge(shape: Shape, live: Any, config: Any) -> Any:
-    """Return a value with what a configuration says of it.
+    """Merge an apply configuration into a live value.
 
-    Null takes a value away that is owned as a whole, and nothing from one that is divided.
+    Null removes an atomic value, and leaves a granular one unchanged.
     """
     if shape.is_open:
         shape = seen(shape, live, config)
@@ -133,9 +133,9 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
 
 
 def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
-    """Return the items of both: those applied in their order, the others where they stood.
+    """Merge two lists: applied items keep their order, the others their positions.
 
-    What stands twice in the live list is replaced, not merged: it cannot be said with which.
+    An item that is duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
     left = [(step, item) for step, item, _ in steps(shape, live)]
@@ -160,7 +160,7 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
             if step in done or is_next:
                 at += 1
             elif awaited not in (None, step):
-                at += 1  # it stands elsewhere in what is applied
+                at += 1  # it comes later in the applied list
                 continue
         if other < len(right):
             step, item = right[other]
@@ -173,10 +173,10 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
 
 
 def remove(shape: Shape, value: Any, fields: Fields) -> Any:
-    """Return a value without the fields of a set; None if nothing is left of it.
+    """Return a value without the fields of a set; None if it becomes empty.
 
-    A member of which nothing is left stays as null unless the set has the member itself: whoever
-    owns that goes on owning it.
+    A member that becomes empty stays as null unless the set contains the member itself, so that its
+    manager keeps owning it.
     """
     if not fields or value is None:
         return value
@@ -208,7 +208,7 @@ def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
 
 
 def with_parents(shape: Shape, fields: Fields) -> Fields:
-    """Return a set with the members, too, that lead to its fields and that the schema names."""
+    """Extend a field set with the schema-declared parents of its fields."""
     made: Fields = {}
     for step, below in fields.items():
         if step == SELF or not below:
@@ -222,7 +222,7 @@ def with_parents(shape: Shape, fields: Fields) -> Fields:
 
 
 def as_divided(shape: Shape, fields: Fields) -> Fields:
-    """Return a set that an elder schema wrote: what is whole by now is owned as a whole."""
+    """Reconcile a field set from an older schema: fields now atomic are owned as a whole."""
     made = fields
     for step, below in fields.items():
         if not below or step == SELF:

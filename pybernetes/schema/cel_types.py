@@ -1,7 +1,7 @@
 """CEL types of the built-in kinds.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go, for the schemas that
-OpenAPI has.
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go, which derives them from
+OpenAPI schemas.
 """
 
 from functools import cache
@@ -28,12 +28,12 @@ _SPECIAL: Final = {
     "microtime": cel.TIMESTAMP,
     "strings": cel.list_of(cel.STRING),
 }
-"""Messages that are something else in JSON; the others can be anything."""
+"""CEL types of messages with a custom JSON form; any not listed are dyn."""
 
 
 @cache
 def declare(type_: Type) -> CelType:
-    """Return the type of a built-in message; its fields are read when an expression names them."""
+    """Return the CEL type of a built-in message; its fields are resolved lazily."""
     if type_.json:
         return _SPECIAL.get(type_.json, cel.DYN)
 

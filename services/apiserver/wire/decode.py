@@ -31,7 +31,7 @@ YAML_TYPE = "application/yaml"
 READABLE = (JSON_TYPE, YAML_TYPE, protobuf.MEDIA_TYPE)
 
 SHOWN_BYTES_MAX = 30
-"""Of a body that cannot be read, in the refusal."""
+"""Bytes of an unparsable body that are quoted in the error."""
 
 _NO_VERSION = "couldn't get version/kind; json parse error: "
 _META_STRUCT = (
@@ -41,7 +41,7 @@ _META_STRUCT = (
 
 
 class FieldValidation(Enum):
-    """What an unknown or a repeated field means."""
+    """How unknown and duplicate fields are handled."""
 
     IGNORE = "Ignore"
     WARN = "Warn"
@@ -49,7 +49,7 @@ class FieldValidation(Enum):
 
 
 def field_validation(text: str) -> FieldValidation:
-    """Return what a request asks for; Warn if it does not say. Raises BadRequest."""
+    """Parse the fieldValidation parameter; the default is Warn. Raises BadRequest."""
     if not text:
         return FieldValidation.WARN
     try:
@@ -63,18 +63,18 @@ def field_validation(text: str) -> FieldValidation:
 
 @dataclass(frozen=True, slots=True)
 class RequestBody:
-    """What a body holds, as yet unjudged."""
+    """A parsed request body, not yet validated."""
 
     tree: Json
     text: bytes
-    """The same as JSON, however it was spelt."""
+    """The body re-encoded as JSON, whatever its original format."""
     repeated: Sequence[str] = ()
-    """What strict validation has against the spelling."""
+    """Possible strict decoding errors, such as duplicate fields."""
 
 
 @dataclass(slots=True)
 class Decoded:
-    """A tree that the schema allows, and what the caller should be warned of."""
+    """A tree that conforms to the schema, and warnings for the client."""
 
     tree: Json
     warnings: list[str] = field(default_factory=list)
@@ -89,14 +89,14 @@ def decode(body: bytes, media_type: str, type_: Type, validation: FieldValidatio
 
 
 def complete(sent: RequestBody, type_: Type, validation: FieldValidation) -> Decoded:
-    """Return what was sent, ready for its strategy. Raises BadRequest."""
+    """Normalise a parsed body for its strategy. Raises BadRequest."""
     return normalised(tree_of(sent.tree, type_), type_, validation, sent.repeated)
 
 
 def options_of(body: bytes, media_type: str, type_: Type) -> Json:
-    """Return the options that come as the body of a request, {} without one. Raises BadRequest.
+    """Return the options in a request body, or {} if it is empty. Raises BadRequest.
 
-    Every group has them, in each of its versions.
+    Option kinds are accepted in every group and version.
     """
     if not body:
         return {}
@@ -123,7 +123,7 @@ def parse(body: bytes, media_type: str = JSON_TYPE) -> Any:
 
 
 def unsupported(readable: Iterable[str]) -> UnsupportedMediaType:
-    """Return the error for a body in a media type that is not read."""
+    """Return the error for an unsupported media type."""
     return UnsupportedMediaType(
         "the body of the request was in an unknown format - accepted media types include: "
         + ", ".join(readable)
@@ -149,7 +149,7 @@ def _no_message(type_: Type) -> BadRequest:
 
 
 def _of_custom_kind(value: Json, type_: Type) -> Json:
-    """Return an object of a custom kind, which has to say all that others may leave out."""
+    """Check the apiVersion and kind of a custom resource; unlike built-ins it must set both."""
     version, kind = value.get("apiVersion") or "", value.get("kind") or ""
     if not kind:
         raise JsonError(f"Object 'Kind' is missing in '{orjson.dumps(value).decode()}'")
@@ -205,14 +205,14 @@ def normalised(
     repeated: Sequence[str] = (),
     refusal: Callable[[str], ApiError] | None = None,
 ) -> Decoded:
-    """Bring a tree into its stored form. Raises BadRequest for what the schema does not allow.
+    """Normalise a tree to its stored form. Raises BadRequest for schema violations.
 
-    `repeated` is what strict validation could have against the text that the tree was read from;
-    `refusal` makes another error of what is wrong.
+    `repeated` holds the possible strict decoding errors of the source text; `make_error` overrides
+    the exception that is raised.
     """
     metadata = tree.get("metadata")
     if isinstance(metadata, dict) and metadata.get("managedFields") == []:
-        metadata["managedFields"] = [{}]  # says the same, and is not left out as empty
+        metadata["managedFields"] = [{}]  # equivalent, but not dropped as empty
     problems = normalise(type_, tree)
     if not problems and not repeated:
         return Decoded(tree)
@@ -233,12 +233,12 @@ def _unreadable(type_: Type, why: str) -> BadRequest:
 
 
 def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) -> str:
-    """Return how a strict decoder complains."""
+    """Return the message of a strict decoding error."""
     return "strict decoding error: " + ", ".join(_strict_errors(problems, repeated))
 
 
 def _strict_errors(problems: Iterable[Problem], said: Sequence[str]) -> list[str]:
-    """Return what is wrong in the order of the text: there, every field might be unknown."""
+    """Return the strict errors in source order; `candidates` lists every field as unknown."""
     unknown = dict.fromkeys(problem.message for problem in problems)
     found = [each for each in said if each in unknown or not each.startswith("unknown")]
     return list(dict.fromkeys((*found, *unknown)))
@@ -288,7 +288,7 @@ def _read_yaml(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Se
 
 
 def _object(value: Any) -> Json:
-    """Return a value that can say its version and kind. Raises JsonError."""
+    """Check that a value is an object with a valid apiVersion and kind. Raises JsonError."""
     if value is None:
         return {}
     if not isinstance(value, dict):

@@ -20,23 +20,20 @@ class StoredJson:
     separator = b","
 
     def of(self, entry: Entry) -> bytes:
-        """Return the bytes at hand."""
         return entry.raw
 
 
 @dataclass(frozen=True, slots=True)
 class ServedJson:
-    """JSON as it is served where that may differ: lists remember it by the resource."""
+    """JSON in a served version that may differ from storage; lists cache it per resource."""
 
     served: ResourceType
 
     @property
     def separator(self) -> bytes:
-        """As in all JSON."""
         return b","
 
     def of(self, entry: Entry) -> bytes:
-        """Return the object as the resource has it."""
         return versions.json_of(entry, self.served)
 
 
@@ -44,7 +41,7 @@ STORED_JSON: Final = StoredJson()
 
 
 def json_of(served: ResourceType) -> Encoding:
-    """Return JSON as a resource serves it."""
+    """Return the JSON encoding of a served resource."""
     return STORED_JSON if versions.is_as_stored(served) else ServedJson(served)
 
 
@@ -59,7 +56,7 @@ class JsonItems:
         self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
 
     def of(self, entry: Entry) -> bytes:
-        """Return an object without the two fields that `value_of` puts first; it is not kept."""
+        """Strip the two fields that `value_of` puts first. The result is not cached."""
         raw = self._whole(entry)
         return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
 
@@ -68,12 +65,12 @@ _built_in_items = cache(JsonItems)
 
 
 def json_items_of(served: ResourceType) -> Encoding:
-    """Return JSON as the items of a REST list have it."""
+    """Return the JSON encoding for the items of a REST list."""
     return json_of(served) if isinstance(served, CustomResource) else _built_in_items(served)
 
 
 class Protobuf:
-    """Kubernetes' protobuf messages, in the version of a resource; in lists behind their length."""
+    """Kubernetes' protobuf encoding in a served version; list items are length-prefixed."""
 
     separator = b""
 
@@ -86,7 +83,7 @@ class Protobuf:
         return entry.form(self._name, self._made)
 
     def of(self, entry: Entry) -> bytes:
-        """Return an object as a list has it."""
+        """Return an object encoded as a list item."""
         return wire.list_item(self.message(entry))
 
     def body(self, entry: Entry) -> bytes:
@@ -101,5 +98,5 @@ class Protobuf:
 
 @cache
 def protobuf_of(served: ResourceType) -> Protobuf:
-    """Return protobuf in the version of a built-in resource; others have none."""
+    """Return the protobuf encoding of a built-in resource; custom resources have none."""
     return Protobuf(served)

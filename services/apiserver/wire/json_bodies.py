@@ -1,7 +1,7 @@
 """Parses JSON as Kubernetes does: duplicate fields, the depth limit and error messages.
 
-Bodies are read by orjson, which keeps the last of equal fields and words faults its own way. What
-only strict validation or a refusal needs is found afterwards, in a second look.
+Bodies are parsed by orjson, which keeps the last duplicate field and has its own error messages. A
+second pass runs only when strict validation or an error message needs it.
 
 Source: sigs.k8s.io/json and Go's encoding/json/scanner.go.
 """
@@ -15,10 +15,10 @@ import orjson
 from pybernetes.machinery.yaml_values import DUPLICATES_MAX
 
 DEPTH_MARGIN: Final = 16
-"""Levels that lists, tables and watches may put around an object; orjson writes 254 in all."""
+"""Nesting levels reserved for lists, tables and watch events; orjson's limit is 254."""
 
 NODES_MAX: Final = 200_000
-"""Values in one body; each costs us a hundred times the bytes that it may take there."""
+"""Maximum values in one body; in memory each can take a hundred times its encoded size."""
 
 SCAN_STEPS_MAX: Final = 20_000
 """Tokens that are scanned for Go's wording of an error; a later error is worded by orjson."""
@@ -31,11 +31,11 @@ _ENDED: Final = "unexpected end of JSON input"
 
 
 class JsonError(ValueError):
-    """A text is no JSON, or more than we take; the message is Go's."""
+    """The text is invalid JSON or exceeds a limit; the message follows Go's."""
 
 
 def load(text: bytes) -> Any:
-    """Return the value of a text. Raises JsonError."""
+    """Parse JSON. Raises JsonError."""
     try:
         return orjson.loads(text)
     except orjson.JSONDecodeError as error:
@@ -46,7 +46,7 @@ def load(text: bytes) -> Any:
 
 
 def check(value: Any, size: int) -> bytes:
-    """Return the JSON of what was read from `size` bytes. Raises JsonError if it is too much."""
+    """Re-encode a value parsed from `size` bytes. Raises JsonError if it exceeds a limit."""
     if size > NODES_MAX * NODE_BYTES_MIN and _nodes(value) > NODES_MAX:
         raise JsonError(f"more than {NODES_MAX} values")
     nested = value
@@ -71,13 +71,12 @@ def _nodes(value: Any) -> int:
 
 
 def strict_errors(text: bytes, written: bytes) -> list[str]:
-    """Return what a strict reader could say of a text in which fields come twice, as it goes along.
+    """Return the candidate strict errors of a text with duplicate fields, in source order.
 
-    That is of every field that it is unknown, and of some that they are duplicates; nothing of a
-    text without. `written` is what `check` made of the text: a field that was dropped took its
-    colon along, so most texts need no second look.
-
-    Raises JsonError if the dropped fields exceed a limit.
+    Every field is listed as unknown, and the repeated ones also as duplicates. A text without
+    duplicates gives []. `written` is the output of `check`: a dropped duplicate lowers the colon
+    count, so most texts need no second parse. Raises JsonError if the dropped fields exceed a
+    limit.
     """
     if text.count(b":") == written.count(b":") and b"\\u003" not in text:
         return []
@@ -90,7 +89,7 @@ def strict_errors(text: bytes, written: bytes) -> list[str]:
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """An object with all its fields."""
+    """A JSON object as key-value pairs, including duplicates."""
 
 
 class _Fields:
@@ -134,11 +133,11 @@ _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}
 
 
 class _Fault(Exception):
-    """Where a text stops being JSON, in Go's words."""
+    """A syntax error, with Go's message."""
 
 
 def fault(text: bytes) -> str | None:
-    """Return what is wrong with a text, "" if the grammar allows it, None if it is too long."""
+    """Return a text's syntax error; "" if it is valid, None if it is too long to scan."""
     try:
         return "" if _scan(text) else None
     except _Fault as found:
@@ -192,7 +191,7 @@ def _space(text: bytes, at: int) -> int:
 
 
 def _scalar(text: bytes, at: int) -> int:
-    """Return the position behind a string, a number or a literal."""
+    """Return the position after a string, a number or a literal."""
     char = text[at : at + 1]
     if char == b'"':
         return _string(text, at)
@@ -276,7 +275,7 @@ def _quoted(byte: int) -> str:
 
 
 def go_type(value: Any) -> str:
-    """Return what Go's decoder calls a JSON value."""
+    """Return the name that Go's decoder uses for a JSON value's type."""
     match value:
         case bool():
             return "bool"

@@ -1,4 +1,4 @@
-"""Request and answer bodies in Kubernetes' protobuf encoding.
+"""Request and response bodies in Kubernetes' protobuf encoding.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go.
 """
@@ -21,13 +21,13 @@ _MAP_VALUE = 2
 """The field number of the value in a map's entry."""
 
 MAGIC = wire.PREFIX
-"""How every body in this encoding begins."""
+"""The prefix of every body in this encoding."""
 
 
 def decode(body: bytes, type_: Type) -> Json:
     """Return the object in a request body. Raises WireError if it is malformed or too large.
 
-    Of an object of another kind only apiVersion and kind are returned.
+    For an object of another kind, only apiVersion and kind are returned.
     """
     envelope = wire.unwrap(body)
     tree: Json = {}
@@ -42,9 +42,9 @@ def decode(body: bytes, type_: Type) -> Json:
 
 
 def decode_any(body: bytes, *, is_response: bool = False) -> Json:
-    """Return the object in a body, whatever it is. Raises WireError as `decode`.
+    """Return the object in a body, of any kind. Raises WireError as `decode` does.
 
-    Of a kind that we do not know only apiVersion and kind are returned.
+    For an unknown kind, only apiVersion and kind are returned.
     """
     envelope = wire.unwrap(body)
     tree: Json = {"kind": envelope.kind, "apiVersion": envelope.api_version}

@@ -21,7 +21,7 @@ from ..wire.json_bodies import JsonError
 
 
 def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
-    """Return what a body says of an object. Raises BadRequest, Unexplained."""
+    """Parse and validate an apply configuration. Raises BadRequest, Unexplained."""
     is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
     config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree if is_protobuf else _read(body)
     if (config.get("apiVersion"), config.get("kind")) != (type_.api_version, type_.short_name):
@@ -58,7 +58,7 @@ def _read(body: bytes) -> Json:
 
 
 def check_made(served: ResourceType, new: Json, name: str) -> None:
-    """Raise BadRequest or Conflict for an object that an apply cannot make."""
+    """Raise BadRequest or Conflict if an apply cannot create the object."""
     metadata = trees.ensure(new, "metadata")
     metadata.pop("resourceVersion", None)
     if uid := metadata.get("uid"):
@@ -69,7 +69,7 @@ def check_made(served: ResourceType, new: Json, name: str) -> None:
 
 
 def inconvertible(config: Json, why: str) -> Unexplained:
-    """Return the error for an apply after which the object would be none of its kind."""
+    """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_place(config)}) to proper version: "
         f"unable to convert unstructured object to {_kind(config)}: {converted(why)}"

@@ -1,7 +1,7 @@
-"""The changes that must commit atomically with the write of an object.
+"""The quota updates that must commit atomically with the write of an object.
 
-Whoever fills it holds a lock until the write is over, so that writes with the same companions go
-one after the other instead of refusing each other.
+The plugin that adds them holds a lock until the write ends, so that writes to the same quotas are
+serialized instead of conflicting.
 """
 
 import asyncio
@@ -11,28 +11,28 @@ from ..storage.etcd import KeyValue
 
 
 class Charge:
-    """The companions of one write."""
+    """The quota updates of one write."""
 
     __slots__ = ("_learn", "_lock", "is_outdated", "wanted")
 
     def __init__(self) -> None:
         self.wanted: dict[str, KeyValue] = {}
-        """What each companion is to be, with the revision of the one that it replaces."""
+        """The new value of each quota, with the revision that it replaces."""
         self.is_outdated = False
-        """Others have written a companion: whoever filled this has to look again."""
+        """A quota was written concurrently, so the charge must be recomputed."""
         self._lock: asyncio.Lock | None = None
         self._learn: Callable[[KeyValue], None] | None = None
 
     async def begin(self, lock: asyncio.Lock, learn: Callable[[KeyValue], None]) -> None:
-        """Wait for one's turn; `learn` will be told what becomes of the companions.
+        """Acquire the lock; `on_result` will receive each quota's state after the commit attempt.
 
-        One without a value is gone, and had that revision.
+        A deleted quota is reported with an empty value and its last revision.
         """
         await lock.acquire()
         self._lock, self._learn = lock, learn
 
     def end(self) -> None:
-        """Let others have their turn; what was wanted is wanted no more."""
+        """Release the lock and discard the pending updates."""
         self.wanted = {}
         self.is_outdated = False
         if self._lock is not None:
@@ -40,13 +40,13 @@ class Charge:
             self._lock = None
 
     def stored(self, revision: int) -> None:
-        """Take that everything was written at a revision."""
+        """Report that the updates were committed at a revision."""
         if self._learn is not None:
             for key, item in self.wanted.items():
                 self._learn(KeyValue(key, item.value, revision))
 
     def refused(self, current: Mapping[str, KeyValue | None]) -> None:
-        """Take what stood there instead."""
+        """Report the quotas' current values after a failed transaction."""
         for key, item in self.wanted.items():
             found = current.get(key)
             if (found.revision if found else 0) != item.revision:

@@ -33,7 +33,7 @@ _STATUS: Json = {
 
 
 class Evictions:
-    """Evictions of pods."""
+    """Serves the pods/eviction subresource."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Evictions:
         *,
         dry_run: bool,
     ) -> Written:
-        """Delete a pod if its budget allows. Raises TooManyRequests if it does not."""
+        """Delete a pod if its PDB allows it. Raises TooManyRequests otherwise."""
         if trees.name_of(eviction) != name:
             raise BadRequest("name in URL does not match name in Eviction object")
         options = dict(trees.members(eviction, "deleteOptions"))
@@ -101,7 +101,7 @@ class Evictions:
     async def _delete(
         self, pods: ResourceType, namespace: str, name: str, options: Json, *, dry_run: bool
     ) -> Written:
-        """Write into a pod why it goes, then delete it. Raises Conflict if it is another one."""
+        """Set the pod's DisruptionTarget condition, then delete it. Raises Conflict on a change."""
         if not dry_run:
             marked = await self._registry.modify(
                 pods,
@@ -116,7 +116,7 @@ class Evictions:
         return Written(orjson.dumps(_STATUS), is_new=True)
 
     def _budget_of(self, pod: Json, namespace: str) -> Json | None:
-        """Return the one budget that covers a pod."""
+        """Return the PDB that covers a pod. Raises Internal if there are several."""
         resource = self._budgets.resource
         prefix = paths.collection(resource, namespace)
         found = []

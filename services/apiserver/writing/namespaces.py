@@ -14,12 +14,12 @@ IMMORTAL = ("default", "kube-system", "kube-public")
 
 
 def is_surely_open(raw: bytes) -> bool:
-    """Return whether a namespace is open, judged by its JSON alone; False: `check_open` knows."""
+    """Fast check of a namespace's raw JSON: True if it is active; if False, use `check_open`."""
     return b"deletionTimestamp" not in raw and b"Terminating" not in raw
 
 
 def check_open(resource: Resource, name: str, namespace: str, found: Json | None) -> None:
-    """Raise unless new objects may be made in a namespace, which is `found` (None: missing)."""
+    """Raise unless the namespace `found` (None if missing) accepts new objects."""
     if found is None:
         raise errors.not_found(NAMESPACES, namespace)
     is_going = trees.text(found, "metadata.deletionTimestamp")
@@ -41,7 +41,7 @@ def check_open(resource: Resource, name: str, namespace: str, found: Json | None
 
 
 def check_mortal(resource: Resource, name: str) -> None:
-    """Raise Forbidden for the deletion of a namespace that the cluster cannot be without."""
+    """Raise Forbidden for the deletion of a protected system namespace."""
     if resource.plural == NAMESPACES.plural and not resource.group and name in IMMORTAL:
         why: Forbidden = errors.forbidden(NAMESPACES, name, "this namespace may not be deleted")
         raise why

@@ -27,7 +27,7 @@ from ..core.rules import checks
 from ..core.writing import client_side, versions
 
 NAME_CHARS_MAX = 128
-"""Of a field manager."""
+"""Maximum length of a field manager's name."""
 
 UNKNOWN = "unknown"
 
@@ -36,21 +36,21 @@ _PATCH_OPTIONS: Final = Resource("meta.k8s.io", "v1", "PatchOptions", "patchopti
 
 
 class Ownership:
-    """Accounts of every resource's fields."""
+    """Computes the managedFields of any resource."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
 
     def created(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
-        """Return the entries of a new object, as it is before the server adds to it.
+        """Return the managedFields of a new object, before the server adds its own fields.
 
-        Of entries that it brings along only those last whose fields nobody has set now.
+        Entries sent with the object are kept only for fields that this request does not set.
         """
         key = Manager(manager, UPDATE, served.resource.api_version)
         ignored = _ignored(_strategy(served), served, "")
         try:
             managers = managed.created(served.type, new, key, self._now(), ignored)
-        except ValueError:  # items that cannot be told apart: whose they are cannot be said
+        except ValueError:  # list items without unique keys cannot be attributed
             return []
         given = entries.read(_entries(new))
         return entries.write(managed.inherited(given, managers) if given else managers)
@@ -58,13 +58,14 @@ class Ownership:
     def updated(
         self, served: ResourceType, old: Json, new: Json, given: Any, manager: str, subresource: str
     ) -> list[Json]:
-        """Return the entries after an update; `given` are those that the caller sent.
+        """Return the managedFields after an update; `given` are those that the client sent.
 
-        Whoever sends an empty one closes the accounts: the next apply opens them again.
+        Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
         held = _entries(old)
         managers = entries.read(held, is_stored=True)
-        if not subresource and given is not None and given != held:  # a patch brings them along
+        # a patch includes the stored ones
+        if not subresource and given is not None and given != held:
             if given == [{}]:
                 return []
             managers = entries.read(given) or managers
@@ -93,9 +94,10 @@ class Ownership:
         *,
         force: bool,
     ) -> tuple[Json, list[Json]]:
-        """Return an object with what is applied to it, and its entries then.
+        """Return the result of a server-side apply, and its managedFields.
 
-        Raises Conflict with every field that others own, Unexplained if a list cannot be merged.
+        Raises Conflict listing the fields of other managers, Unexplained if a list cannot be
+        merged.
         """
         key = Manager(manager, APPLY, served.resource.api_version, subresource)
         ignored = _ignored(_strategy(served), served, subresource)
@@ -138,7 +140,7 @@ class Ownership:
 
 
 def check_manager(manager: str, options: Resource = _PATCH_OPTIONS) -> None:
-    """Raise Invalid for a name that no field manager can have."""
+    """Raise Invalid for an invalid field manager name."""
     causes = []
     if len(manager.encode()) > NAME_CHARS_MAX:
         causes.append(checks.too_long("fieldManager", NAME_CHARS_MAX))
@@ -152,7 +154,7 @@ def check_manager(manager: str, options: Resource = _PATCH_OPTIONS) -> None:
 
 
 def apply_needs_manager() -> Exception:
-    """Return the error for an apply by nobody."""
+    """Return the error for an apply without a fieldManager."""
     cause = checks.required("fieldManager", "is required for apply patch")
     return errors.invalid(_PATCH_OPTIONS, "", [cause])
 
@@ -164,7 +166,7 @@ def force_needs_apply() -> Exception:
 
 
 def settle(new: Json, written: list[Json], old: Json | None = None) -> None:
-    """Put entries into an object; those that it had if nothing but times would change."""
+    """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
     before = _entries(old) if old is not None else None
     if before and _rest(new) == _rest(old) and _timeless(before) == _timeless(written):
@@ -197,7 +199,7 @@ def _strategy(served: ResourceType) -> Strategy:
 
 @lru_cache(maxsize=1_000)
 def _ignored(strategy: Strategy, served: ResourceType, subresource: str) -> Fields:
-    """Return what a write through an endpoint does not reach."""
+    """Return the fields that a write to this resource or subresource cannot change."""
     if subresource == "status":
         spec = {f"f:{name}": LEAF for name in served.type.fields if name not in _ENVELOPE}
         return {**spec, "f:metadata": {"f:labels": LEAF, "f:ownerReferences": LEAF}}
@@ -208,7 +210,7 @@ _ENVELOPE = ("apiVersion", "kind", "metadata", "status")
 
 
 def _conflict(found: list[managed.Conflict], subresource: str) -> Conflict:
-    if subresource == "scale":  # whoever speaks of a Scale is told of owners of Scales
+    if subresource == "scale":  # report the managers with Scale's apiVersion
         found = [replace(each, manager=replace(each.manager, api_version=_SCALE)) for each in found]
     causes = [
         {

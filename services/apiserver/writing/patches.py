@@ -25,7 +25,7 @@ from ..wire.json_bodies import JsonError
 
 
 class PatchType(Enum):
-    """How to read a patch, by its media type."""
+    """The patch types, by media type."""
 
     JSON = "application/json-patch+json"
     MERGE = "application/merge-patch+json"
@@ -36,7 +36,7 @@ class PatchType(Enum):
 def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
     """Return the type of a patch. Raises UnsupportedMediaType.
 
-    `is_strategic`: there is a strategy to merge by, as for every built-in kind.
+    `is_strategic`: strategic merge patch is supported, as for every built-in kind.
     """
     known = [each for each in PatchType if is_strategic or each is not PatchType.STRATEGIC]
     for each in known:
@@ -50,7 +50,7 @@ def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
 
 @dataclass(frozen=True, slots=True)
 class PatchRequest:
-    """A patch as it came in."""
+    """An unparsed patch and its type."""
 
     type: PatchType
     body: bytes
@@ -79,7 +79,7 @@ class Patch:
         return normalised(patched, self._schema, validation, doubts, refusal)
 
     def applied_to(self, tree: Json) -> Json:
-        """Return the patched tree, which shares nothing. Raises BadRequest or Invalid."""
+        """Return a patched deep copy of the tree. Raises BadRequest or Invalid."""
         match self._type:
             case PatchType.JSON:
                 patched = machinery_patch.apply_json_patch(tree, self._changes)
@@ -100,13 +100,13 @@ class Patch:
             written = json_bodies.check(patched, 0)
         except JsonError as error:
             raise BadRequest(str(error)) from None
-        margin = json_bodies.DEPTH_MARGIN  # brackets around it
+        margin = json_bodies.DEPTH_MARGIN  # the brackets that `check` added
         copied: Json = orjson.loads(memoryview(written)[margin:-margin])
         return copied
 
 
 def _read(request: PatchRequest) -> tuple[Any, list[str]]:
-    """Return what a patch says, and what strict validation has against its text."""
+    """Parse a patch; return it with its strict decoding errors."""
     is_json = request.type is PatchType.JSON
     place = "" if request.type is PatchType.STRATEGIC else "error decoding patch: "
     try:
@@ -134,7 +134,7 @@ _MEMBERS: Final = ("op", "path", "from")
 
 
 def _unknown(operation: Any) -> list[str]:
-    """Return the members that no operation has. Raises BadRequest if it is none."""
+    """Return the unknown members of a JSON Patch operation. Raises BadRequest if malformed."""
     if not isinstance(operation, dict):
         given = json_bodies.go_type(operation)
         raise BadRequest(

@@ -1,6 +1,6 @@
 """Prepares an object for storage: defaulting, validation and managedFields.
 
-Everything here decides and nothing waits. The order of the steps is that of `core/resource.py`.
+All of it is synchronous decision code. The steps follow the order in `core/resource.py`.
 """
 
 from collections.abc import Iterator
@@ -31,20 +31,20 @@ from .transact import Decision, Leave, Remove, Store
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How a write is to be done."""
+    """The options of a write."""
 
     dry_run: bool = False
     validation: FieldValidation = FieldValidation.WARN
     user: Requester | None = None
-    """Who asks; None: the server itself."""
+    """The requesting user; None for the API server itself."""
     manager: str = "kube-apiserver"
-    """Who will own what is written."""
+    """The field manager."""
     force: bool = False
-    """An apply takes what others own."""
+    """Whether an apply takes ownership of conflicting fields."""
 
     @property
     def shown(self) -> Json:
-        """What admission plugins see of them; nobody changes it."""
+        """The options object that admission plugins see; it is shared and must not be modified."""
         return _shown(self.manager, self.validation, dry_run=self.dry_run)
 
 
@@ -55,7 +55,7 @@ def _shown(manager: str, validation: FieldValidation, *, dry_run: bool) -> Json:
 
 
 class Preparer:
-    """What is done to an object of any resource before it is stored."""
+    """Defaults and validates objects of any resource before they are stored."""
 
     def __init__(self, clock: Clock, ids: Ids) -> None:
         self.ownership = Ownership(clock)
@@ -71,9 +71,9 @@ class Preparer:
         options: Options,
         entries: list[Json] | None,
     ) -> list[Json]:
-        """Complete a new object as far as admission plugins may expect. Raises BadRequest.
+        """Default a new object before mutating admission. Raises BadRequest.
 
-        Return its managedFields: nobody owns what plugins add.
+        Returns its managedFields, so that fields added by plugins have no manager.
         """
         strategies.of(served).default(new)
         meta.agree_on_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
@@ -90,7 +90,7 @@ class Preparer:
         options: Options,
         entries: list[Json] | None = None,
     ) -> None:
-        """Complete a new object, in place, and judge it; `entries` are its managedFields if known.
+        """Default and validate a new object in place; `entries` are its managedFields if known.
 
         Raises Invalid, BadRequest.
         """
@@ -124,7 +124,7 @@ class Preparer:
         part: str = "",
         entries: list[Json] | None = None,
     ) -> Decision:
-        """Decide on an update of `old` to `new`, which is changed on the way."""
+        """Decide on an update of `old` to `new`, which is modified in place."""
         resource = served.resource
         strategy: Strategy = strategies.of(served)
         if old is None:
@@ -190,7 +190,7 @@ def _is_same(new: Json, old: Json) -> bool:
 
 
 def _spell_out(served: ResourceType, new: Json) -> None:
-    """Give an empty status the zeros that its readers find in every status."""
+    """Fill an empty status with the zero values that clients expect in every status."""
     if new.get("status") == {} and served.type.handling is None:
         status = served.type.fields["status"].type
         assert status is not None
@@ -198,7 +198,7 @@ def _spell_out(served: ResourceType, new: Json) -> None:
 
 
 def _structural(served: ResourceType, obj: Json, *, is_judged: bool) -> Iterator[Cause]:
-    """Yield what the schema finds; it is asked only when somebody wants to know."""
+    """Lazily yield the schema validation errors."""
     if not is_judged:
         yield from validate(served.type, obj)
         return

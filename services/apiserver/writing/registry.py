@@ -1,7 +1,7 @@
 """The registry: create, update, patch and delete, following each resource's strategy.
 
-The order of a write's steps is that of `core/resource.py`. Everything runs in the version that the
-caller speaks; what is stored is the resource's storage version.
+The steps of a write follow the order in `core/resource.py`. They run in the client's API version;
+the result is stored in the resource's storage version.
 """
 
 from collections.abc import Callable, Sequence
@@ -37,15 +37,15 @@ from .reviewing import Review, Want
 from .transact import Decision, Leave, Outcome, Remove, Store, Transactor
 
 GENERATED_TRIES = 8
-"""Names generated before giving up. As Kubernetes."""
+"""Attempts to generate a unique name, as in Kubernetes."""
 
 APPLY_TRIES = 5
-"""So often an object may come and go between our looking for it and our making it."""
+"""Attempts of an apply that races with concurrent creates and deletes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """The answer to a write."""
+    """The result of a write."""
 
     raw: bytes
     """JSON of the object, or of a Status."""
@@ -54,7 +54,7 @@ class Written:
 
 
 class Registry:
-    """Writes of every resource."""
+    """Performs writes for all resources."""
 
     def __init__(
         self,
@@ -69,11 +69,11 @@ class Registry:
         self._admission = admission or Chain()
 
     def is_admitted(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Return whether any plugin is concerned with such a write."""
+        """Return whether any admission plugin handles such a write."""
         return bool(self._admission.of(verb, resource, subresource))
 
     async def admit(self, asked: Attributes) -> None:
-        """Ask the plugins about what is no object: a binding, an eviction, a connection."""
+        """Run admission for a request that stores no object: a binding, eviction or connect."""
         stages = self._admission.of(asked.verb, asked.resource, asked.subresource)
         if stages:
             await stages.admit(asked)
@@ -88,9 +88,9 @@ class Registry:
         *,
         entries: list[Json] | None = None,
     ) -> Written:
-        """Store a new object, which the schema has allowed. Raises AlreadyExists.
+        """Store a new, schema-conforming object. Raises AlreadyExists.
 
-        `tree` is the registry's from now on. `entries` are its managedFields, if they are known.
+        Takes ownership of `tree`. `entries` are its managedFields, if they are known.
         """
         resource = served.resource
         if isinstance(served, CustomResource) and served.definition.is_terminating:
@@ -131,9 +131,9 @@ class Registry:
         asked: Attributes,
         version: str | None,
     ) -> Outcome:
-        """Let the validating plugins judge, once, and store what they allow.
+        """Run validating admission and store the object.
 
-        `version` is the one that the object came with: it must be none, but that is said last.
+        `version` is the resourceVersion that was sent; it must be empty, which is checked last.
         """
         charge, resource = asked.charge, served.resource
 
@@ -168,7 +168,7 @@ class Registry:
         *,
         subresource: str = "",
     ) -> Written:
-        """Replace an object, or the part of it that a subresource is."""
+        """Replace an object or one of its subresources."""
         change = _Change(
             lambda _: _copy(tree),
             lambda old, new: self._preparer.replaced(
@@ -187,7 +187,7 @@ class Registry:
         *,
         subresource: str = "",
     ) -> Written:
-        """Patch an object, again if others write it meanwhile."""
+        """Patch an object, retrying on concurrent writes."""
         warnings: list[str] = []
         patch = Patch(request, served.type)
 
@@ -218,9 +218,9 @@ class Registry:
         subresource: str = "",
         part: str = "",
     ) -> Written:
-        """Apply what the options' manager wants of an object; make it if it is not there.
+        """Server-side apply a configuration, creating the object if it does not exist.
 
-        `part` is the subresource to whose account it goes, if that is another one.
+        `part` is the subresource recorded in managedFields, if it differs from `subresource`.
         """
         entries: list[Json] = []
 
@@ -260,7 +260,7 @@ class Registry:
             check_made(served, new, name)
             try:
                 return await self.create(served, namespace, new, options, entries=list(entries))
-            except AlreadyExists:  # somebody applied it at the same moment
+            except AlreadyExists:  # created concurrently: retry as an update
                 if not tries_left:
                     raise
 
@@ -272,7 +272,7 @@ class Registry:
         change: Callable[[Json], Json],
         options: Options,
     ) -> Written:
-        """Change an object through its Scale; `change` turns the Scale now into the one wanted."""
+        """Update an object through its Scale; `change` maps the current Scale to the new one."""
         resource = served.resource
 
         def want(old: Json | None) -> Json:
@@ -301,7 +301,7 @@ class Registry:
         *,
         dry_run: bool = False,
     ) -> Written:
-        """Change an object by a rule of our own, such as a binding: nobody else is asked."""
+        """Apply a server-internal change, such as a binding, without admission."""
         resource = served.resource
 
         def decide(old: Json | None) -> Decision:
@@ -326,7 +326,7 @@ class Registry:
         dry_run: bool = False,
         user: Requester | None = None,
     ) -> Written:
-        """Delete an object, or begin to; answer with a Status once it is gone."""
+        """Delete an object or mark it for deletion; return a Status once it is removed."""
         resource = served.resource
         asked = Attributes(
             user=user,
@@ -362,7 +362,7 @@ class Registry:
         dry_run: bool = False,
         user: Requester | None = None,
     ) -> None:
-        """Delete one of many: others may have been quicker."""
+        """Delete an object, ignoring NotFound."""
         try:
             await self.delete(served, namespace, name, delete_options, dry_run=dry_run, user=user)
         except NotFound:
@@ -394,7 +394,7 @@ class Registry:
         advised: list[str] = []
 
         run_decision: dict[str, Json] = {}
-        """What has been decided on a version of the object, until a webhook has converted it."""
+        """Decided objects by resourceVersion, kept while a webhook converts them."""
 
         def translated(old: Json | None) -> Decision:
             version = trees.text(old, "metadata.resourceVersion")
@@ -438,7 +438,7 @@ class Registry:
 
 
 def _warnings(served: ResourceType, new: Json, old: Json | None = None) -> list[str]:
-    """Return what the author of an object should know, though it is allowed."""
+    """Return the API warnings for a valid object."""
     if isinstance(served, CustomResource):
         return finalizers.warnings(new, old)
     return object_warnings.of_write(served.resource, new, old)
@@ -450,18 +450,18 @@ class _Change:
 
     want: Want
     decide: Callable[[Json | None, Json], Decision]
-    """From what is there and what is wanted."""
+    """Maps the stored and the desired object to a decision."""
     view: Callable[[Json], Json] | None = None
-    """How admission sees the object, if not as it is."""
+    """Converts the object for admission, e.g. to its Scale."""
     is_patch: bool = False
 
     def shown(self, obj: Json | None) -> Json | None:
-        """Return what validating plugins see."""
+        """Return the object as validating plugins see it."""
         return obj if obj is None or self.view is None else self.view(obj)
 
 
 def creation(new: Json, resource: Resource, namespace: str, options: Options) -> Attributes:
-    """Return what admission plugins may know of an object to be."""
+    """Return the admission attributes of a create."""
     return Attributes(
         user=options.user,
         verb="create",
@@ -486,7 +486,7 @@ def if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | Non
 
 
 async def _written(outcome: Outcome, served: ResourceType) -> bytes:
-    """Return what was stored as the caller's version has it."""
+    """Return the stored object in the client's API version."""
     return await run_decision(partial(versions.written, outcome.raw, served))
 
 

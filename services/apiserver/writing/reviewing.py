@@ -1,7 +1,7 @@
 """Runs admission for an update, including an update that creates the object.
 
-Mutating plugins complete what the caller wants before it is decided on; validating ones judge what
-was decided. Both happen again whenever the object turns out to be another one than was seen.
+Mutating plugins run on the desired object before the decision; validating plugins run on its
+result. Both run again whenever the stored object turns out to have changed.
 """
 
 import dataclasses
@@ -17,13 +17,13 @@ from ..core.writing import versions
 from ..decision_runner import run_decision
 
 Want = Callable[[Json | None], Json]
-"""From what is there to what the caller wants it to be."""
+"""Maps the stored object to the object that the client wants."""
 
 _NOBODY = Stages((), ())
 
 
 class Review:
-    """The part of the plugins in one write."""
+    """The admission state of one write."""
 
     def __init__(self, chain: Chain, asked: Attributes, served: ResourceType) -> None:
         resource, strategy = served.resource, strategies.of(served)
@@ -36,7 +36,7 @@ class Review:
         self._seen: Attributes | None = None
 
     def completion(self, want: Want) -> Callable[[Json | None], Awaitable[None]] | None:
-        """Return what is awaited with the object before each decision; None: nobody completes."""
+        """Return the mutation step to await before each decision; None without mutating plugins."""
         if not self._stages.mutating and not self._creating.mutating:
             return None
 
@@ -56,17 +56,17 @@ class Review:
         return complete
 
     def wanted(self, old: Json | None, want: Want) -> Json:
-        """Return what is to be decided on, as the plugins have completed it."""
+        """Return the desired object, after mutating admission."""
         found, self._admitted = self._admitted, None
         return want(old) if found is None else found
 
     @property
     def judgement(self) -> Callable[[], Awaitable[None]] | None:
-        """What is awaited after each decision; None if nobody is concerned."""
+        """The validation step to await after each decision; None if no plugin applies."""
         return self._judge if self._stages or self._creating else None
 
     def see(self, old: Json | None, new: Json | None) -> None:
-        """Take what has been decided; `new`: None, the object goes."""
+        """Record the decision for validation; `new` is None for a delete."""
         if self._stages or self._creating:
             self._seen = dataclasses.replace(self._of(old)[1], old=old, new=new)
 
@@ -75,7 +75,7 @@ class Review:
             return
         self._asked.charge.end()
         stages, _ = self._of(self._seen.old)
-        if self._seen.verb == "delete":  # there is nothing to complete, but anybody may refuse
+        if self._seen.verb == "delete":  # mutating plugins may reject a delete too
             await stages.admit(self._seen)
         await stages.validate(self._seen)
 

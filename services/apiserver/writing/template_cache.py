@@ -1,4 +1,4 @@
-"""A fast path for new objects like an earlier one: its decisions are reused."""
+"""A fast path for creating objects that repeat an earlier one: its results are reused."""
 
 import orjson
 
@@ -19,7 +19,7 @@ from .transact import Store, Transactor
 
 
 class TemplateCache:
-    """Creates what equals the last of its kind but for the name."""
+    """Creates objects from the template of an earlier one that differs only in name."""
 
     def __init__(self, transactor: Transactor, admission: Chain, clock: Clock, ids: Ids) -> None:
         self._transactor = transactor
@@ -31,7 +31,7 @@ class TemplateCache:
     def key(
         self, served: ResourceType, namespace: str, sent: RequestBody, options: Options
     ) -> object_templates.Key | None:
-        """Return by what the object to be is known; None: it gets no template."""
+        """Return the template key for a new object; None if it is not eligible."""
         resource = served.resource
         if not strategies.of(served).is_templated or sent.repeated:
             return None
@@ -52,7 +52,10 @@ class TemplateCache:
         sent: RequestBody,
         options: Options,
     ) -> Written | None:
-        """Store a new object; None: it has to be made step by step. Raises AlreadyExists."""
+        """Create an object from its template; None if the full path is needed.
+
+        Raises AlreadyExists.
+        """
         template = self._templates.get(key)
         if template is None:
             return None
@@ -84,10 +87,10 @@ class TemplateCache:
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))
 
     def forget(self, sent: RequestBody) -> None:
-        """Treat the next object like this invalid one as a first, so that it is audited alike."""
+        """Forget an invalid object, so that the next one like it is audited the same way."""
         if text := object_templates.without_name(sent.text, trees.name_of(sent.tree)):
             self._templates.forget(text)
 
     def keep(self, key: object_templates.Key, made: Written) -> None:
-        """Let others be made like this one."""
+        """Store a created object as a template."""
         self._templates.add(key, orjson.loads(made.raw), made.warnings)

@@ -1,9 +1,8 @@
 """One write of one object with optimistic concurrency: commits only if it is unchanged.
 
-The decision is first made on the cached object, which is nearly always current: then a write costs
-one transaction. If it was not, the refused transaction has brought what stands there now, and the
-decision is made again. An error decided on cached objects is believed only once the store says
-the same.
+The decision is first made on the cached object, which is nearly always current, so a write costs
+one transaction. Otherwise the failed transaction returns the current value, and the decision is
+made again. An error based on cached objects is raised only after the store confirms them.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -31,31 +30,31 @@ from .charge import Charge
 from .namespaces import NAMESPACES, check_open, is_surely_open
 
 ATTEMPTS_MAX = 50
-"""So often others may write the same object between our reading and our writing it."""
+"""Maximum attempts when the object is written concurrently."""
 
 FOLLOWED = frozenset({"admissionregistration.k8s.io"})
-"""Groups by whose objects we go ourselves: they are in force here when their write is answered."""
+"""Groups that configure this server: a write returns only once the caches have it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """Let the object be this."""
+    """Decision: store this object."""
 
     tree: Json
     value: bytes | None = None
-    """What the store is to hold, if that is known already; `tree` need have metadata only."""
+    """The encoded value, if already known; then `tree` needs only metadata."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Take the object away; this was its last state."""
+    """Decision: delete the object; `last` is its final state."""
 
     last: Json
 
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """Nothing to change."""
+    """Decision: leave the object unchanged."""
 
 
 Decision = Store | Remove | Leave
@@ -64,30 +63,30 @@ Decide = Callable[[Json | None], Decision]
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a write."""
+    """The result of a write."""
 
     raw: bytes
-    """The object as it is now, or was last."""
+    """The object's new state, or its last state if it was removed."""
     is_new: bool = False
     is_removed: bool = False
 
 
 @dataclass(slots=True)
 class _Seen:
-    """What a write has seen of the world so far."""
+    """The state that a write has observed so far."""
 
     resource: Resource
     namespace: str
     key: str
     home_key: str = ""
-    """That of the namespace, if the object lives in one."""
+    """The key of the object's namespace, if it has one."""
     found: Entry | None = None
     home: Entry | None = None
-    """The namespace, if the object lives in one."""
+    """The object's namespace, if it has one."""
     is_live: bool = False
-    """Seen in the store itself, not only in the cache."""
+    """Read from the store, not only from the cache."""
     taken: set[str] = field(default_factory=set)
-    """Claims that turned out to be held by others."""
+    """Allocation keys found to be held by other Services."""
 
     def versions(self) -> tuple[int, int]:
         return (
@@ -97,7 +96,7 @@ class _Seen:
 
 
 class Transactor:
-    """Carries decisions about single objects to the store."""
+    """Commits decisions about single objects to the store."""
 
     def __init__(self, etcd: Etcd, caches: Caches, allocation: Allocation, leases: Leases) -> None:
         self._etcd = etcd
@@ -117,12 +116,12 @@ class Transactor:
         review: Callable[[], Awaitable[None]] | None = None,
         charge: Charge | None = None,
     ) -> Outcome:
-        """Decide and store until both happened on the same state of the object.
+        """Decide and commit, retrying until the object is unchanged between the two.
 
-        `decide` gets a tree of its own, resourceVersion included, None if there is no object. It
-        raises the ApiError that the caller deserves. So do `prepare`, which is awaited before each
-        decision with a tree of its own, and `review`, which is awaited after it: what may have to
-        ask others belongs there. What is in `charge` by then is stored together with the object.
+        `decide` gets a private copy of the object with its resourceVersion, or None if it does not
+        exist. `prepare` is awaited before each decision with its own copy, and `review` after it;
+        network calls belong in these two. All three may raise an ApiError for the client. The
+        updates in `charge` are committed together with the object.
         """
         seen = self._look(resource, namespace, name)
         if dry_run:
@@ -136,7 +135,7 @@ class Transactor:
                     await review()
                 unchanged = seen.found if isinstance(decision, Leave) else None
                 if unchanged is not None and await self._etcd.is_stale(seen.key):
-                    decision = Store(unchanged.tree())  # so it gets the newest key
+                    decision = Store(unchanged.tree())  # re-encrypt with the newest key
                 transaction = self._transaction(seen, decision)
                 if charge is not None:
                     _join(transaction, charge)
@@ -175,7 +174,7 @@ class Transactor:
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
-        """Store new objects, which are complete: all of them, or none if there is one already."""
+        """Create complete objects atomically; none are created if any of them exists."""
         puts = {
             paths.key(resource, trees.namespace_of(tree), trees.name_of(tree)): value_of(tree)
             for resource, tree in objects
@@ -184,7 +183,7 @@ class Transactor:
         return isinstance(await self._etcd.commit(transaction), Committed)
 
     async def live(self, resource: Resource, key: str) -> Entry | None:
-        """Return an object as the store has it now."""
+        """Read an object from the store, bypassing the cache."""
         return self._entry(resource, await self._etcd.get(key))
 
     def _look(self, resource: Resource, namespace: str, name: str) -> _Seen:
@@ -196,12 +195,12 @@ class Transactor:
         return seen
 
     async def _look_again(self, seen: _Seen) -> bool:
-        """Look into the store, once; return whether that may have changed anything."""
+        """Re-read from the store, at most once per write; return whether anything changed."""
         if seen.is_live:
             return False
         before = seen.versions()
         has_moved = False
-        if _claims_numbers(seen.resource):  # others may have given up what it asks for
+        if _claims_numbers(seen.resource):  # its address or port may have been released
             known = self._caches.revision
             has_moved = await self._caches.fresh() != known
         seen.found = await self.live(seen.resource, seen.key)
@@ -211,7 +210,7 @@ class Transactor:
         return has_moved or seen.versions() != before
 
     def _learn(self, seen: _Seen, answer: Refused) -> None:
-        """Take what a refused transaction has brought."""
+        """Update the observed state from a failed transaction."""
         for key, item in answer.current.items():
             if key == seen.key:
                 seen.found = self._entry(seen.resource, item)
@@ -233,7 +232,7 @@ class Transactor:
             transaction.guards[seen.home_key] = seen.home.revision
         if _claims_numbers(seen.resource):
             old = seen.found.tree() if seen.found else None
-            # What is allocated now may turn out to be taken: the decision itself stays as it was.
+            # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
             claims = (self._caches.claims, self._caches.of(IP_ADDRESSES), seen.taken)
             self._allocation.extend(transaction, old, new, seen.resource, *claims)
@@ -250,22 +249,22 @@ class Transactor:
 
 
 def _join(transaction: Transaction, charge: Charge) -> None:
-    """Have the companions of an object written with it, if they are still what was seen."""
+    """Add the quota updates to the transaction, guarded by their revisions."""
     for key, item in charge.wanted.items():
         transaction.guards[key] = item.revision
         transaction.puts[key] = item.value
 
 
 def _claims_numbers(resource: Resource) -> bool:
-    """Return whether objects of a resource get addresses or ports that nobody else has."""
+    """Return whether a resource's objects are allocated ClusterIPs or NodePorts."""
     return (resource.group, resource.plural) == ("", "services")
 
 
 def _made_by_us(seen: _Seen, transaction: Transaction, answer: Refused) -> int:
-    """Return the revision at which an earlier attempt made the object; 0: somebody else did.
+    """Return the revision at which an earlier attempt created the object; 0 if none did.
 
-    Others may have changed it since. Raises Timeout if it was there before: then nobody can say
-    whether our change is among those that came since, and making it again might double it.
+    The object may have changed since. Raises Timeout for an update: it is unknown whether the
+    earlier attempt committed, and repeating it might apply it twice.
     """
     found = answer.current.get(seen.key)
     if seen.found is not None:
@@ -286,7 +285,7 @@ def _decided(decide: Decide, found: Entry | None) -> Decision:
 
 
 def _outcome(seen: _Seen, decision: Decision, transaction: Transaction, revision: int) -> Outcome:
-    """Return the outcome at a revision; 0: of a dry run, which leaves the version as it was."""
+    """Return the outcome at a revision; 0 is a dry run, which keeps the resourceVersion."""
     if isinstance(decision, Remove):
         return Outcome(orjson.dumps(decision.last), is_removed=True)
     value = transaction.puts[seen.key]
