@@ -21,19 +21,19 @@ def fields_of(shape: Shape, value: Any) -> Fields:
 
     Raises ValueError for a list with items that have no keys.
     """
-    made: Fields = {}
+    result: Fields = {}
     for step, part, below in steps(shape, value):
-        if step in made:
-            made[step] = LEAF
+        if step in result:
+            result[step] = LEAF
             continue
         found = LEAF if below is WHOLE else fields_of(below, part)
         is_item = shape.items is not None
-        is_free = not is_item and not shape.names(step[2:])
-        if below is WHOLE or is_item or is_free or part is None or part == {}:
-            made[step] = node({SELF: LEAF, **found})
+        is_map_key = not is_item and not shape.names(step[2:])
+        if below is WHOLE or is_item or is_map_key or part is None or part == {}:
+            result[step] = node({SELF: LEAF, **found})
         elif found:
-            made[step] = found
-    return made
+            result[step] = found
+    return result
 
 
 @dataclass(slots=True)
@@ -51,33 +51,33 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
     where a list belongs, raises ValueError only if it changed.
     """
-    made = Differences()
+    result = Differences()
     is_list = shape.items is not None
     before = _indexed(shape, old) if is_list else members(old)
     after = _indexed(shape, new) if is_list else members(new)
     for name in {**before, **after}:
-        was, is_ = before.get(name, _MISSING), after.get(name, _MISSING)
-        if was == is_:
+        old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
+        if old_value == new_value:
             continue
         step = name if is_list else member_step(name)
         below = _shape_at(shape, step)
-        if was is _MISSING:
-            made.changed[step] = _all_fields(below, is_)
+        if old_value is _MISSING:
+            result.changed[step] = _all_fields(below, new_value)
             continue
-        if is_ is _MISSING:
-            made.removed[step] = _all_fields(below, was)
+        if new_value is _MISSING:
+            result.removed[step] = _all_fields(below, old_value)
             continue
         if below.is_open:
-            below = seen(below, was, is_)
-        if below is WHOLE or (_is_empty(was) and _is_empty(is_)):
-            made.changed[step] = LEAF
+            below = seen(below, old_value, new_value)
+        if below is WHOLE or (_is_empty(old_value) and _is_empty(new_value)):
+            result.changed[step] = LEAF
             continue
-        inner = compare(below, was, is_)
+        inner = compare(below, old_value, new_value)
         if inner.changed:
-            made.changed[step] = inner.changed
+            result.changed[step] = inner.changed
         if inner.removed:
-            made.removed[step] = inner.removed
-    return made
+            result.removed[step] = inner.removed
+    return result
 
 
 def _all_fields(shape: Shape, value: Any) -> Fields:
@@ -86,15 +86,15 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
         shape = seen(shape, value)
     if shape is WHOLE or not value:
         return LEAF
-    made: Fields = {SELF: LEAF}
+    result: Fields = {SELF: LEAF}
     if shape.items is not None:
         for step, item in _indexed(shape, value).items():
-            made[step] = _all_fields(shape.items, item)
-        return made
+            result[step] = _all_fields(shape.items, item)
+        return result
     for name, part in members(value).items():
         below = shape.at(name)
-        made[f"f:{name}"] = LEAF if below is WHOLE else _all_fields(below, part)
-    return made
+        result[f"f:{name}"] = LEAF if below is WHOLE else _all_fields(below, part)
+    return result
 
 
 def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
@@ -125,11 +125,11 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
         return live
     if shape.items is not None:
         return _merge_lists(shape, live, config)
-    made = dict(live)
+    result = dict(live)
     for name, part in config.items():
         below = shape.at(name)
-        made[name] = merge(below, live.get(name), part) if name in live else part
-    return made
+        result[name] = merge(below, live.get(name), part) if name in live else part
+    return result
 
 
 def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
@@ -140,36 +140,38 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     assert shape.items is not None
     left = [(step, item) for step, item, _ in steps(shape, live)]
     right = [(step, item) for step, item, _ in steps(shape, config)]
-    known: dict[str, Any] = {}
+    live_items: dict[str, Any] = {}
     for step, item in left:
-        known[step] = None if step in known else item
+        live_items[step] = None if step in live_items else item
     applied = {step for step, _ in right}
-    shared = iter([step for step, _ in right if step in known])
-    awaited = next(shared, None)
+    shared = iter([step for step, _ in right if step in live_items])
+    next_shared = next(shared, None)
     done: set[str] = set()
-    made: list[Any] = []
+    result: list[Any] = []
     at = other = 0
     while at < len(left) or other < len(right):
         if at < len(left):
             step, item = left[at]
             is_next = other < len(right) and right[other][0] == step
             if step not in applied:
-                made.append(item)
+                result.append(item)
                 at += 1
                 continue
             if step in done or is_next:
                 at += 1
-            elif awaited not in (None, step):
+            elif next_shared not in (None, step):
                 at += 1  # it comes later in the applied list
                 continue
         if other < len(right):
             step, item = right[other]
-            made.append(merge(shape.items, known[step], item) if step in known else item)
+            result.append(
+                merge(shape.items, live_items[step], item) if step in live_items else item
+            )
             done.add(step)
             other += 1
-            if step == awaited:
-                awaited = next(shared, None)
-    return made
+            if step == next_shared:
+                next_shared = next(shared, None)
+    return result
 
 
 def remove(shape: Shape, value: Any, fields: Fields) -> Any:
@@ -181,18 +183,18 @@ def remove(shape: Shape, value: Any, fields: Fields) -> Any:
     if not fields or value is None:
         return value
     if shape.items is not None:
-        kept = [
+        remaining = [
             {} if part is None else part
             for step, item, below in steps(shape, value)
             if (part := _removed(below, item, fields.get(step))) is not _MISSING
         ]
-        return kept or None
-    made: dict[str, Any] = {}
+        return remaining or None
+    result: dict[str, Any] = {}
     for name, item in value.items():
         part = _removed(shape.at(name), item, fields.get(member_step(name)))
         if part is not _MISSING:
-            made[name] = part
-    return made or None
+            result[name] = part
+    return result or None
 
 
 def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
@@ -209,29 +211,29 @@ def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
 
 def with_parents(shape: Shape, fields: Fields) -> Fields:
     """Extend a field set with the schema-declared parents of its fields."""
-    made: Fields = {}
+    result: Fields = {}
     for step, below in fields.items():
         if step == SELF or not below:
-            made[step] = below
+            result[step] = below
             continue
         inner = with_parents(_shape_at(shape, step), below)
         if step[0] == "f" and shape.names(step[2:]):
             inner = {SELF: LEAF, **inner}
-        made[step] = node(inner)
-    return made
+        result[step] = node(inner)
+    return result
 
 
-def as_divided(shape: Shape, fields: Fields) -> Fields:
+def reconciled_with_schema(shape: Shape, fields: Fields) -> Fields:
     """Reconcile a field set from an older schema: fields now atomic are owned as a whole."""
-    made = fields
+    result = fields
     for step, below in fields.items():
         if not below or step == SELF:
             continue
         inner = _shape_at(shape, step)
         if inner.is_open:
             continue
-        found = LEAF if inner is WHOLE else as_divided(inner, below)
+        found = LEAF if inner is WHOLE else reconciled_with_schema(inner, below)
         if found is not below:
-            made = dict(fields) if made is fields else made
-            made[step] = found
-    return made
+            result = dict(fields) if result is fields else result
+            result[step] = found
+    return result

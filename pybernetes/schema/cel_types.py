@@ -37,8 +37,8 @@ def declare(type_: Type) -> CelType:
     if type_.json:
         return _SPECIAL.get(type_.json, cel.DYN)
 
-    def find(spelled: str) -> cel.Field | None:
-        key = spelled if spelled in RESERVED else unescape(spelled)
+    def find(escaped: str) -> cel.Field | None:
+        key = escaped if escaped in RESERVED else unescape(escaped)
         field = type_.fields.get(key) if key is not None else None
         return None if field is None else cel.Field(field.json, _field(field))
 
@@ -46,7 +46,7 @@ def declare(type_: Type) -> CelType:
 
 
 def _field(field: Field) -> CelType:
-    one = _SCALARS[field.scalar] if field.type is None else declare(field.type)
+    element = _SCALARS[field.scalar] if field.type is None else declare(field.type)
     if field.map:
-        return cel.map_of(cel.STRING, one)
-    return cel.list_of(one) if field.repeated else one
+        return cel.map_of(cel.STRING, element)
+    return cel.list_of(element) if field.repeated else element

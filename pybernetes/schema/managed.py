@@ -274,7 +274,11 @@ def _as_divided(versions: _Versions, live: Json, managers: Managers) -> Managers
             seen = versions.seen(live, version)
             types[version] = None if seen is None else seen[0]
         type_ = types[version]
-        fields = owned.fields if type_ is None else apply.as_divided(of_type(type_), owned.fields)
+        fields = (
+            owned.fields
+            if type_ is None
+            else apply.reconciled_with_schema(of_type(type_), owned.fields)
+        )
         if fields is not owned.fields:
             kept[key] = Owned(fields, owned.time)
     return kept

@@ -128,7 +128,7 @@ class Bootstrap:
         found = {each.name for each in self._caches.of(served.resource).select(prefix, Selection())}
         for name in filter(is_extra_slice, sorted(found - set(map(trees.name_of, slices)))):
             with skipped_on_error(f"endpointslices/{name}"):
-                await self._registry.delete_if_there(served, "default", name, {})
+                await self._registry.delete_if_exists(served, "default", name, {})
 
     async def _create_default_class(self) -> None:
         """Create the default StorageClass, unless users already created one."""

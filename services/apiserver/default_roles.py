@@ -21,7 +21,7 @@ from .core.writing import meta
 from .served_resources import ServedResources
 from .storage import paths
 from .storage.cache import Caches
-from .writing.ownership import Ownership, settle
+from .writing.ownership import Ownership, set_managed_fields
 from .writing.registry import Options, Registry
 from .writing.transact import Transactor
 
@@ -102,7 +102,7 @@ class DefaultRoles:
         if fields not in self._entries:
             self._entries[fields] = self._ownership.created(served, tree, Options().manager)
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
-        settle(tree, self._entries[fields])
+        set_managed_fields(tree, self._entries[fields])
         return resource, tree
 
     def _is_missing(self, default: DefaultObject) -> bool:

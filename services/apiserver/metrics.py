@@ -204,7 +204,7 @@ class ApiServerMetrics:
             "etcd_request_duration_seconds",
             "Latency of requests to the store.",
             ("operation", "group", "resource"),
-            self._timings.taken.items(),
+            self._timings.histograms.items(),
         )
 
 

@@ -350,7 +350,7 @@ class Operations:
         async def work() -> None:
             for entry in entries:
                 with partly_done():
-                    await self._registry.delete_if_there(
+                    await self._registry.delete_if_exists(
                         target.served,
                         entry.namespace,
                         entry.name,
@@ -371,7 +371,7 @@ class Operations:
 
     async def connect(self, target: Target, options_of_kind: Callable[[Type], Json]) -> None:
         """Run admission for a connect request; `options_of_kind` builds its options object."""
-        if not self._registry.is_admitted("connect", target.served.resource, target.subresource):
+        if not self._registry.has_admission("connect", target.served.resource, target.subresource):
             return
         kind = self._kind_of(target)
         tree = {"kind": kind.short_name, "apiVersion": kind.api_version, **options_of_kind(kind)}
@@ -389,7 +389,7 @@ class Operations:
             namespace=target.namespace,
             name=target.name,
             new=tree,
-            options=options.shown,
+            options=options.for_admission,
             dry_run=options.dry_run,
         )
         await self._registry.admit(attributes)

@@ -7,7 +7,7 @@ earlier only where other plugins would otherwise look up the namespace's content
 from pybernetes.machinery.resource import Json, Resource
 
 from ..storage import paths
-from ..writing.namespaces import NAMESPACES, check_mortal, check_open, is_surely_open
+from ..writing.namespaces import NAMESPACES, check_deletable, check_open, is_certainly_active
 from .chain import Attributes
 from .summary import Objects
 
@@ -36,7 +36,7 @@ class OpenNamespaces:
     async def admit(self, attributes: Attributes) -> None:
         """Raise unless the object's namespace exists and is not terminating."""
         found = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
-        if found is not None and is_surely_open(found.raw):
+        if found is not None and is_certainly_active(found.raw):
             return
         tree = await namespace_of(self._caches, attributes.namespace)
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
@@ -57,7 +57,7 @@ class ImmortalNamespaces:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for the deletion of a system namespace."""
-        check_mortal(attributes.resource, attributes.name)
+        check_deletable(attributes.resource, attributes.name)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the name, which every delete request has."""

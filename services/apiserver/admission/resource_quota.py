@@ -84,11 +84,11 @@ class ResourceQuota:
             if group_resource == quota.DEVICE_CLAIMS
             else None,
         )
-        attributes.charge.wanted = {}
+        attributes.charge.updates = {}
         for tree in changed:
             key, before = found[trees.name_of(tree)]
             revision = int(trees.text(before, "metadata.resourceVersion"))
-            attributes.charge.wanted[key] = KeyValue(key, value_of(tree), revision)
+            attributes.charge.updates[key] = KeyValue(key, value_of(tree), revision)
 
     def _claim_usage(self, namespace: str, attributes: Attributes) -> quota.Amounts:
         """Return the usage of a new ResourceClaim, including extended resources."""

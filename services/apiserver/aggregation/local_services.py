@@ -76,7 +76,7 @@ class LocalServices:
                 self._served, "", name, tree, Options(), subresource="status"
             )
         for name in changes.obsolete:
-            await self._registry.delete_if_there(self._served, "", name, {})
+            await self._registry.delete_if_exists(self._served, "", name, {})
 
     def _new(self, wanted: Json) -> Json:
         tree = complete_object(self._served, wanted)

@@ -171,7 +171,7 @@ class Definitions:
         )
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
-                await self._registry.delete_if_there(stored, entry.namespace, entry.name, {})
+                await self._registry.delete_if_exists(stored, entry.namespace, entry.name, {})
         self._caches.unreadable.check(stored.resource, "")  # retried until they are repaired
 
     async def _set_condition(

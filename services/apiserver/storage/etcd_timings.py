@@ -17,7 +17,7 @@ class Timings:
     """Latency histograms of etcd requests."""
 
     def __init__(self, owner: Owner = lambda key: None) -> None:
-        self.taken: dict[tuple[str, str, str], Histogram] = {}
+        self.histograms: dict[tuple[str, str, str], Histogram] = {}
         """By operation, group and resource."""
         self._owner = owner
 
@@ -25,9 +25,9 @@ class Timings:
         """Record one request; `key` is "" if it has none."""
         group, plural = (self._owner(key) if key else None) or ("", "")
         labels = (operation, group, plural)
-        found = self.taken.get(labels)
+        found = self.histograms.get(labels)
         if found is None:
-            found = self.taken[labels] = Histogram(DURATIONS_S)
+            found = self.histograms[labels] = Histogram(DURATIONS_S)
         found.observe(seconds)
 
 

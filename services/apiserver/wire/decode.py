@@ -30,7 +30,7 @@ JSON_TYPE = "application/json"
 YAML_TYPE = "application/yaml"
 READABLE = (JSON_TYPE, YAML_TYPE, protobuf.MEDIA_TYPE)
 
-SHOWN_BYTES_MAX = 30
+QUOTED_BYTES_MAX = 30
 """Bytes of an unparsable body that are quoted in the error."""
 
 _NO_VERSION = "couldn't get version/kind; json parse error: "
@@ -88,9 +88,9 @@ def decode(body: bytes, media_type: str, type_: Type, validation: FieldValidatio
     return complete(read(body, media_type, type_, validation), type_, validation)
 
 
-def complete(sent: RequestBody, type_: Type, validation: FieldValidation) -> Decoded:
+def complete(request_body: RequestBody, type_: Type, validation: FieldValidation) -> Decoded:
     """Normalise a parsed body for its strategy. Raises BadRequest."""
-    return normalised(tree_of(sent.tree, type_), type_, validation, sent.repeated)
+    return normalised(tree_of(request_body.tree, type_), type_, validation, request_body.repeated)
 
 
 def options_of(body: bytes, media_type: str, type_: Type) -> Json:
@@ -138,7 +138,7 @@ def tree_of(value: Any, type_: Type) -> Json:
         raise BadRequest(str(error)) from None
 
 
-def _no_message(type_: Type) -> BadRequest:
+def _protobuf_unsupported(type_: Type) -> BadRequest:
     """Return the error for a custom resource in protobuf."""
     kind = type_.short_name
     return BadRequest(
@@ -159,7 +159,7 @@ def _of_custom_kind(value: Json, type_: Type) -> Json:
             f"the expected API version ({type_.api_version})"
         )
     if kind != type_.short_name:
-        cause = Cause("kind", "FieldValueInvalid", _misfit(kind, type_.short_name))
+        cause = Cause("kind", "FieldValueInvalid", _mismatch_message(kind, type_.short_name))
         resource = Resource(type_.group, type_.version, kind, "", namespaced=False)
         metadata = value.get("metadata")
         name = metadata.get("name") if isinstance(metadata, dict) else None
@@ -167,18 +167,18 @@ def _of_custom_kind(value: Json, type_: Type) -> Json:
     return value
 
 
-def _misfit(given: str, wanted: str) -> str:
-    return f'Invalid value: "{given}": must be {wanted}'
+def _mismatch_message(actual: str, expected: str) -> str:
+    return f'Invalid value: "{actual}": must be {expected}'
 
 
 def _of_kind(value: Json, type_: Type) -> Json:
     if type_.handling is not None:
         return _of_custom_kind(value, type_)
-    wanted, short = type_.api_version, type_.short_name
-    version = value.get("apiVersion") or wanted
+    expected, short = type_.api_version, type_.short_name
+    version = value.get("apiVersion") or expected
     kind = value.get("kind") or short
     value["apiVersion"], value["kind"] = version, kind
-    if version == wanted and kind == short:
+    if version == expected and kind == short:
         return value
     group, _, plain = version.rpartition("/")
     subject = f'{kind} in version "{plain}" cannot be handled as a {short}: '
@@ -194,7 +194,7 @@ def _of_kind(value: Json, type_: Type) -> Json:
         )
     raise BadRequest(
         f"the API version in the data ({version}) does not match "
-        f"the expected API version ({wanted})"
+        f"the expected API version ({expected})"
     )
 
 
@@ -203,7 +203,7 @@ def normalised(
     type_: Type,
     validation: FieldValidation,
     repeated: Sequence[str] = (),
-    refusal: Callable[[str], ApiError] | None = None,
+    make_error: Callable[[str], ApiError] | None = None,
 ) -> Decoded:
     """Normalise a tree to its stored form. Raises BadRequest for schema violations.
 
@@ -216,12 +216,12 @@ def normalised(
     problems = normalise(type_, tree)
     if not problems and not repeated:
         return Decoded(tree)
-    refuse = refusal or partial(_unreadable, type_)
-    wrong = [problem for problem in problems if problem.code != "unknown"]
-    if wrong:
-        raise refuse(wrong[0].message)
+    new_error = make_error or partial(_unreadable, type_)
+    errors = [problem for problem in problems if problem.code != "unknown"]
+    if errors:
+        raise new_error(errors[0].message)
     if validation is FieldValidation.STRICT:
-        raise refuse(strict_message(problems, repeated))
+        raise new_error(strict_message(problems, repeated))
     if validation is FieldValidation.WARN:
         return Decoded(tree, _strict_errors(problems, repeated))
     return Decoded(tree)
@@ -237,10 +237,10 @@ def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) ->
     return "strict decoding error: " + ", ".join(_strict_errors(problems, repeated))
 
 
-def _strict_errors(problems: Iterable[Problem], said: Sequence[str]) -> list[str]:
+def _strict_errors(problems: Iterable[Problem], candidates: Sequence[str]) -> list[str]:
     """Return the strict errors in source order; `candidates` lists every field as unknown."""
     unknown = dict.fromkeys(problem.message for problem in problems)
-    found = [each for each in said if each in unknown or not each.startswith("unknown")]
+    found = [each for each in candidates if each in unknown or not each.startswith("unknown")]
     return list(dict.fromkeys((*found, *unknown)))
 
 
@@ -254,7 +254,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
                 value, text, repeated = _read_yaml(body, validation)
             case protobuf.MEDIA_TYPE:
                 if type_.handling is not None:
-                    raise _no_message(type_)
+                    raise _protobuf_unsupported(type_)
                 value, repeated = protobuf.decode(body, type_), ()
                 text = json_bodies.check(value, len(body))
             case _:
@@ -263,7 +263,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
     except (JsonError, YamlError, WireError) as error:
         raise BadRequest(
             f"the object provided is unrecognized (must be of type {type_.short_name}): "
-            f"{error} ({_shown(body)})"
+            f"{error} ({_excerpt(body)})"
         ) from None
 
 
@@ -297,10 +297,10 @@ def _object(value: Any) -> Json:
             f"{_NO_VERSION}json: cannot unmarshal {found} into Go value of type {_META_STRUCT}"
         )
     for name in ("apiVersion", "kind"):
-        given = value.get(name)
-        if given is not None and not isinstance(given, str):
+        actual = value.get(name)
+        if actual is not None and not isinstance(actual, str):
             raise JsonError(
-                f"{_NO_VERSION}json: cannot unmarshal {json_bodies.go_type(given)} "
+                f"{_NO_VERSION}json: cannot unmarshal {json_bodies.go_type(actual)} "
                 f"into Go struct field .{name} of type string"
             )
     version = value.get("apiVersion") or ""
@@ -309,10 +309,10 @@ def _object(value: Any) -> Json:
     return value
 
 
-def _shown(body: bytes) -> str:
+def _excerpt(body: bytes) -> str:
     """Return the beginning of a body: as text if it could be JSON, in hexadecimal otherwise."""
     if not body:
         return "<empty>"
-    head = body[:SHOWN_BYTES_MAX]
+    head = body[:QUOTED_BYTES_MAX]
     text = head.decode(errors="replace") if body.startswith(b"{") else head.hex()
-    return text + " ..." if len(body) > SHOWN_BYTES_MAX else text
+    return text + " ..." if len(body) > QUOTED_BYTES_MAX else text

@@ -52,12 +52,12 @@ class JsonItems:
 
     def __init__(self, served: ResourceType) -> None:
         resource = served.resource
-        self._whole = json_of(served).of
+        self._object_json = json_of(served).of
         self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
 
     def of(self, entry: Entry) -> bytes:
         """Strip the two fields that `value_of` puts first. The result is not cached."""
-        raw = self._whole(entry)
+        raw = self._object_json(entry)
         return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
 
 
@@ -80,7 +80,7 @@ class Protobuf:
 
     def message(self, entry: Entry) -> bytes:
         """Return an object's message."""
-        return entry.form(self._name, self._made)
+        return entry.form(self._name, self._encode)
 
     def of(self, entry: Entry) -> bytes:
         """Return an object encoded as a list item."""
@@ -91,7 +91,7 @@ class Protobuf:
         resource = self._served.resource
         return wire.wrap(resource.api_version, resource.kind, self.message(entry))
 
-    def _made(self, raw: bytes) -> bytes:
+    def _encode(self, raw: bytes) -> bytes:
         tree = orjson.loads(versions.written(raw, self._served))
         return wire.encode(self._served.type, tree)
 

@@ -39,7 +39,7 @@ def load(text: bytes) -> Any:
     try:
         return orjson.loads(text)
     except orjson.JSONDecodeError as error:
-        found = fault(text)
+        found = syntax_error(text)
         if found is None:
             raise JsonError(str(error)) from None
         raise JsonError(found or f"invalid UTF-8 or number: {error}") from None
@@ -59,14 +59,14 @@ def check(value: Any, size: int) -> bytes:
 
 
 def _nodes(value: Any) -> int:
-    count, waiting = 0, [value]
-    while waiting and count <= NODES_MAX:
-        each = waiting.pop()
+    count, stack = 0, [value]
+    while stack and count <= NODES_MAX:
+        each = stack.pop()
         count += 1
         if each.__class__ is dict:
-            waiting.extend(each.values())
+            stack.extend(each.values())
         elif each.__class__ is list:
-            waiting.extend(each)
+            stack.extend(each)
     return count
 
 
@@ -113,15 +113,15 @@ class _Fields:
             return
         seen: set[str] = set()
         for key, inner in value:
-            place = (f"{path}.{key}" if path else key)[:PATH_CHARS_MAX]
+            field_path = (f"{path}.{key}" if path else key)[:PATH_CHARS_MAX]
             if key not in seen:
                 seen.add(key)
                 if len(self.errors) < ORDERED_FIELDS_MAX:
-                    self.errors[f'unknown field "{place}"'] = None
+                    self.errors[f'unknown field "{field_path}"'] = None
             elif self.duplicates < DUPLICATES_MAX:
                 self.duplicates += 1
-                self.errors[f'duplicate field "{place}"'] = None
-            self.visit(inner, place)
+                self.errors[f'duplicate field "{field_path}"'] = None
+            self.visit(inner, field_path)
 
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
@@ -132,15 +132,15 @@ _DIGITS: Final = re.compile(rb"[0-9]*")
 _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}
 
 
-class _Fault(Exception):
+class _SyntaxError(Exception):
     """A syntax error, with Go's message."""
 
 
-def fault(text: bytes) -> str | None:
+def syntax_error(text: bytes) -> str | None:
     """Return a text's syntax error; "" if it is valid, None if it is too long to scan."""
     try:
         return "" if _scan(text) else None
-    except _Fault as found:
+    except _SyntaxError as found:
         return str(found)
 
 
@@ -247,10 +247,10 @@ def _digits(text: bytes, at: int, where: str) -> int:
     return found.end()
 
 
-def _unexpected(text: bytes, at: int, where: str) -> _Fault:
+def _unexpected(text: bytes, at: int, where: str) -> _SyntaxError:
     if at >= len(text):
-        return _Fault(_ENDED)
-    return _Fault(f"invalid character {_quoted(text[at])} {where}")
+        return _SyntaxError(_ENDED)
+    return _SyntaxError(f"invalid character {_quoted(text[at])} {where}")
 
 
 _ESCAPES: Final = {

@@ -30,7 +30,7 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
         raise BadRequest("metadata.managedFields must be nil")
     if found := typed.faults(type_, config):
         raise Unexplained(
-            f"failed to create typed patch object ({_place(config)}): {typed.listed(found)}"
+            f"failed to create typed patch object ({_describe(config)}): {typed.listed(found)}"
         )
     if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
@@ -57,7 +57,7 @@ def _read(body: bytes) -> Json:
     return value
 
 
-def check_made(served: ResourceType, new: Json, name: str) -> None:
+def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     """Raise BadRequest or Conflict if an apply cannot create the object."""
     metadata = trees.ensure(new, "metadata")
     metadata.pop("resourceVersion", None)
@@ -71,12 +71,12 @@ def check_made(served: ResourceType, new: Json, name: str) -> None:
 def inconvertible(config: Json, why: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
-        f"failed to convert new object ({_place(config)}) to proper version: "
+        f"failed to convert new object ({_describe(config)}) to proper version: "
         f"unable to convert unstructured object to {_kind(config)}: {converted(why)}"
     )
 
 
-def _place(config: Json) -> str:
+def _describe(config: Json) -> str:
     return f"{trees.namespace_of(config)}/{trees.name_of(config)}; {_kind(config)}"
 
 

@@ -43,7 +43,7 @@ class Evictions:
         caches: Caches,
         clock: Clock,
     ) -> None:
-        self._budgets = resources.find("policy", "v1", "poddisruptionbudgets")
+        self._pdbs = resources.find("policy", "v1", "poddisruptionbudgets")
         self._registry = registry
         self._reader = reader
         self._caches = caches
@@ -70,32 +70,30 @@ class Evictions:
             if not disruption.is_free(pod):
                 break
             is_pinned = disruption.may_become_ready(pod) and not disruption.pins_version(options)
-            chosen = disruption.pinned(options, pod) if is_pinned else options
+            delete_options = disruption.pinned(options, pod) if is_pinned else options
             try:
-                return await self._delete(pods, namespace, name, chosen, dry_run=dry_run)
+                return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
             except Conflict:
                 if not tries_left:
                     raise
-        budget = self._budget_of(pod, namespace)
-        if budget is not None and disruption.spares(budget, pod):
+        pdb = self._pdb_of(pod, namespace)
+        if pdb is not None and disruption.spares(pdb, pod):
             if disruption.pins_version(options):
                 return await self._delete(pods, namespace, name, options, dry_run=dry_run)
             try:
-                chosen = disruption.pinned(options, pod)
-                return await self._delete(pods, namespace, name, chosen, dry_run=dry_run)
+                delete_options = disruption.pinned(options, pod)
+                return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
             except Conflict:  # it may have become ready
-                raise disruption.unsettled(trees.name_of(budget)) from None
-        if budget is not None:
+                raise disruption.unsettled(trees.name_of(pdb)) from None
+        if pdb is not None:
             await self._registry.modify(
-                self._budgets,
+                self._pdbs,
                 namespace,
-                trees.name_of(budget),
-                lambda found: disruption.spend(
-                    found, name, self._clock.now(), self._budgets.resource
-                ),
+                trees.name_of(pdb),
+                lambda found: disruption.spend(found, name, self._clock.now(), self._pdbs.resource),
                 dry_run=dry_run,
             )
-        with nullcontext() if budget is None else partly_done():
+        with nullcontext() if pdb is None else partly_done():
             return await self._delete(pods, namespace, name, options, dry_run=dry_run)
 
     async def _delete(
@@ -115,18 +113,18 @@ class Evictions:
             await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)
         return Written(orjson.dumps(_STATUS), is_new=True)
 
-    def _budget_of(self, pod: Json, namespace: str) -> Json | None:
+    def _pdb_of(self, pod: Json, namespace: str) -> Json | None:
         """Return the PDB that covers a pod. Raises Internal if there are several."""
-        resource = self._budgets.resource
+        resource = self._pdbs.resource
         prefix = paths.collection(resource, namespace)
         found = []
         for entry in self._caches.of(resource).select(prefix, Selection(namespace)):
-            budget = entry.tree()
-            selector = trees.at(budget, "spec.selector")
+            pdb = entry.tree()
+            selector = trees.at(pdb, "spec.selector")
             if selector is not None and labels.from_label_selector(selector).matches(
                 trees.labels_of(pod)
             ):
-                found.append(budget)
+                found.append(pdb)
         if len(found) > 1:
             raise Internal(
                 "This pod has more than one PodDisruptionBudget, "

@@ -13,7 +13,7 @@ NAMESPACES = Resource("", "v1", "Namespace", "namespaces", namespaced=False)
 IMMORTAL = ("default", "kube-system", "kube-public")
 
 
-def is_surely_open(raw: bytes) -> bool:
+def is_certainly_active(raw: bytes) -> bool:
     """Fast check of a namespace's raw JSON: True if it is active; if False, use `check_open`."""
     return b"deletionTimestamp" not in raw and b"Terminating" not in raw
 
@@ -22,8 +22,8 @@ def check_open(resource: Resource, name: str, namespace: str, found: Json | None
     """Raise unless the namespace `found` (None if missing) accepts new objects."""
     if found is None:
         raise errors.not_found(NAMESPACES, namespace)
-    is_going = trees.text(found, "metadata.deletionTimestamp")
-    if not is_going and trees.text(found, "status.phase") != "Terminating":
+    is_deleted = trees.text(found, "metadata.deletionTimestamp")
+    if not is_deleted and trees.text(found, "status.phase") != "Terminating":
         return
     error = errors.forbidden(
         resource,
@@ -40,8 +40,8 @@ def check_open(resource: Resource, name: str, namespace: str, found: Json | None
     raise error
 
 
-def check_mortal(resource: Resource, name: str) -> None:
+def check_deletable(resource: Resource, name: str) -> None:
     """Raise Forbidden for the deletion of a protected system namespace."""
     if resource.plural == NAMESPACES.plural and not resource.group and name in IMMORTAL:
-        why: Forbidden = errors.forbidden(NAMESPACES, name, "this namespace may not be deleted")
-        raise why
+        error: Forbidden = errors.forbidden(NAMESPACES, name, "this namespace may not be deleted")
+        raise error

@@ -62,10 +62,10 @@ class Ownership:
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
-        held = _entries(old)
-        managers = entries.read(held, is_stored=True)
+        stored = _entries(old)
+        managers = entries.read(stored, is_stored=True)
         # a patch includes the stored ones
-        if not subresource and given is not None and given != held:
+        if not subresource and given is not None and given != stored:
             if given == [{}]:
                 return []
             managers = entries.read(given) or managers
@@ -123,11 +123,11 @@ class Ownership:
             try:
                 tree, after = merged(force=force)
             except Conflicts as conflicts:
-                left = conflicts.found
+                remaining = conflicts.found
                 if manager == client_side.MANAGER:
-                    left = client_side.contested(served.type, live, left)
-                if left:
-                    raise _conflict(left, subresource) from None
+                    remaining = client_side.contested(served.type, live, remaining)
+                if remaining:
+                    raise _conflict(remaining, subresource) from None
                 tree, after = merged(force=True)
         except ValueError as error:
             raise Unexplained(f"failed to merge config: {error}") from None
@@ -165,27 +165,31 @@ def force_needs_apply() -> Exception:
     return errors.invalid(_PATCH_OPTIONS, "", [cause])
 
 
-def settle(new: Json, written: list[Json], old: Json | None = None) -> None:
+def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None = None) -> None:
     """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
     before = _entries(old) if old is not None else None
-    if before and _rest(new) == _rest(old) and _timeless(before) == _timeless(written):
-        written = before
-    if written:
-        metadata["managedFields"] = written
+    if (
+        before
+        and _without_managed_fields(new) == _without_managed_fields(old)
+        and _without_times(before) == _without_times(managed_fields)
+    ):
+        managed_fields = before
+    if managed_fields:
+        metadata["managedFields"] = managed_fields
     else:
         metadata.pop("managedFields", None)
 
 
-def _rest(obj: Json | None) -> Json:
+def _without_managed_fields(obj: Json | None) -> Json:
     if obj is None:
         return {}
     metadata = trees.without(trees.members(obj, "metadata"), "managedFields")
     return {**obj, "metadata": metadata}
 
 
-def _timeless(written: list[Json]) -> list[Json]:
-    found = [trees.without(entry, "time") for entry in written]
+def _without_times(managed_fields: list[Json]) -> list[Json]:
+    found = [trees.without(entry, "time") for entry in managed_fields]
     return sorted(found, key=lambda entry: orjson.dumps(entry, option=orjson.OPT_SORT_KEYS))
 
 

@@ -38,11 +38,11 @@ def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
 
     `is_strategic`: strategic merge patch is supported, as for every built-in kind.
     """
-    known = [each for each in PatchType if is_strategic or each is not PatchType.STRATEGIC]
-    for each in known:
+    supported = [each for each in PatchType if is_strategic or each is not PatchType.STRATEGIC]
+    for each in supported:
         if each.value == media_type:
             return each
-    listed = ", ".join(each.value for each in known)
+    listed = ", ".join(each.value for each in supported)
     raise UnsupportedMediaType(
         "the body of the request was in an unknown format - accepted media types include: " + listed
     )
@@ -63,20 +63,20 @@ class Patch:
         """Raises BadRequest if the body is malformed."""
         self._type = request.type
         self._schema = type_
-        self._changes, self._doubts = _read(request)
+        self._changes, self._strict_errors = _read(request)
 
     def decoded(self, old: Json, validation: FieldValidation) -> Decoded:
         """Return the patched object, ready for its strategy. Raises BadRequest or Invalid."""
         is_strategic = self._type is PatchType.STRATEGIC
 
-        def refusal(why: str) -> Invalid:
+        def make_error(why: str) -> Invalid:
             if is_strategic:
                 return refused(golang.text(self._changes), converted(why))
             return refused(orjson.dumps(self.applied_to(old)).decode(), why)
 
         patched = tree_of(self.applied_to(old), self._schema)
-        doubts = () if validation is FieldValidation.IGNORE else self._doubts
-        return normalised(patched, self._schema, validation, doubts, refusal)
+        strict_errors = () if validation is FieldValidation.IGNORE else self._strict_errors
+        return normalised(patched, self._schema, validation, strict_errors, make_error)
 
     def applied_to(self, tree: Json) -> Json:
         """Return a patched deep copy of the tree. Raises BadRequest or Invalid."""
@@ -108,45 +108,45 @@ class Patch:
 def _read(request: PatchRequest) -> tuple[Any, list[str]]:
     """Parse a patch; return it with its strict decoding errors."""
     is_json = request.type is PatchType.JSON
-    place = "" if request.type is PatchType.STRATEGIC else "error decoding patch: "
+    prefix = "" if request.type is PatchType.STRATEGIC else "error decoding patch: "
     try:
         changes = json_bodies.load(request.body)
         written = json_bodies.check(changes, len(request.body))
-        said = json_bodies.strict_errors(request.body, written)
+        candidates = json_bodies.strict_errors(request.body, written)
     except JsonError as error:
-        raise BadRequest(f"{place}{error}") from None
-    wanted, type_ = (list, "[]handlers.jsonPatchOp") if is_json else (dict, _OBJECT)
+        raise BadRequest(f"{prefix}{error}") from None
+    expected, type_ = (list, "[]handlers.jsonPatchOp") if is_json else (dict, _OBJECT)
     if changes is None:
-        changes = wanted()
-    if not isinstance(changes, wanted):
-        given = json_bodies.go_type(changes)
-        raise BadRequest(f"{place}json: cannot unmarshal {given} into Go value of type {type_}")
-    doubts = [each for each in said if each.startswith("duplicate")]
+        changes = expected()
+    if not isinstance(changes, expected):
+        actual = json_bodies.go_type(changes)
+        raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {type_}")
+    strict_errors = [each for each in candidates if each.startswith("duplicate")]
     if not is_json:
-        return changes, doubts
+        return changes, strict_errors
     for at, operation in enumerate(changes):
-        doubts += [f'unknown field "[{at}].{name}"' for name in _unknown(operation)]
-    return changes, [f"json patch {doubt}" for doubt in doubts]
+        strict_errors += [f'unknown field "[{at}].{name}"' for name in _unknown_members(operation)]
+    return changes, [f"json patch {message}" for message in strict_errors]
 
 
 _OBJECT: Final = "map[string]interface {}"
 _MEMBERS: Final = ("op", "path", "from")
 
 
-def _unknown(operation: Any) -> list[str]:
+def _unknown_members(operation: Any) -> list[str]:
     """Return the unknown members of a JSON Patch operation. Raises BadRequest if malformed."""
     if not isinstance(operation, dict):
-        given = json_bodies.go_type(operation)
+        actual = json_bodies.go_type(operation)
         raise BadRequest(
-            f"error decoding patch: json: cannot unmarshal {given} into Go value of type "
+            f"error decoding patch: json: cannot unmarshal {actual} into Go value of type "
             "handlers.jsonPatchOp"
         )
     for name in _MEMBERS:
         value = operation.get(name)
         if value is not None and not isinstance(value, str):
-            given = json_bodies.go_type(value)
+            actual = json_bodies.go_type(value)
             raise BadRequest(
-                f"error decoding patch: json: cannot unmarshal {given} into Go struct field "
+                f"error decoding patch: json: cannot unmarshal {actual} into Go struct field "
                 f"jsonPatchOp.{name} of type string"
             )
     return [name for name in operation if name not in (*_MEMBERS, "value")]

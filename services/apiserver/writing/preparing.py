@@ -25,7 +25,7 @@ from ..core.writing import deletion, meta
 from ..core.writing.validated_specs import ValidatedSpecs
 from ..core.writing.validation import check_create, check_update
 from ..wire.decode import FieldValidation
-from .ownership import Ownership, settle
+from .ownership import Ownership, set_managed_fields
 from .transact import Decision, Leave, Remove, Store
 
 
@@ -43,13 +43,13 @@ class Options:
     """Whether an apply takes ownership of conflicting fields."""
 
     @property
-    def shown(self) -> Json:
+    def for_admission(self) -> Json:
         """The options object that admission plugins see; it is shared and must not be modified."""
-        return _shown(self.manager, self.validation, dry_run=self.dry_run)
+        return _admission_options(self.manager, self.validation, dry_run=self.dry_run)
 
 
 @lru_cache(maxsize=1_000)
-def _shown(manager: str, validation: FieldValidation, *, dry_run: bool) -> Json:
+def _admission_options(manager: str, validation: FieldValidation, *, dry_run: bool) -> Json:
     found: Json = {"dryRun": ["All"]} if dry_run else {}
     return {**found, "fieldManager": manager, "fieldValidation": validation.value}
 
@@ -79,7 +79,7 @@ class Preparer:
         meta.agree_on_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
         if entries is None:
             entries = self.ownership.created(served, new, options.manager)
-        settle(new, entries)
+        set_managed_fields(new, entries)
         return entries
 
     def new(
@@ -101,15 +101,15 @@ class Preparer:
         if entries is None:
             entries = self.ownership.created(served, new, options.manager)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
-        settle(new, entries)
+        set_managed_fields(new, entries)
         context = Context(now=now, user=options.user)
         strategy.prepare_for_create(new, context)
-        _spell_out(served, new)
-        judged = self._validated.key(strategy, new)
-        is_judged = judged in self._validated
+        _fill_empty_status(served, new)
+        spec_key = self._validated.key(strategy, new)
+        is_judged = spec_key in self._validated
         structural = _structural(served, new, is_judged=is_judged)
         check_create(new, resource, strategy, structural, is_judged=is_judged)
-        self._validated.add(judged)
+        self._validated.add(spec_key)
 
     def replaced(
         self,
@@ -128,40 +128,40 @@ class Preparer:
         resource = served.resource
         strategy: Strategy = strategies.of(served)
         if old is None:
-            return self._made_by_update(
+            return self._create_on_update(
                 served, strategy, namespace, name, new, options, subresource
             )
         meta.check_version_is_named(new, resource, strategy, name)
-        given = trees.at(new, "metadata.managedFields")
+        sent_entries = trees.at(new, "metadata.managedFields")
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(now=self._clock.now(), subresource=subresource)
-        seen = alike(served.type, old, new, is_status=subresource == "status")
-        strategy.prepare_for_update(new, seen, context)
-        judged = self._validated.key(strategy, new)
-        is_judged = judged in self._validated
+        comparable_old = alike(served.type, old, new, is_status=subresource == "status")
+        strategy.prepare_for_update(new, comparable_old, context)
+        spec_key = self._validated.key(strategy, new)
+        is_judged = spec_key in self._validated
         check_update(
             new,
-            seen,
+            comparable_old,
             resource,
             strategy,
             _structural(served, new, is_judged=is_judged),
-            validate_update(served.type, new, seen),
+            validate_update(served.type, new, comparable_old),
             subresource=subresource,
             is_judged=is_judged,
         )
         if subresource != "status":
-            self._validated.add(judged)
+            self._validated.add(spec_key)
         if entries is None:
             entries = self.ownership.updated(
-                served, old, new, given, options.manager, part or subresource
+                served, old, new, sent_entries, options.manager, part or subresource
             )
-        settle(new, entries, seen)
+        set_managed_fields(new, entries, comparable_old)
         if deletion.is_removable(new, strategy):
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)
 
-    def _made_by_update(
+    def _create_on_update(
         self,
         served: ResourceType,
         strategy: Strategy,
@@ -189,7 +189,7 @@ def _is_same(new: Json, old: Json) -> bool:
     return orjson.dumps(new, option=sort_keys) == orjson.dumps(old, option=sort_keys)
 
 
-def _spell_out(served: ResourceType, new: Json) -> None:
+def _fill_empty_status(served: ResourceType, new: Json) -> None:
     """Fill an empty status with the zero values that clients expect in every status."""
     if new.get("status") == {} and served.type.handling is None:
         status = served.type.fields["status"].type

@@ -28,7 +28,7 @@ from ..core.writing import deletion, meta, scale, versions
 from ..decision_runner import run_decision
 from ..request_notes import warn_on_error
 from ..wire.decode import FieldValidation, normalised
-from .apply_configurations import check_made, inconvertible
+from .apply_configurations import check_creatable, inconvertible
 from .patches import Patch, PatchRequest
 from .preparing import Options as Options
 from .preparing import Preparer
@@ -68,16 +68,16 @@ class Registry:
         self._preparer = Preparer(clock, ids)
         self._admission = admission or Chain()
 
-    def is_admitted(self, verb: str, resource: Resource, subresource: str) -> bool:
+    def has_admission(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Return whether any admission plugin handles such a write."""
         return bool(self._admission.of(verb, resource, subresource))
 
-    async def admit(self, asked: Attributes) -> None:
+    async def admit(self, attrs: Attributes) -> None:
         """Run admission for a request that stores no object: a binding, eviction or connect."""
-        stages = self._admission.of(asked.verb, asked.resource, asked.subresource)
+        stages = self._admission.of(attrs.verb, attrs.resource, attrs.subresource)
         if stages:
-            await stages.admit(asked)
-            await stages.validate(asked)
+            await stages.admit(attrs)
+            await stages.validate(attrs)
 
     async def create(
         self,
@@ -100,10 +100,10 @@ class Registry:
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
         stages = self._admission.of("create", resource)
-        asked = creation(new, resource, namespace, options)
+        attrs = creation(new, resource, namespace, options)
         if stages.mutating:
             entries = self._preparer.begin(new, served, namespace, options, entries)
-            await stages.admit(asked)
+            await stages.admit(attrs)
         for attempt in range(GENERATED_TRIES if generates else 1):
             if attempt:
                 trees.ensure(new, "metadata").pop("name")
@@ -113,12 +113,12 @@ class Registry:
             warnings = _warnings(served, new)
             with warn_on_error(warnings):
                 try:
-                    outcome = await self._store_new(new, served, stages, asked, version)
+                    outcome = await self._store_new(new, served, stages, attrs, version)
                 except AlreadyExists:
                     if not generates:
                         raise
                     continue
-            return Written(await _written(outcome, served), is_new=True, warnings=warnings)
+            return Written(await _served_json(outcome, served), is_new=True, warnings=warnings)
         error = errors.already_exists(resource, trees.name_of(new))
         error.message += "; the server was not able to generate a unique name for the object"
         raise error
@@ -128,22 +128,22 @@ class Registry:
         new: Json,
         served: ResourceType,
         stages: Stages,
-        asked: Attributes,
+        attrs: Attributes,
         version: str | None,
     ) -> Outcome:
         """Run validating admission and store the object.
 
         `version` is the resourceVersion that was sent; it must be empty, which is checked last.
         """
-        charge, resource = asked.charge, served.resource
+        charge, resource = attrs.charge, served.resource
 
-        async def judge_again() -> None:
+        async def revalidate() -> None:
             if charge.is_outdated:
                 charge.end()
-                await stages.validate(asked)
+                await stages.validate(attrs)
 
         try:
-            await stages.validate(asked)
+            await stages.validate(attrs)
             meta.check_version_of_new(version or "")
             stored = await run_decision(partial(versions.to_storage, new, served))
             return await self._transactor.write(
@@ -151,8 +151,8 @@ class Registry:
                 trees.namespace_of(new),
                 trees.name_of(new),
                 if_absent(resource, trees.name_of(new), Store(stored)),
-                dry_run=asked.dry_run,
-                review=judge_again,
+                dry_run=attrs.dry_run,
+                review=revalidate,
                 charge=charge,
             )
         finally:
@@ -230,7 +230,7 @@ class Registry:
             )
             refusal = partial(inconvertible, config)
             ignore = FieldValidation.IGNORE
-            return normalised(_copy(tree), served.type, ignore, refusal=refusal).tree
+            return normalised(_copy(tree), served.type, ignore, make_error=refusal).tree
 
         def want(old: Json | None) -> Json:
             if old is None:
@@ -257,7 +257,7 @@ class Registry:
                 if part or subresource:
                     raise
             new = merged({})
-            check_made(served, new, name)
+            check_creatable(served, new, name)
             try:
                 return await self.create(served, namespace, new, options, entries=list(entries))
             except AlreadyExists:  # created concurrently: retry as an update
@@ -288,8 +288,8 @@ class Registry:
             new = scale.apply(old, wanted, served)
             return self._preparer.replaced(served, namespace, name, old, new, options, part="scale")
 
-        through = _Change(want, decide, lambda found: scale.view(found, served))
-        written = await self._write(served, namespace, name, through, options, subresource="scale")
+        update = _Change(want, decide, lambda found: scale.view(found, served))
+        written = await self._write(served, namespace, name, update, options, subresource="scale")
         return Written(orjson.dumps(scale.view(orjson.loads(written.raw), served)))
 
     async def modify(
@@ -307,14 +307,14 @@ class Registry:
         def decide(old: Json | None) -> Decision:
             if old is None:
                 raise errors.not_found(resource, name)
-            seen = versions.from_storage(old, served)
-            new = change(seen)
-            return Leave() if new == seen else Store(versions.to_storage(new, served))
+            current = versions.from_storage(old, served)
+            new = change(current)
+            return Leave() if new == current else Store(versions.to_storage(new, served))
 
         outcome = await self._transactor.write(
             versions.stored_as(served), namespace, name, decide, dry_run=dry_run
         )
-        return Written(await _written(outcome, served), outcome.is_new)
+        return Written(await _served_json(outcome, served), outcome.is_new)
 
     async def delete(
         self,
@@ -328,7 +328,7 @@ class Registry:
     ) -> Written:
         """Delete an object or mark it for deletion; return a Status once it is removed."""
         resource = served.resource
-        asked = Attributes(
+        attrs = Attributes(
             user=user,
             verb="delete",
             resource=resource,
@@ -337,22 +337,22 @@ class Registry:
             options=delete_options,
             dry_run=dry_run,
         )
-        review = Review(self._admission, asked, served)
+        review = Review(self._admission, attrs, served)
         outcome = await self._transactor.write(
             versions.stored_as(served),
             namespace,
             name,
             deleting(served, name, delete_options, review, self._clock),
             dry_run=dry_run,
-            review=review.judgement,
+            review=review.validation,
         )
         warnings = deletion.warnings(delete_options, resource)
         if outcome.is_removed and not deletion.answers_with_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))
             return Written(orjson.dumps(status), warnings=warnings)
-        return Written(await _written(outcome, served), warnings=warnings)
+        return Written(await _served_json(outcome, served), warnings=warnings)
 
-    async def delete_if_there(
+    async def delete_if_exists(
         self,
         served: ResourceType,
         namespace: str,
@@ -379,62 +379,62 @@ class Registry:
         subresource: str = "",
     ) -> Written:
         resource = served.resource
-        asked = Attributes(
+        attrs = Attributes(
             user=options.user,
             verb="update",
             resource=resource,
             subresource=subresource,
             namespace=namespace,
             name=name,
-            options=options.shown,
+            options=options.for_admission,
             dry_run=options.dry_run,
             is_patch=change.is_patch,
         )
-        review = Review(self._admission, asked, served)
-        advised: list[str] = []
+        review = Review(self._admission, attrs, served)
+        advice: list[str] = []
 
-        run_decision: dict[str, Json] = {}
+        pending: dict[str, Json] = {}
         """Decided objects by resourceVersion, kept while a webhook converts them."""
 
-        def translated(old: Json | None) -> Decision:
+        def decide_stored(old: Json | None) -> Decision:
             version = trees.text(old, "metadata.resourceVersion")
-            if version in run_decision:
-                return Store(versions.to_storage(run_decision[version], served))
-            seen = None if old is None else versions.from_storage(old, served)
-            decision = change.decide(seen, review.wanted(seen, change.want))
-            if isinstance(decision, Leave) and seen and versions.needs_migration(old, served):
-                decision = Store(seen)
+            if version in pending:
+                return Store(versions.to_storage(pending[version], served))
+            current = None if old is None else versions.from_storage(old, served)
+            decision = change.decide(current, review.wanted(current, change.want))
+            if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
+                decision = Store(current)
             match decision:
                 case Store(tree):
-                    review.see(change.shown(seen), change.shown(tree))
+                    review.record(change.viewed(current), change.viewed(tree))
                     if not subresource:
-                        advised[:] = _warnings(served, tree, seen)
-                    run_decision[version] = tree
+                        advice[:] = _warnings(served, tree, current)
+                    pending[version] = tree
                     stored = versions.to_storage(tree, served)
-                    del run_decision[version]
+                    del pending[version]
                     return Store(stored)
                 case Remove(last):
-                    review.see(change.shown(seen), change.shown(last))
+                    review.record(change.viewed(current), change.viewed(last))
                 case Leave():
-                    review.see(change.shown(seen), change.shown(seen))
+                    review.record(change.viewed(current), change.viewed(current))
             return decision
 
         try:
-            with warn_on_error(warnings, advised):
+            with warn_on_error(warnings, advice):
                 outcome: Outcome = await self._transactor.write(
                     versions.stored_as(served),
                     namespace,
                     name,
-                    translated,
+                    decide_stored,
                     dry_run=options.dry_run,
-                    prepare=review.completion(change.want),
-                    review=review.judgement,
-                    charge=asked.charge,
+                    prepare=review.mutation(change.want),
+                    review=review.validation,
+                    charge=attrs.charge,
                 )
         finally:
-            asked.charge.end()
-        warnings = [*warnings, *advised]
-        return Written(await _written(outcome, served), outcome.is_new, warnings)
+            attrs.charge.end()
+        warnings = [*warnings, *advice]
+        return Written(await _served_json(outcome, served), outcome.is_new, warnings)
 
 
 def _warnings(served: ResourceType, new: Json, old: Json | None = None) -> list[str]:
@@ -455,7 +455,7 @@ class _Change:
     """Converts the object for admission, e.g. to its Scale."""
     is_patch: bool = False
 
-    def shown(self, obj: Json | None) -> Json | None:
+    def viewed(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""
         return obj if obj is None or self.view is None else self.view(obj)
 
@@ -469,7 +469,7 @@ def creation(new: Json, resource: Resource, namespace: str, options: Options) ->
         namespace=namespace,
         name=trees.name_of(new),
         new=new,
-        options=options.shown,
+        options=options.for_admission,
         dry_run=options.dry_run,
     )
 
@@ -485,7 +485,7 @@ def if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | Non
     return decide
 
 
-async def _written(outcome: Outcome, served: ResourceType) -> bytes:
+async def _served_json(outcome: Outcome, served: ResourceType) -> bytes:
     """Return the stored object in the client's API version."""
     return await run_decision(partial(versions.written, outcome.raw, served))
 

@@ -40,7 +40,7 @@ def deleting(
     def decide(old: Json | None) -> Decision:
         if old is None:
             raise errors.not_found(resource, name)
-        review.see(versions.from_storage(old, served), None)
+        review.record(versions.from_storage(old, served), None)
         match deletion.decide(old, options, strategy, resource, clock.now()):
             case deletion.Remove(last):
                 return Remove(last)

@@ -19,41 +19,45 @@ from ..decision_runner import run_decision
 Want = Callable[[Json | None], Json]
 """Maps the stored object to the object that the client wants."""
 
-_NOBODY = Stages((), ())
+_NO_PLUGINS = Stages((), ())
 
 
 class Review:
     """The admission state of one write."""
 
-    def __init__(self, chain: Chain, asked: Attributes, served: ResourceType) -> None:
+    def __init__(self, chain: Chain, attributes: Attributes, served: ResourceType) -> None:
         resource, strategy = served.resource, strategies.of(served)
-        may_create = asked.verb == "update" and not asked.subresource and strategy.creates_on_update
+        may_create = (
+            attributes.verb == "update"
+            and not attributes.subresource
+            and strategy.creates_on_update
+        )
         self._served = served
-        self._asked = asked
-        self._stages = chain.of(asked.verb, resource, asked.subresource)
-        self._creating = chain.of("create", resource) if may_create else _NOBODY
+        self._attributes = attributes
+        self._stages = chain.of(attributes.verb, resource, attributes.subresource)
+        self._creating = chain.of("create", resource) if may_create else _NO_PLUGINS
         self._admitted: Json | None = None
-        self._seen: Attributes | None = None
+        self._decided: Attributes | None = None
 
-    def completion(self, want: Want) -> Callable[[Json | None], Awaitable[None]] | None:
+    def mutation(self, want: Want) -> Callable[[Json | None], Awaitable[None]] | None:
         """Return the mutation step to await before each decision; None without mutating plugins."""
         if not self._stages.mutating and not self._creating.mutating:
             return None
 
-        async def complete(stored: Json | None) -> None:
+        async def mutate(stored: Json | None) -> None:
             self._admitted = None
             old = None
             if stored is not None:
                 old = await run_decision(partial(versions.from_storage, stored, self._served))
-            stages, asked = self._of(old)
+            stages, attributes = self._stages_for(old)
             if stages.mutating:
                 new = want(old)
-                if asked.subresource != "scale":
+                if attributes.subresource != "scale":
                     strategies.of(self._served).default(new)
-                await stages.admit(dataclasses.replace(asked, old=old, new=new))
+                await stages.admit(dataclasses.replace(attributes, old=old, new=new))
                 self._admitted = new
 
-        return complete
+        return mutate
 
     def wanted(self, old: Json | None, want: Want) -> Json:
         """Return the desired object, after mutating admission."""
@@ -61,25 +65,25 @@ class Review:
         return want(old) if found is None else found
 
     @property
-    def judgement(self) -> Callable[[], Awaitable[None]] | None:
+    def validation(self) -> Callable[[], Awaitable[None]] | None:
         """The validation step to await after each decision; None if no plugin applies."""
-        return self._judge if self._stages or self._creating else None
+        return self._validate if self._stages or self._creating else None
 
-    def see(self, old: Json | None, new: Json | None) -> None:
+    def record(self, old: Json | None, new: Json | None) -> None:
         """Record the decision for validation; `new` is None for a delete."""
         if self._stages or self._creating:
-            self._seen = dataclasses.replace(self._of(old)[1], old=old, new=new)
+            self._decided = dataclasses.replace(self._stages_for(old)[1], old=old, new=new)
 
-    async def _judge(self) -> None:
-        if self._seen is None:
+    async def _validate(self) -> None:
+        if self._decided is None:
             return
-        self._asked.charge.end()
-        stages, _ = self._of(self._seen.old)
-        if self._seen.verb == "delete":  # mutating plugins may reject a delete too
-            await stages.admit(self._seen)
-        await stages.validate(self._seen)
+        self._attributes.charge.end()
+        stages, _ = self._stages_for(self._decided.old)
+        if self._decided.verb == "delete":  # mutating plugins may reject a delete too
+            await stages.admit(self._decided)
+        await stages.validate(self._decided)
 
-    def _of(self, old: Json | None) -> tuple[Stages, Attributes]:
+    def _stages_for(self, old: Json | None) -> tuple[Stages, Attributes]:
         if old is not None:
-            return self._stages, self._asked
-        return self._creating, dataclasses.replace(self._asked, verb="create")
+            return self._stages, self._attributes
+        return self._creating, dataclasses.replace(self._attributes, verb="create")

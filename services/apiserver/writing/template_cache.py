@@ -29,17 +29,17 @@ class TemplateCache:
         self._templates = object_templates.ObjectTemplates()
 
     def key(
-        self, served: ResourceType, namespace: str, sent: RequestBody, options: Options
+        self, served: ResourceType, namespace: str, body: RequestBody, options: Options
     ) -> object_templates.Key | None:
         """Return the template key for a new object; None if it is not eligible."""
         resource = served.resource
-        if not strategies.of(served).is_templated or sent.repeated:
+        if not strategies.of(served).is_templated or body.repeated:
             return None
-        text = object_templates.without_name(sent.text, trees.name_of(sent.tree))
+        text = object_templates.without_name(body.text, trees.name_of(body.tree))
         if text is None or not self._templates.is_repeated(text):
             return None
-        asked = creation(sent.tree, resource, namespace, options)
-        basis = self._admission.of("create", resource).basis(asked)
+        attributes = creation(body.tree, resource, namespace, options)
+        basis = self._admission.of("create", resource).basis(attributes)
         if basis is None:
             return None
         return (resource, namespace, options.manager, options.validation, basis), text
@@ -49,7 +49,7 @@ class TemplateCache:
         key: object_templates.Key,
         served: ResourceType,
         namespace: str,
-        sent: RequestBody,
+        body: RequestBody,
         options: Options,
     ) -> Written | None:
         """Create an object from its template; None if the full path is needed.
@@ -59,9 +59,9 @@ class TemplateCache:
         template = self._templates.get(key)
         if template is None:
             return None
-        given = name = trees.name_of(sent.tree)
-        if not given:
-            prefix = trees.text(sent.tree, "metadata.generateName")
+        given_name = name = trees.name_of(body.tree)
+        if not given_name:
+            prefix = trees.text(body.tree, "metadata.generateName")
             name = names.generated(prefix, self._ids.suffix(names.GENERATED_SUFFIX_LENGTH))
             if names.dns1123_label(name):
                 return None
@@ -79,18 +79,18 @@ class TemplateCache:
                 dry_run=options.dry_run,
             )
         except AlreadyExists:
-            if given:
+            if given_name:
                 for warning in template.warnings:
                     request_notes.warn(warning)
                 raise
             return None
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))
 
-    def forget(self, sent: RequestBody) -> None:
+    def forget(self, body: RequestBody) -> None:
         """Forget an invalid object, so that the next one like it is audited the same way."""
-        if text := object_templates.without_name(sent.text, trees.name_of(sent.tree)):
+        if text := object_templates.without_name(body.text, trees.name_of(body.tree)):
             self._templates.forget(text)
 
-    def keep(self, key: object_templates.Key, made: Written) -> None:
+    def keep(self, key: object_templates.Key, written: Written) -> None:
         """Store a created object as a template."""
-        self._templates.add(key, orjson.loads(made.raw), made.warnings)
+        self._templates.add(key, orjson.loads(written.raw), written.warnings)

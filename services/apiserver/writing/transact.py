@@ -27,12 +27,12 @@ from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, LeaseLostError, Refused, Transaction
 from ..storage.expiry import Leases
 from .charge import Charge
-from .namespaces import NAMESPACES, check_open, is_surely_open
+from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 ATTEMPTS_MAX = 50
 """Maximum attempts when the object is written concurrently."""
 
-FOLLOWED = frozenset({"admissionregistration.k8s.io"})
+SELF_CONFIGURING_GROUPS = frozenset({"admissionregistration.k8s.io"})
 """Groups that configure this server: a write returns only once the caches have it."""
 
 
@@ -72,16 +72,16 @@ class Outcome:
 
 
 @dataclass(slots=True)
-class _Seen:
+class _Observed:
     """The state that a write has observed so far."""
 
     resource: Resource
     namespace: str
     key: str
-    home_key: str = ""
+    namespace_key: str = ""
     """The key of the object's namespace, if it has one."""
     found: Entry | None = None
-    home: Entry | None = None
+    namespace_entry: Entry | None = None
     """The object's namespace, if it has one."""
     is_live: bool = False
     """Read from the store, not only from the cache."""
@@ -91,7 +91,7 @@ class _Seen:
     def versions(self) -> tuple[int, int]:
         return (
             self.found.revision if self.found else 0,
-            self.home.revision if self.home else 0,
+            self.namespace_entry.revision if self.namespace_entry else 0,
         )
 
 
@@ -123,54 +123,58 @@ class Transactor:
         network calls belong in these two. All three may raise an ApiError for the client. The
         updates in `charge` are committed together with the object.
         """
-        seen = self._look(resource, namespace, name)
+        state = self._read_cache(resource, namespace, name)
         if dry_run:
-            await self._look_again(seen)
+            await self._read_store(state)
         for _ in range(ATTEMPTS_MAX):
             try:
                 if prepare is not None:
-                    await prepare(seen.found.tree() if seen.found else None)
-                decision = await run_decision(partial(_decided, decide, seen.found))
+                    await prepare(state.found.tree() if state.found else None)
+                decision = await run_decision(partial(_decided, decide, state.found))
                 if review is not None:
                     await review()
-                unchanged = seen.found if isinstance(decision, Leave) else None
-                if unchanged is not None and await self._etcd.is_stale(seen.key):
+                unchanged = state.found if isinstance(decision, Leave) else None
+                if unchanged is not None and await self._etcd.is_stale(state.key):
                     decision = Store(unchanged.tree())  # re-encrypt with the newest key
-                transaction = self._transaction(seen, decision)
+                transaction = self._transaction(state, decision)
                 if charge is not None:
-                    _join(transaction, charge)
+                    _add_charge(transaction, charge)
             except ApiError:
-                if not await self._look_again(seen):
+                if not await self._read_store(state):
                     raise
                 continue
             if isinstance(decision, Leave):
-                if not await self._look_again(seen):
-                    assert seen.found is not None
-                    return Outcome(seen.found.raw)
+                if not await self._read_store(state):
+                    assert state.found is not None
+                    return Outcome(state.found.raw)
                 continue
             if dry_run:
-                return _outcome(seen, decision, transaction, 0)
+                return _outcome(state, decision, transaction, 0)
             transaction.lease = await self._leases.of(resource)
             try:
-                answer = await self._etcd.commit(transaction)
+                response = await self._etcd.commit(transaction)
             except LeaseLostError:
                 self._leases.forget()
                 continue
-            if isinstance(answer, Committed):
-                done = answer.revision
+            if isinstance(response, Committed):
+                revision = response.revision
             else:
-                done = _made_by_us(seen, transaction, answer) if answer.is_doubtful else 0
-            if done:
+                revision = (
+                    _own_create_revision(state, transaction, response)
+                    if response.is_doubtful
+                    else 0
+                )
+            if revision:
                 if charge is not None:
-                    charge.stored(done)
-                if resource.group in FOLLOWED:
+                    charge.stored(revision)
+                if resource.group in SELF_CONFIGURING_GROUPS:
                     with suppress(Timeout):
-                        await self._caches.reached(done)
-                return _outcome(seen, decision, transaction, done)
-            assert isinstance(answer, Refused)
-            self._learn(seen, answer)
+                        await self._caches.reached(revision)
+                return _outcome(state, decision, transaction, revision)
+            assert isinstance(response, Refused)
+            self._observe_failure(state, response)
             if charge is not None:
-                charge.refused(answer.current)
+                charge.refused(response.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
@@ -186,61 +190,61 @@ class Transactor:
         """Read an object from the store, bypassing the cache."""
         return self._entry(resource, await self._etcd.get(key))
 
-    def _look(self, resource: Resource, namespace: str, name: str) -> _Seen:
-        home_key = paths.key(NAMESPACES, "", namespace) if namespace else ""
-        seen = _Seen(resource, namespace, paths.key(resource, namespace, name), home_key)
-        seen.found = self._caches.of(resource).get(seen.key)
-        if seen.home_key:
-            seen.home = self._caches.of(NAMESPACES).get(seen.home_key)
-        return seen
+    def _read_cache(self, resource: Resource, namespace: str, name: str) -> _Observed:
+        namespace_key = paths.key(NAMESPACES, "", namespace) if namespace else ""
+        state = _Observed(resource, namespace, paths.key(resource, namespace, name), namespace_key)
+        state.found = self._caches.of(resource).get(state.key)
+        if state.namespace_key:
+            state.namespace_entry = self._caches.of(NAMESPACES).get(state.namespace_key)
+        return state
 
-    async def _look_again(self, seen: _Seen) -> bool:
+    async def _read_store(self, state: _Observed) -> bool:
         """Re-read from the store, at most once per write; return whether anything changed."""
-        if seen.is_live:
+        if state.is_live:
             return False
-        before = seen.versions()
-        has_moved = False
-        if _claims_numbers(seen.resource):  # its address or port may have been released
-            known = self._caches.revision
-            has_moved = await self._caches.fresh() != known
-        seen.found = await self.live(seen.resource, seen.key)
-        if seen.home_key:
-            seen.home = await self.live(NAMESPACES, seen.home_key)
-        seen.is_live = True
-        return has_moved or seen.versions() != before
+        before = state.versions()
+        has_advanced = False
+        if _allocates(state.resource):  # its address or port may have been released
+            before_sync = self._caches.revision
+            has_advanced = await self._caches.fresh() != before_sync
+        state.found = await self.live(state.resource, state.key)
+        if state.namespace_key:
+            state.namespace_entry = await self.live(NAMESPACES, state.namespace_key)
+        state.is_live = True
+        return has_advanced or state.versions() != before
 
-    def _learn(self, seen: _Seen, answer: Refused) -> None:
+    def _observe_failure(self, state: _Observed, response: Refused) -> None:
         """Update the observed state from a failed transaction."""
-        for key, item in answer.current.items():
-            if key == seen.key:
-                seen.found = self._entry(seen.resource, item)
-            elif key == seen.home_key:
-                seen.home = self._entry(NAMESPACES, item)
+        for key, item in response.current.items():
+            if key == state.key:
+                state.found = self._entry(state.resource, item)
+            elif key == state.namespace_key:
+                state.namespace_entry = self._entry(NAMESPACES, item)
             elif item is not None:
-                seen.taken.add(key)
+                state.taken.add(key)
 
-    def _transaction(self, seen: _Seen, decision: Decision) -> Transaction:
-        transaction = Transaction(guards={seen.key: seen.found.revision if seen.found else 0})
+    def _transaction(self, state: _Observed, decision: Decision) -> Transaction:
+        transaction = Transaction(guards={state.key: state.found.revision if state.found else 0})
         if isinstance(decision, Leave):
             return transaction
         new = decision.tree if isinstance(decision, Store) else None
-        if seen.found is None and seen.home_key:
-            if seen.home is None or not is_surely_open(seen.home.raw):
-                home = seen.home.tree() if seen.home else None
-                check_open(seen.resource, trees.name_of(new), seen.namespace, home)
-            assert seen.home is not None
-            transaction.guards[seen.home_key] = seen.home.revision
-        if _claims_numbers(seen.resource):
-            old = seen.found.tree() if seen.found else None
+        if state.found is None and state.namespace_key:
+            if state.namespace_entry is None or not is_certainly_active(state.namespace_entry.raw):
+                home = state.namespace_entry.tree() if state.namespace_entry else None
+                check_open(state.resource, trees.name_of(new), state.namespace, home)
+            assert state.namespace_entry is not None
+            transaction.guards[state.namespace_key] = state.namespace_entry.revision
+        if _allocates(state.resource):
+            old = state.found.tree() if state.found else None
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
-            claims = (self._caches.claims, self._caches.of(IP_ADDRESSES), seen.taken)
-            self._allocation.extend(transaction, old, new, seen.resource, *claims)
+            claims = (self._caches.claims, self._caches.of(IP_ADDRESSES), state.taken)
+            self._allocation.extend(transaction, old, new, state.resource, *claims)
         if new is None:
-            transaction.deletes.append(seen.key)
+            transaction.deletes.append(state.key)
         else:
-            known = decision.value if isinstance(decision, Store) else None
-            transaction.puts[seen.key] = value_of(new) if known is None else known
+            encoded = decision.value if isinstance(decision, Store) else None
+            transaction.puts[state.key] = value_of(new) if encoded is None else encoded
         return transaction
 
     def _entry(self, resource: Resource, item: KeyValue | None) -> Entry | None:
@@ -248,35 +252,35 @@ class Transactor:
         return None if item is None else self._caches.entry_of(item, resource)
 
 
-def _join(transaction: Transaction, charge: Charge) -> None:
+def _add_charge(transaction: Transaction, charge: Charge) -> None:
     """Add the quota updates to the transaction, guarded by their revisions."""
-    for key, item in charge.wanted.items():
+    for key, item in charge.updates.items():
         transaction.guards[key] = item.revision
         transaction.puts[key] = item.value
 
 
-def _claims_numbers(resource: Resource) -> bool:
+def _allocates(resource: Resource) -> bool:
     """Return whether a resource's objects are allocated ClusterIPs or NodePorts."""
     return (resource.group, resource.plural) == ("", "services")
 
 
-def _made_by_us(seen: _Seen, transaction: Transaction, answer: Refused) -> int:
+def _own_create_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
     """Return the revision at which an earlier attempt created the object; 0 if none did.
 
     The object may have changed since. Raises Timeout for an update: it is unknown whether the
     earlier attempt committed, and repeating it might apply it twice.
     """
-    found = answer.current.get(seen.key)
-    if seen.found is not None:
-        if found is not None and found.revision == seen.found.revision:
+    found = response.current.get(state.key)
+    if state.found is not None:
+        if found is not None and found.revision == state.found.revision:
             return 0
         raise Timeout("the store timed out; the change may or may not have been applied")
-    if found is None or seen.key not in transaction.puts:
+    if found is None or state.key not in transaction.puts:
         return 0
     if found.fault or decoding_fault(found.key, found.value, ""):
         return 0
-    ours, there = (orjson.loads(raw) for raw in (transaction.puts[seen.key], found.value))
-    is_ours = trees.text(ours, "metadata.uid") == trees.text(there, "metadata.uid")
+    attempted, stored = (orjson.loads(raw) for raw in (transaction.puts[state.key], found.value))
+    is_ours = trees.text(attempted, "metadata.uid") == trees.text(stored, "metadata.uid")
     return found.created if is_ours else 0
 
 
@@ -284,13 +288,15 @@ def _decided(decide: Decide, found: Entry | None) -> Decision:
     return decide(found.tree() if found else None)
 
 
-def _outcome(seen: _Seen, decision: Decision, transaction: Transaction, revision: int) -> Outcome:
+def _outcome(
+    state: _Observed, decision: Decision, transaction: Transaction, revision: int
+) -> Outcome:
     """Return the outcome at a revision; 0 is a dry run, which keeps the resourceVersion."""
     if isinstance(decision, Remove):
         return Outcome(orjson.dumps(decision.last), is_removed=True)
-    value = transaction.puts[seen.key]
+    value = transaction.puts[state.key]
     if revision:
         raw = with_version(value, revision)
     else:
-        raw = with_version(value, seen.found.revision) if seen.found else value
-    return Outcome(raw, is_new=seen.found is None)
+        raw = with_version(value, state.found.revision) if state.found else value
+    return Outcome(raw, is_new=state.found is None)

@@ -12,9 +12,9 @@ from pybernetes.services.apiserver.wire.json_bodies import (
     DEPTH_MARGIN,
     JsonError,
     check,
-    fault,
     load,
     strict_errors,
+    syntax_error,
 )
 
 
@@ -71,7 +71,7 @@ VALUES = st.recursive(
 @given(VALUES, st.booleans())
 def test_what_is_json_has_no_fault(value: object, indented: bool) -> None:
     text = json.dumps(value, indent=2 if indented else None).encode()
-    assert fault(text) == ""
+    assert syntax_error(text) == ""
     assert strict_errors(text, check(orjson.loads(text), len(text))) == []
 
 
@@ -80,9 +80,9 @@ def test_a_fault_is_found_where_a_parser_finds_one(text: str) -> None:
     try:
         json.loads(text, parse_constant=_refuse)
     except ValueError:
-        assert fault(text.encode())
+        assert syntax_error(text.encode())
     else:
-        assert fault(text.encode()) == ""
+        assert syntax_error(text.encode()) == ""
 
 
 def _refuse(name: str) -> None:
@@ -130,7 +130,7 @@ def test_nesting_and_numbers_of_values_are_bounded() -> None:
 
 def test_a_late_error_is_worded_without_scanning_up_to_it() -> None:
     text = b"[" + b"1," * 100_000 + b"x]"
-    assert fault(text) is None
+    assert syntax_error(text) is None
     with pytest.raises(JsonError, match=r"line 1 column 200002 \(char 200001\)"):
         load(text)
 
@@ -139,7 +139,7 @@ def test_an_unterminated_string_takes_no_memory_per_character() -> None:
     text = b'"' + b"a\\n" * 100_000
     tracemalloc.start()
     try:
-        assert fault(text) == "unexpected end of JSON input"
+        assert syntax_error(text) == "unexpected end of JSON input"
         assert tracemalloc.get_traced_memory()[1] < len(text)
     finally:
         tracemalloc.stop()

@@ -42,7 +42,7 @@ def review(plugin: Counter, verb: str = "update") -> Review:
 async def test_what_the_plugins_complete_is_decided_on_and_judged() -> None:
     plugin = Counter(("update",))
     asked = review(plugin)
-    complete, judge = asked.completion(lambda _: {"spec": {}}), asked.judgement
+    complete, judge = asked.mutation(lambda _: {"spec": {}}), asked.validation
     assert complete is not None
     assert judge is not None
     for attempt in (1, 2):
@@ -50,7 +50,7 @@ async def test_what_the_plugins_complete_is_decided_on_and_judged() -> None:
         await complete(old)
         new = asked.wanted(old, lambda _: {"never": True})
         assert new == {"spec": {}, "asked": attempt}
-        asked.see(old, new)
+        asked.record(old, new)
         await judge()
     assert [seen[1] for seen in plugin.seen] == [{"attempt": 1}, {"attempt": 2}]
 
@@ -58,11 +58,11 @@ async def test_what_the_plugins_complete_is_decided_on_and_judged() -> None:
 async def test_an_update_that_makes_an_object_is_a_creation() -> None:
     plugin = Counter(("create",))
     asked = review(plugin)
-    complete, judge = asked.completion(lambda _: {}), asked.judgement
+    complete, judge = asked.mutation(lambda _: {}), asked.validation
     assert complete is not None
     assert judge is not None
     await complete(None)
-    asked.see(None, asked.wanted(None, lambda _: {}))
+    asked.record(None, asked.wanted(None, lambda _: {}))
     await judge()
     assert plugin.seen == [("create", None, {"asked": 1})]
 
@@ -70,14 +70,14 @@ async def test_an_update_that_makes_an_object_is_a_creation() -> None:
 async def test_whoever_completes_objects_may_refuse_their_end() -> None:
     plugin = Counter(("delete",))
     asked = review(plugin, "delete")
-    judge = asked.judgement
+    judge = asked.validation
     assert judge is not None
-    asked.see({"old": True}, None)
+    asked.record({"old": True}, None)
     await judge()
     assert plugin.seen == [("delete", {"old": True}, None)]
 
 
 def test_a_change_that_concerns_nobody_is_not_looked_at() -> None:
     asked = review(Counter(()))
-    assert asked.completion(lambda _: {}) is None
-    assert asked.judgement is None
+    assert asked.mutation(lambda _: {}) is None
+    assert asked.validation is None

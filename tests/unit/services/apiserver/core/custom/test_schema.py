@@ -346,7 +346,7 @@ def test_managers_own_as_a_whole_what_is_divided_no_more() -> None:
     text = schema(a=STRING, b={"type": "object", "additionalProperties": STRING})
     rows = {".": {}, 'k:{"name":"x"}': {".": {}, "f:name": {}}}
     fields = {"f:spec": {"f:a": rows, "f:b": {"f:c": {}}, "f:gone": {"f:d": {}}}}
-    assert apply.as_divided(text.shape, fields) == {
+    assert apply.reconciled_with_schema(text.shape, fields) == {
         "f:spec": {"f:a": {}, "f:b": {"f:c": {}}, "f:gone": {}}
     }
     assert apply.with_parents(text.shape, fields)
