@@ -1,4 +1,4 @@
-"""Several rights let one be somebody else; which ones depends on who, and on the request."""
+"""Constrained impersonation: the modes that apply to a user, and their permissions."""
 
 from pybernetes.services.apiserver.core.auth.grants import Access
 from pybernetes.services.apiserver.core.auth.impersonation import (

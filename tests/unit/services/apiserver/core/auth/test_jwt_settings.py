@@ -1,4 +1,4 @@
-"""Issuers of tokens are refused in Kubernetes' words, and read as they are meant."""
+"""JWT authenticator configuration: validation and claim mapping."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ URL = "https://issuer.example"
 
 
 class Said:
-    """An expression that is a claim's name, or `false`."""
+    """A fake expression that evaluates to the claim of its name, or False."""
 
     def __init__(self, text: str, variable: str, decides: bool) -> None:
         if text == "(":

@@ -1,4 +1,4 @@
-"""A node reaches what its pods refer to, and nothing else."""
+"""The Node authorizer: a node may access only the objects that its pods reference."""
 
 from typing import Any
 

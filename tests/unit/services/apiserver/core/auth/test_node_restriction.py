@@ -1,4 +1,4 @@
-"""What nodes write is theirs."""
+"""NodeRestriction: a node may write only its own objects."""
 
 from typing import Any
 

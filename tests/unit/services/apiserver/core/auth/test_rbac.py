@@ -1,4 +1,4 @@
-"""Roles and bindings say who may do what."""
+"""RBAC authorization by roles and bindings."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What is said to questions about rights that make no sense."""
+"""Validation of SubjectAccessReviews and their self and local variants."""
 
 from collections.abc import Callable, Iterable
 from typing import Any

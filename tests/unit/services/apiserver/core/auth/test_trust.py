@@ -1,4 +1,4 @@
-"""Servers with authorities of their own tell extension API servers of all of them."""
+"""The extension-apiserver-authentication ConfigMap combines the CAs of all API servers."""
 
 from pybernetes.services.apiserver.core.auth import trust
 

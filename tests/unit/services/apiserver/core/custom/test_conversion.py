@@ -1,4 +1,4 @@
-"""What a conversion webhook is asked, and what its answer is worth."""
+"""Requests to CRD conversion webhooks, and validation of their responses."""
 
 import copy
 from typing import Any
@@ -13,13 +13,12 @@ SUBJECT = "a.b/v1, Kind=Thing"
 
 
 def thing(version: str = "v1", **metadata: Any) -> Json:
-    """Return an object."""
     known = {"name": "a", "namespace": "n", "uid": "u", "generation": 2, "labels": {"x": "y"}}
     return {"apiVersion": f"a.b/{version}", "kind": "Thing", "metadata": known | metadata}
 
 
 def answer(*objects: Any, **response: Any) -> Json:
-    """Return an answer with these objects."""
+    """Return a ConversionReview response with these objects."""
     known = {"uid": "1", "result": {"status": "Success"}, "convertedObjects": list(objects)}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",

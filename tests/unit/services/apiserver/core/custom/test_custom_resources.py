@@ -1,4 +1,4 @@
-"""What a definition makes of its resource: names, columns, scale and versions."""
+"""The resource that a CRD defines: names, printer columns, scale and versions."""
 
 from datetime import UTC, datetime
 from typing import Any

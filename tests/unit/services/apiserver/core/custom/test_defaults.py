@@ -1,4 +1,4 @@
-"""What a definition's schema may not say: patterns that are none, defaults that do not fit."""
+"""Validation of patterns and defaults in a CRD schema."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from pybernetes.services.apiserver.core.custom import schema_rules
 
 
 def said(**below: Any) -> list[tuple[str, str]]:
-    """Return what is wrong with a schema whose spec has a field `a`."""
+    """Return the errors of a schema whose `spec.a` has these keywords."""
     spec = {"type": "object", "properties": {"a": below}}
     tree: Json = {"type": "object", "properties": {"spec": spec}}
     found = schema_rules.schema("s", tree, has_status=False)

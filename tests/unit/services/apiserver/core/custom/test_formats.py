@@ -1,4 +1,4 @@
-"""Formats of strings, and numbers that schemas restrict."""
+"""String formats and numeric constraints of CRD schemas."""
 
 from typing import Any
 

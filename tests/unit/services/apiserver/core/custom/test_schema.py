@@ -1,4 +1,4 @@
-"""Objects of custom resources by their schema: pruned, completed and judged."""
+"""Pruning, defaulting and validation of custom resources by their structural schema."""
 
 from typing import Any
 
@@ -22,19 +22,19 @@ def schema(**spec: Any) -> Structural:
 
 
 def obj(**spec: Any) -> Json:
-    """Return an object with such a spec."""
+    """Return an object with this spec."""
     return {"apiVersion": "a.b/v1", "kind": "A", "metadata": {"name": "a"}, "spec": spec}
 
 
 def normalised(known: Structural, **spec: Any) -> tuple[Json, list[str]]:
-    """Return the spec that is stored, and what is said about it."""
+    """Return the normalised spec and the problem messages."""
     tree = obj(**spec)
     problems = known.normalise(tree)
     return tree["spec"], [each.message for each in problems]
 
 
 def causes(known: Structural, **spec: Any) -> list[tuple[str, str]]:
-    """Return what is wrong with a new object."""
+    """Return the validation errors of a new object."""
     return [(each.field, each.message) for each in known.validate(obj(**spec))]
 
 

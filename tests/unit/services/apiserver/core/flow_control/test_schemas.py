@@ -1,4 +1,4 @@
-"""Each request belongs to the flow that Kubernetes would give it."""
+"""API Priority and Fairness: FlowSchema matching and the default priority levels."""
 
 import pytest
 

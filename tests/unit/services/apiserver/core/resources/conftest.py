@@ -1,4 +1,4 @@
-"""A judge of objects, who says what the API server would answer, line by line."""
+"""A fixture that runs objects through the API server's defaulting and validation."""
 
 import copy
 from collections.abc import Mapping
@@ -12,7 +12,7 @@ Tree = dict[str, Any]
 
 
 class Judge:
-    """Takes an object through the steps of a write, with some of its parts exchanged before."""
+    """Runs an object through create or update, after changing some of its fields."""
 
     def made(self, good: Tree, changes: Mapping[str, Any] | None = None) -> Tree:
         """Return the object as it is stored. Raises Invalid."""
@@ -20,7 +20,7 @@ class Judge:
         return writes.create(obj.pop("kind"), obj.pop("apiVersion"), **obj)
 
     def updated(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> Tree:
-        """Return what becomes of a stored object. Raises Invalid."""
+        """Return a stored object after an update. Raises Invalid."""
         new = _changed(old, changes)
 
         def change(sent: Tree) -> None:
@@ -30,17 +30,17 @@ class Judge:
         return writes.update(old, change, subresource=subresource)
 
     def faults(self, good: Tree, changes: Mapping[str, Any]) -> list[str]:
-        """Return what is wrong with a new object."""
+        """Return the validation errors of a create."""
         return writes.said_of(lambda: self.made(good, changes))
 
     def update_faults(
         self, good: Tree, changes: Mapping[str, Any], subresource: str = ""
     ) -> list[str]:
-        """Return what is wrong with a change of a good object that was just made."""
+        """Create a valid object, and return the validation errors of an update to it."""
         return self.refusal(self.made(good), changes, subresource)
 
     def refusal(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> list[str]:
-        """Return what is wrong with a change of a stored object."""
+        """Return the validation errors of an update to a stored object."""
         return writes.said_of(lambda: self.updated(old, changes, subresource))
 
 

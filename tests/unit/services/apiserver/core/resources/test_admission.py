@@ -1,4 +1,4 @@
-"""What is said to bad webhooks, policies and bindings."""
+"""Validation of admission webhook configurations, policies and bindings."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What is said to bad API services."""
+"""Validation of APIServices."""
 
 from typing import Any
 

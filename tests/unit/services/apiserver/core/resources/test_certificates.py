@@ -1,4 +1,4 @@
-"""What is said to bad requests for certificates, and who may decide what about good ones."""
+"""Validation of CertificateSigningRequests, and their approval and status subresources."""
 
 import base64
 from pathlib import Path
