@@ -22,7 +22,7 @@ from pybernetes.services.apiserver.admission.tolerations import (
 )
 from tests.support.admission import Objects, admitted, rejection_message
 
-FORBIDDEN_PREFIX = 'pods "web" is forbidden: '
+PREFIX = 'pods "web" is forbidden: '
 ZONE = "topology.kubernetes.io/zone"
 
 
@@ -83,7 +83,7 @@ async def test_pods_have_the_priority_of_their_class_or_of_the_lowest_default() 
 async def test_unknown_priority_class_or_explicit_priority_is_rejected(
     spec: Json, why: str
 ) -> None:
-    assert await rejection_message(Priority(Objects()), "Pod", spec=spec) == FORBIDDEN_PREFIX + why
+    assert await rejection_message(Priority(Objects()), "Pod", spec=spec) == PREFIX + why
 
 
 async def test_second_default_priority_class_is_rejected() -> None:
@@ -158,7 +158,7 @@ async def test_runtime_class_adds_overhead_node_selector_and_tolerations() -> No
     }
     spec = {"runtimeClassName": "vm", "nodeSelector": {"vm": "no"}}
     assert await rejection_message(plugin, "Pod", spec=spec) == (
-        f"{FORBIDDEN_PREFIX}conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; "
+        f"{PREFIX}conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; "
         "pod.spec.nodeSelector[vm] = no"
     )
 
@@ -179,10 +179,7 @@ async def test_runtime_class_adds_overhead_node_selector_and_tolerations() -> No
 )
 async def test_pod_overhead_must_match_its_runtime_class(spec: Json, why: str) -> None:
     plugin = RuntimeClass(Objects(runtime_class(overhead={"podFixed": {"cpu": "250m"}})))
-    assert (
-        await rejection_message(plugin, "Pod", spec=spec)
-        == f"{FORBIDDEN_PREFIX}pod rejected: {why}"
-    )
+    assert await rejection_message(plugin, "Pod", spec=spec) == f"{PREFIX}pod rejected: {why}"
 
 
 async def test_new_node_gets_the_not_ready_taint() -> None:
@@ -213,7 +210,7 @@ async def test_namespace_sets_default_and_allowed_node_selectors() -> None:
         ({"disk": "hdd"}, "labels conflict with its namespace whitelist"),
     ):
         message = await rejection_message(plugin, "Pod", spec={"nodeSelector": selector})
-        assert message == f"{FORBIDDEN_PREFIX}pod node label selector {why}"
+        assert message == f"{PREFIX}pod node label selector {why}"
 
 
 async def test_hard_anti_affinity_is_limited_to_the_hostname_topology() -> None:
@@ -223,7 +220,7 @@ async def test_hard_anti_affinity_is_limited_to_the_hostname_topology() -> None:
         LimitPodHardAntiAffinityTopology(), "Pod", spec={"affinity": affinity}
     )
     assert message == (
-        f"{FORBIDDEN_PREFIX}affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {ZONE} "
+        f"{PREFIX}affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {ZONE} "
         "but only key kubernetes.io/hostname is allowed"
     )
 
@@ -253,6 +250,6 @@ async def test_resize_beyond_node_allocatable_is_rejected() -> None:
     assert await rejection_message(
         plugin, "Pod", old=old, subresource="resize", **sized("3", 2)
     ) == (
-        f"{FORBIDDEN_PREFIX}node didn't have enough allocatable resources: "
+        f"{PREFIX}node didn't have enough allocatable resources: "
         "cpu, requested: 3000, allocatable: 2000"
     )

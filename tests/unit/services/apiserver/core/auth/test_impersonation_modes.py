@@ -12,31 +12,31 @@ LIST = Access(verb="list", resource="pods", namespace="a")
 AGENT = "system:serviceaccount:a:agent"
 
 
-def ways(wanted: ImpersonatedUser, asker: str = "bob", node: str = "") -> dict[str, Mode]:
+def modes_for(wanted: ImpersonatedUser, requester: str = "bob", node: str = "") -> dict[str, Mode]:
     extra = [(NODE_NAME, (node,))] if node else []
-    return {mode.constraint: mode for mode in modes(asker, extra, wanted, LIST)}
+    return {mode.constraint: mode for mode in modes(requester, extra, wanted, LIST)}
 
 
-def test_which_ways_there_are_depends_on_the_name() -> None:
-    assert list(ways(ImpersonatedUser("jane"))) == ["impersonate:user-info", ""]
-    assert list(ways(ImpersonatedUser("system:serviceaccount:a:b"))) == [
+def test_available_modes_depend_on_the_impersonated_name() -> None:
+    assert list(modes_for(ImpersonatedUser("jane"))) == ["impersonate:user-info", ""]
+    assert list(modes_for(ImpersonatedUser("system:serviceaccount:a:b"))) == [
         "impersonate:serviceaccount",
         "",
     ]
-    assert list(ways(ImpersonatedUser("system:serviceaccount:a:b", uid="1"))) == [""]
-    assert list(ways(ImpersonatedUser("system:node:n"))) == ["impersonate:arbitrary-node", ""]
-    assert list(ways(ImpersonatedUser("system:node:n"), AGENT, "n")) == [
+    assert list(modes_for(ImpersonatedUser("system:serviceaccount:a:b", uid="1"))) == [""]
+    assert list(modes_for(ImpersonatedUser("system:node:n"))) == ["impersonate:arbitrary-node", ""]
+    assert list(modes_for(ImpersonatedUser("system:node:n"), AGENT, "n")) == [
         "impersonate:associated-node",
         "impersonate:arbitrary-node",
         "",
     ]
-    assert "impersonate:associated-node" not in ways(
+    assert "impersonate:associated-node" not in modes_for(
         ImpersonatedUser("system:node:n"), AGENT, "other"
     )
 
 
-def test_a_newer_right_is_for_the_request_and_for_the_user() -> None:
-    mode = ways(ImpersonatedUser("jane", groups=("dev",)))["impersonate:user-info"]
+def test_constrained_mode_checks_both_the_request_and_the_user() -> None:
+    mode = modes_for(ImpersonatedUser("jane", groups=("dev",)))["impersonate:user-info"]
     accesses = [access for need in mode.needs for access in need.accesses]
     assert [(each.verb, each.group, each.resource, each.name) for each in accesses] == [
         ("impersonate-on:user-info:list", "", "pods", ""),
@@ -45,25 +45,25 @@ def test_a_newer_right_is_for_the_request_and_for_the_user() -> None:
     ]
 
 
-def test_one_right_may_stand_for_many() -> None:
+def test_wildcard_permission_replaces_checks_of_many_groups() -> None:
     groups = ("a", "b", "c", "d")
-    newer, oldest = ways(ImpersonatedUser("jane", groups=groups)).values()
-    assert newer.needs[-1].instead is not None
-    assert newer.needs[-1].instead.name == "*"
-    assert oldest.needs[-1].instead is None
+    constrained, legacy = modes_for(ImpersonatedUser("jane", groups=groups)).values()
+    assert constrained.needs[-1].instead is not None
+    assert constrained.needs[-1].instead.name == "*"
+    assert legacy.needs[-1].instead is None
 
 
-def test_only_the_oldest_right_makes_a_master() -> None:
-    newer, oldest = ways(ImpersonatedUser("jane", groups=("system:masters",))).values()
-    assert newer.needs[-1].refusal == "impersonating the system:masters group is not allowed"
-    assert not oldest.needs[-1].refusal
+def test_only_legacy_mode_can_impersonate_system_masters() -> None:
+    constrained, legacy = modes_for(ImpersonatedUser("jane", groups=("system:masters",))).values()
+    assert constrained.needs[-1].refusal == "impersonating the system:masters group is not allowed"
+    assert not legacy.needs[-1].refusal
 
 
-def test_names_bring_their_groups() -> None:
-    node = ways(ImpersonatedUser("system:node:n"))
+def test_nodes_and_service_accounts_get_their_implied_groups() -> None:
+    node = modes_for(ImpersonatedUser("system:node:n"))
     assert node["impersonate:arbitrary-node"].groups == ("system:nodes",)
     assert node[""].groups == ()
-    assert ways(ImpersonatedUser("system:serviceaccount:a:b"))[""].groups == (
+    assert modes_for(ImpersonatedUser("system:serviceaccount:a:b"))[""].groups == (
         "system:serviceaccounts",
         "system:serviceaccounts:a",
     )

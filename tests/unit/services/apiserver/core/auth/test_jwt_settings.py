@@ -10,7 +10,7 @@ from pybernetes.services.apiserver.core.auth.jwt_users import JwtUser, user_of
 URL = "https://issuer.example"
 
 
-class Said:
+class FakeExpression:
     """A fake expression that evaluates to the claim of its name, or False."""
 
     def __init__(self, text: str, variable: str, decides: bool) -> None:
@@ -34,13 +34,13 @@ def authenticator(**changes: Any) -> dict[str, Any]:
     }
 
 
-def complaints(*jwt: dict[str, Any], **rest: Any) -> list[str]:
-    _, causes = read({"jwt": list(jwt), **rest}, Said, ["https://own"])
+def errors(*jwt: dict[str, Any], **rest: Any) -> list[str]:
+    _, causes = read({"jwt": list(jwt), **rest}, FakeExpression, ["https://own"])
     return [f"{cause.field}: {cause.message}" for cause in causes]
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "message"),
     [
         ({"issuer": {"audiences": ["a"]}}, "jwt[0].issuer.url: Required value"),
         (
@@ -75,25 +75,27 @@ def complaints(*jwt: dict[str, Any], **rest: Any) -> list[str]:
         ),
     ],
 )
-def test_what_makes_no_sense_is_named(changes: dict[str, Any], said: str) -> None:
-    assert said in complaints(authenticator(**changes))
+def test_invalid_authenticator_is_rejected_with_its_field(
+    changes: dict[str, Any], message: str
+) -> None:
+    assert message in errors(authenticator(**changes))
 
 
-def test_an_address_counts_only_if_somebody_looks_whether_it_is_theirs() -> None:
+def test_email_username_requires_checking_email_verified() -> None:
     maps: dict[str, Any] = {"username": {"expression": "email"}}
-    [said] = complaints(authenticator(claimMappings=maps))
-    assert "claims.email_verified must be used" in said
+    [message] = errors(authenticator(claimMappings=maps))
+    assert "claims.email_verified must be used" in message
     rules = [{"expression": "email_verified"}]
-    assert complaints(authenticator(claimMappings=maps, claimValidationRules=rules)) == []
+    assert errors(authenticator(claimMappings=maps, claimValidationRules=rules)) == []
 
 
-def test_two_issuers_have_two_names() -> None:
-    assert complaints(authenticator(), authenticator()) == [
+def test_duplicate_issuer_url_is_rejected() -> None:
+    assert errors(authenticator(), authenticator()) == [
         f'jwt[1].issuer.url: Duplicate value: "{URL}"'
     ]
 
 
-def test_claims_become_a_user() -> None:
+def test_claims_are_mapped_to_a_user() -> None:
     maps = {
         "username": {"claim": "sub", "prefix": "x:"},
         "groups": {"claim": "roles", "prefix": "r:"},
@@ -102,7 +104,7 @@ def test_claims_become_a_user() -> None:
     }
     rules = [{"claim": "tenant", "requiredValue": "t"}, {"expression": "ok", "message": "not ok"}]
     issuers, causes = read(
-        {"jwt": [authenticator(claimMappings=maps, claimValidationRules=rules)]}, Said, []
+        {"jwt": [authenticator(claimMappings=maps, claimValidationRules=rules)]}, FakeExpression, []
     )
     assert causes == []
     assert issuers[0].username == Mapping("sub", "x:")

@@ -18,12 +18,12 @@ def pod(node: str = "n1", **spec: Any) -> dict[str, Any]:
 
 
 def graph(**spec: Any) -> NodeGraph:
-    made = NodeGraph()
-    made.set_pod("a", "p", pod(**spec))
-    return made
+    node_graph = NodeGraph()
+    node_graph.set_pod("a", "p", pod(**spec))
+    return node_graph
 
 
-def ask(found: NodeGraph, verb: str, resource: str, name: str = "", **more: Any) -> Verdict:
+def check(found: NodeGraph, verb: str, resource: str, name: str = "", **more: Any) -> Verdict:
     resource, _, subresource = resource.partition("/")
     access = Access(
         verb=verb,
@@ -35,7 +35,7 @@ def ask(found: NodeGraph, verb: str, resource: str, name: str = "", **more: Any)
     return authorize("n1", access, found, RULES)
 
 
-def test_secrets_and_config_maps_come_with_pods() -> None:
+def test_node_can_read_secrets_and_config_maps_of_its_pods() -> None:
     variable = {"name": "x", "valueFrom": {"secretKeyRef": {"name": "key"}}}
     sources = [{"configMap": {"name": "part"}}, {"secret": {"name": "other"}}]
     found = graph(
@@ -45,32 +45,32 @@ def test_secrets_and_config_maps_come_with_pods() -> None:
         volumes=[{"name": "v", "projected": {"sources": sources}}],
     )
     for name in ("key", "pull", "other"):
-        assert ask(found, "get", "secrets", name).allowed
+        assert check(found, "get", "secrets", name).allowed
     for name in ("part", "all"):
-        assert ask(found, "watch", "configmaps", name).allowed
-    assert ask(found, "create", "serviceaccounts/token", "robot").allowed
-    assert ask(found, "get", "secrets", "foreign").reason == (
+        assert check(found, "watch", "configmaps", name).allowed
+    assert check(found, "create", "serviceaccounts/token", "robot").allowed
+    assert check(found, "get", "secrets", "foreign").reason == (
         "no relationship found between node 'n1' and this object"
     )
-    assert ask(found, "list", "secrets").reason == "No Object name found"
-    assert ask(found, "update", "secrets", "key").reason == "can only read resources of this type"
-    assert not ask(found, "get", "secrets", "key", namespace="b").allowed
+    assert check(found, "list", "secrets").reason == "No Object name found"
+    assert check(found, "update", "secrets", "key").reason == "can only read resources of this type"
+    assert not check(found, "get", "secrets", "key", namespace="b").allowed
     found.set_pod("a", "p", None)
-    assert not ask(found, "get", "secrets", "key").allowed
+    assert not check(found, "get", "secrets", "key").allowed
 
 
-def test_pods_of_other_nodes_and_mirror_pods_open_nothing() -> None:
+def test_pods_of_other_nodes_and_mirror_pods_grant_no_access() -> None:
     volume = {"name": "v", "secret": {"secretName": "key"}}
-    assert not ask(graph(node="n2", volumes=[volume]), "get", "secrets", "key").allowed
+    assert not check(graph(node="n2", volumes=[volume]), "get", "secrets", "key").allowed
     mirror = pod(volumes=[volume])
     mirror["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "x"}
     found = NodeGraph()
     found.set_pod("a", "p", mirror)
-    assert ask(found, "get", "pods", "p").allowed
-    assert not ask(found, "get", "secrets", "key").allowed
+    assert check(found, "get", "pods", "p").allowed
+    assert not check(found, "get", "secrets", "key").allowed
 
 
-def test_volumes_come_with_claims_and_secrets_with_volumes() -> None:
+def test_node_can_read_the_pvcs_pvs_and_csi_secrets_of_its_pods() -> None:
     claim = {"name": "v", "persistentVolumeClaim": {"claimName": "data"}}
     found = graph(volumes=[claim])
     secret = {"name": "disk", "namespace": "storage"}
@@ -84,30 +84,30 @@ def test_volumes_come_with_claims_and_secrets_with_volumes() -> None:
             },
         },
     )
-    assert ask(found, "get", "persistentvolumeclaims", "data").allowed
-    assert ask(found, "get", "persistentvolumes", "pv", namespace="").allowed
-    assert ask(found, "get", "secrets", "disk", namespace="storage").allowed
+    assert check(found, "get", "persistentvolumeclaims", "data").allowed
+    assert check(found, "get", "persistentvolumes", "pv", namespace="").allowed
+    assert check(found, "get", "secrets", "disk", namespace="storage").allowed
     found.set_pod("a", "p", None)
-    assert not ask(found, "get", "persistentvolumes", "pv", namespace="").allowed
-    assert not ask(found, "get", "secrets", "disk", namespace="storage").allowed
+    assert not check(found, "get", "persistentvolumes", "pv", namespace="").allowed
+    assert not check(found, "get", "secrets", "disk", namespace="storage").allowed
 
 
-def test_a_node_follows_the_volumes_that_are_its_directories() -> None:
+def test_node_can_watch_and_patch_only_its_local_pvs() -> None:
     found = NodeGraph()
     found.set_volume("pv", {"metadata": {"labels": {local_volumes.NODE: "n1"}}, "spec": {}})
     found.set_volume("no", {"metadata": {"labels": {local_volumes.NODE: "n2"}}, "spec": {}})
     own, others = (labels.parse(f"{local_volumes.NODE}={name}") for name in ("n1", "n2"))
     for verb in ("list", "watch"):
-        assert ask(found, verb, "persistentvolumes", namespace="", labels=own).allowed
-        assert not ask(found, verb, "persistentvolumes", namespace="", labels=others).allowed
-    assert ask(found, "patch", "persistentvolumes", "pv", namespace="").allowed
-    assert not ask(found, "patch", "persistentvolumes", "no", namespace="").allowed
+        assert check(found, verb, "persistentvolumes", namespace="", labels=own).allowed
+        assert not check(found, verb, "persistentvolumes", namespace="", labels=others).allowed
+    assert check(found, "patch", "persistentvolumes", "pv", namespace="").allowed
+    assert not check(found, "patch", "persistentvolumes", "no", namespace="").allowed
 
 
-def test_pods_are_listed_by_node() -> None:
+def test_pod_watch_requires_the_nodes_own_field_selector() -> None:
     own, others = (fields.parse(f"spec.nodeName={name}") for name in ("n1", "n2"))
-    assert ask(graph(), "watch", "pods", namespace="", fields=own).allowed
-    assert ask(graph(), "watch", "pods", namespace="", fields=others).reason == (
+    assert check(graph(), "watch", "pods", namespace="", fields=own).allowed
+    assert check(graph(), "watch", "pods", namespace="", fields=others).reason == (
         "can only list/watch pods with spec.nodeName field selector"
     )
 
@@ -134,8 +134,8 @@ def test_pods_are_listed_by_node() -> None:
         ("create", "services", "", {}, ""),
     ],
 )
-def test_every_node_may_do_the_same_to_what_is_its_own(
+def test_static_rules_limit_a_node_to_its_own_node_and_lease(
     verb: str, resource: str, name: str, more: dict[str, str], reason: str | None
 ) -> None:
-    found = ask(NodeGraph(), verb, resource, name, **{"namespace": "", **more})
+    found = check(NodeGraph(), verb, resource, name, **{"namespace": "", **more})
     assert (found.allowed, found.reason) == (reason is None, reason or "")

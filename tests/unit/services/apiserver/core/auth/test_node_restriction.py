@@ -14,7 +14,7 @@ MIRROR = {"kubernetes.io/config.mirror": "x"}
 OWNER = {"apiVersion": "v1", "kind": "Node", "name": "n1", "uid": "7", "controller": True}
 
 
-def judge(
+def check_write(
     resource: str,
     verb: str,
     new: dict[str, Any] | None = None,
@@ -26,8 +26,8 @@ def judge(
     pod: dict[str, Any] | None = None,
 ) -> str | None:
     plural, _, subresource = resource.partition("/")
-    wanted = NodeWrite("n1", verb, name, namespace, new, old, pod, "7")
-    return RULES[group, plural, subresource](wanted)
+    write = NodeWrite("n1", verb, name, namespace, new, old, pod, "7")
+    return RULES[group, plural, subresource](write)
 
 
 def mirror(owner: dict[str, Any] = OWNER, **spec: Any) -> dict[str, Any]:
@@ -35,37 +35,37 @@ def mirror(owner: dict[str, Any] = OWNER, **spec: Any) -> dict[str, Any]:
     return {"metadata": metadata, "spec": {"nodeName": "n1", **spec}}
 
 
-def test_a_node_makes_only_mirror_pods_of_its_own() -> None:
-    assert judge("pods", "create", mirror()) is None
-    assert judge("pods", "create", {"metadata": {}, "spec": {"nodeName": "n1"}}) == (
+def test_node_can_create_only_its_own_mirror_pods() -> None:
+    assert check_write("pods", "create", mirror()) is None
+    assert check_write("pods", "create", {"metadata": {}, "spec": {"nodeName": "n1"}}) == (
         'pod does not have "kubernetes.io/config.mirror" annotation, node "n1" can only create '
         "mirror pods"
     )
-    assert judge("pods", "create", mirror(nodeName="n2")) == (
+    assert check_write("pods", "create", mirror(nodeName="n2")) == (
         'node "n1" can only create pods with spec.nodeName set to itself'
     )
-    assert judge("pods", "create", mirror({**OWNER, "uid": "8"})) == (
+    assert check_write("pods", "create", mirror({**OWNER, "uid": "8"})) == (
         "node n1 UID mismatch: expected 8 got 7"
     )
     secret = {"name": "v", "secret": {"secretName": "x"}}
-    assert judge("pods", "create", mirror(volumes=[secret])) == (
+    assert check_write("pods", "create", mirror(volumes=[secret])) == (
         'node "n1" can not create pods that reference secrets'
     )
 
 
-def test_a_node_reports_on_its_own_pods_and_relabels_none() -> None:
-    here, there = ({"metadata": {}, "spec": {"nodeName": name}} for name in ("n1", "n2"))
-    assert judge("pods/status", "update", here, here) is None
-    assert judge("pods/status", "update", there, there) == (
+def test_node_can_update_status_of_its_own_pods_but_not_labels() -> None:
+    local_pod, remote_pod = ({"metadata": {}, "spec": {"nodeName": name}} for name in ("n1", "n2"))
+    assert check_write("pods/status", "update", local_pod, local_pod) is None
+    assert check_write("pods/status", "update", remote_pod, remote_pod) == (
         'node "n1" can only update pod status for pods with spec.nodeName set to itself'
     )
-    relabelled = {**here, "metadata": {"labels": {"app": "web"}}}
-    assert judge("pods/status", "update", relabelled, here) == (
+    relabelled = {**local_pod, "metadata": {"labels": {"app": "web"}}}
+    assert check_write("pods/status", "update", relabelled, local_pod) == (
         'node "n1" cannot update labels through pod status'
     )
-    assert judge("pods/eviction", "create", {}, pod=here) is None
-    assert judge("pods/eviction", "create", {}, pod=there)
-    assert judge("pods", "delete", old=there)
+    assert check_write("pods/eviction", "create", {}, pod=local_pod) is None
+    assert check_write("pods/eviction", "create", {}, pod=remote_pod)
+    assert check_write("pods", "delete", old=remote_pod)
 
 
 @pytest.mark.parametrize(
@@ -80,39 +80,39 @@ def test_a_node_reports_on_its_own_pods_and_relabels_none() -> None:
         ("x.k8s.io/y", False),
     ],
 )
-def test_a_node_gives_itself_no_labels_that_steer_pods(label: str, is_own: bool) -> None:
+def test_node_cannot_set_restricted_labels(label: str, is_own: bool) -> None:
     old = {"metadata": {"name": "n1"}, "spec": {}}
     new = {"metadata": {"name": "n1", "labels": {label: "x"}}, "spec": {}}
-    assert judge("nodes", "update", new, old, name="n1") == (
+    assert check_write("nodes", "update", new, old, name="n1") == (
         None if is_own else f"is not allowed to modify labels: {label}"
     )
 
 
-def test_a_node_changes_neither_its_taints_nor_others() -> None:
+def test_node_cannot_change_its_taints_or_other_nodes() -> None:
     old: dict[str, Any] = {"metadata": {"name": "n1"}, "spec": {}}
     new = {**old, "spec": {"taints": [{"key": "x"}]}}
-    assert judge("nodes", "update", new, old, name="n1") == (
+    assert check_write("nodes", "update", new, old, name="n1") == (
         'node "n1" is not allowed to modify taints'
     )
-    assert judge("nodes/status", "update", old, old, name="n2") == (
+    assert check_write("nodes/status", "update", old, old, name="n2") == (
         'node "n1" is not allowed to modify node "n2"'
     )
 
 
-def test_tokens_are_for_pods_that_run_there() -> None:
+def test_node_can_request_tokens_only_for_its_own_pods() -> None:
     source = {"serviceAccountToken": {"audience": "vault"}}
     volumes = [{"name": "v", "projected": {"sources": [source]}}]
     pod = {"metadata": {"uid": "3"}, "spec": {"nodeName": "n1", "volumes": volumes}}
     bound = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "3"}
-    asked: dict[str, Any] = {"spec": {"boundObjectRef": bound, "audiences": ["vault"]}}
-    assert judge("serviceaccounts/token", "create", asked, pod=pod) is None
-    assert judge("serviceaccounts/token", "create", {"spec": {}}, pod=pod) == (
+    request: dict[str, Any] = {"spec": {"boundObjectRef": bound, "audiences": ["vault"]}}
+    assert check_write("serviceaccounts/token", "create", request, pod=pod) is None
+    assert check_write("serviceaccounts/token", "create", {"spec": {}}, pod=pod) == (
         "node requested token not bound to a pod"
     )
-    away = {**pod, "spec": {"nodeName": "n2"}}
-    assert judge("serviceaccounts/token", "create", asked, pod=away) == (
+    remote_pod = {**pod, "spec": {"nodeName": "n2"}}
+    assert check_write("serviceaccounts/token", "create", request, pod=remote_pod) == (
         "node requested token bound to a pod scheduled on a different node"
     )
-    assert foreign_audience(NodeWrite("n1", "create", "", "a", asked, None, pod)) is None
-    asked["spec"]["audiences"] = ["bank"]
-    assert foreign_audience(NodeWrite("n1", "create", "", "a", asked, None, pod)) == "bank"
+    assert foreign_audience(NodeWrite("n1", "create", "", "a", request, None, pod)) is None
+    request["spec"]["audiences"] = ["bank"]
+    assert foreign_audience(NodeWrite("n1", "create", "", "a", request, None, pod)) == "bank"

@@ -23,50 +23,54 @@ def binding(role: str, *subjects: tuple[str, str], kind: str = "ClusterRole") ->
 
 
 def policy(*rules: dict[str, Any], namespace: str = "") -> Policy:
-    made = Policy()
-    made.set_role(("", "reader"), {"rules": list(rules)})
-    made.set_binding((namespace, "readers"), binding("reader", ("User", "jane"), ("User", "bob")))
-    return made
+    rbac = Policy()
+    rbac.set_role(("", "reader"), {"rules": list(rules)})
+    rbac.set_binding((namespace, "readers"), binding("reader", ("User", "jane"), ("User", "bob")))
+    return rbac
 
 
 def reason(verdict: Verdict | None) -> str:
     return verdict.reason if verdict else ""
 
 
-def test_a_cluster_role_counts_where_it_is_bound() -> None:
-    everywhere, there = (policy(rule("list", "pods"), namespace=place) for place in ("", "a"))
-    assert reason(everywhere.judge(BOB, LIST_PODS)) == (
+def test_cluster_role_applies_in_the_scope_of_its_binding() -> None:
+    cluster_wide, namespaced = (
+        policy(rule("list", "pods"), namespace=place) for place in ("", "a")
+    )
+    assert reason(cluster_wide.judge(BOB, LIST_PODS)) == (
         'RBAC: allowed by ClusterRoleBinding "readers" of ClusterRole "reader" to User "bob"'
     )
-    assert reason(there.judge(BOB, LIST_PODS)) == (
+    assert reason(namespaced.judge(BOB, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "readers/a" of ClusterRole "reader" to User "bob"'
     )
-    in_all = Access(verb="list", resource="pods")
-    assert everywhere.judge(BOB, in_all)
-    assert there.judge(BOB, in_all) is None
-    assert there.judge(BOB, Access(verb="list", resource="pods", namespace="b")) is None
-    assert everywhere.judge(User("eve", ("dev",)), LIST_PODS) is None
+    all_namespaces = Access(verb="list", resource="pods")
+    assert cluster_wide.judge(BOB, all_namespaces)
+    assert namespaced.judge(BOB, all_namespaces) is None
+    assert namespaced.judge(BOB, Access(verb="list", resource="pods", namespace="b")) is None
+    assert cluster_wide.judge(User("eve", ("dev",)), LIST_PODS) is None
 
 
-def test_groups_and_service_accounts_hold_roles_too() -> None:
-    made = Policy()
-    made.set_role(("a", "reader"), {"rules": [rule("list", "pods")]})
-    made.set_binding(("a", "devs"), binding("reader", ("Group", "dev"), kind="Role"))
-    assert reason(made.judge(BOB, LIST_PODS)) == (
+def test_groups_and_service_accounts_can_be_subjects() -> None:
+    rbac = Policy()
+    rbac.set_role(("a", "reader"), {"rules": [rule("list", "pods")]})
+    rbac.set_binding(("a", "devs"), binding("reader", ("Group", "dev"), kind="Role"))
+    assert reason(rbac.judge(BOB, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "devs/a" of Role "reader" to Group "dev"'
     )
     robot = User("system:serviceaccount:a:robot", service_account_groups("a"))
-    assert made.judge(robot, LIST_PODS) is None
-    made.set_binding(("a", "robots"), binding("reader", ("ServiceAccount", "robot"), kind="Role"))
-    assert reason(made.judge(robot, LIST_PODS)) == (
+    assert rbac.judge(robot, LIST_PODS) is None
+    rbac.set_binding(("a", "robots"), binding("reader", ("ServiceAccount", "robot"), kind="Role"))
+    assert reason(rbac.judge(robot, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "robots/a" of Role "reader" to ServiceAccount "robot/a"'
     )
-    assert made.judge(User("robot", ()), LIST_PODS) is None
+    assert rbac.judge(User("robot", ()), LIST_PODS) is None
 
 
-def test_names_subresources_and_wildcards_narrow_and_widen_a_rule() -> None:
-    def may(rule: dict[str, Any], verb: str, whole: str, name: str = "", group: str = "") -> bool:
-        resource, _, subresource = whole.partition("/")
+def test_rules_match_resource_names_subresources_and_wildcards() -> None:
+    def may(
+        rule: dict[str, Any], verb: str, resource_path: str, name: str = "", group: str = ""
+    ) -> bool:
+        resource, _, subresource = resource_path.partition("/")
         access = Access(
             verb=verb, group=group, resource=resource, subresource=subresource, name=name
         )
@@ -84,7 +88,7 @@ def test_names_subresources_and_wildcards_narrow_and_widen_a_rule() -> None:
     assert not may(rule("*", "*", "apps"), "delete", "jobs", group="batch")
 
 
-def test_paths_are_granted_to_the_whole_cluster() -> None:
+def test_non_resource_urls_need_a_cluster_role_binding() -> None:
     rules = rule("get", nonResourceURLs=["/metrics", "/logs/*"])
     for path, expected in (("/metrics", True), ("/metrics/x", False), ("/logs/a/b", True)):
         access = Access(verb="get", path=path)
@@ -92,19 +96,19 @@ def test_paths_are_granted_to_the_whole_cluster() -> None:
         assert policy(rules, namespace="a").judge(BOB, access) is None
 
 
-def test_what_changes_counts_at_once() -> None:
-    made = policy(rule("list", "pods"))
-    assert made.judge(BOB, LIST_PODS)
-    made.set_role(("", "reader"), {"rules": [rule("get", "pods")]})
-    assert made.judge(BOB, LIST_PODS) is None
-    made.set_role(("", "reader"), {"rules": [rule("list", "pods")]})
-    assert made.judge(BOB, LIST_PODS)
-    made.set_binding(("", "readers"), binding("reader", ("User", "jane")))
-    assert made.judge(BOB, LIST_PODS) is None
-    assert made.judge(User("jane", ()), LIST_PODS)
-    made.set_binding(("", "readers"), None)
-    assert made.judge(User("jane", ()), LIST_PODS) is None
-    made.set_binding(("", "readers"), binding("reader", ("User", "bob")))
-    made.set_role(("", "reader"), None)
-    assert made.judge(BOB, LIST_PODS) is None
-    assert made.faults(BOB, "a") == ['clusterrole.rbac.authorization.k8s.io "reader" not found']
+def test_role_and_binding_changes_apply_immediately() -> None:
+    rbac = policy(rule("list", "pods"))
+    assert rbac.judge(BOB, LIST_PODS)
+    rbac.set_role(("", "reader"), {"rules": [rule("get", "pods")]})
+    assert rbac.judge(BOB, LIST_PODS) is None
+    rbac.set_role(("", "reader"), {"rules": [rule("list", "pods")]})
+    assert rbac.judge(BOB, LIST_PODS)
+    rbac.set_binding(("", "readers"), binding("reader", ("User", "jane")))
+    assert rbac.judge(BOB, LIST_PODS) is None
+    assert rbac.judge(User("jane", ()), LIST_PODS)
+    rbac.set_binding(("", "readers"), None)
+    assert rbac.judge(User("jane", ()), LIST_PODS) is None
+    rbac.set_binding(("", "readers"), binding("reader", ("User", "bob")))
+    rbac.set_role(("", "reader"), None)
+    assert rbac.judge(BOB, LIST_PODS) is None
+    assert rbac.faults(BOB, "a") == ['clusterrole.rbac.authorization.k8s.io "reader" not found']

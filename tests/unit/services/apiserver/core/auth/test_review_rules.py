@@ -18,7 +18,7 @@ def selecting(**selectors: Tree) -> Tree:
 
 
 @pytest.mark.parametrize(
-    ("rule", "review", "said"),
+    ("rule", "review", "messages"),
     [
         (
             review_rules.validate_subject,
@@ -73,7 +73,7 @@ def selecting(**selectors: Tree) -> Tree:
         ),
     ],
 )
-def test_a_question_is_refused_with_all_that_is_wrong(
-    rule: Callable[[Tree], Iterable[Cause]], review: Tree, said: list[str]
+def test_invalid_review_is_rejected_with_all_errors(
+    rule: Callable[[Tree], Iterable[Cause]], review: Tree, messages: list[str]
 ) -> None:
-    assert [f"{cause.field}: {cause.message}" for cause in rule(review)] == said
+    assert [f"{cause.field}: {cause.message}" for cause in rule(review)] == messages

@@ -8,15 +8,15 @@ def pem(text: str) -> str:
 
 
 ONE, TWO, OLD = pem("one"), pem("two"), pem("old")
-OURS = trust.of_server(ONE, "kube-apiserver")
+LOCAL_DATA = trust.of_server(ONE, "kube-apiserver")
 
 
-def is_good(certificate: str) -> bool:
+def is_valid(certificate: str) -> bool:
     return "old" not in certificate
 
 
-def test_the_first_server_says_all_that_is_needed() -> None:
-    assert trust.combined({}, OURS, is_good) == {
+def test_first_server_publishes_all_keys() -> None:
+    assert trust.combined({}, LOCAL_DATA, is_valid) == {
         "client-ca-file": ONE,
         "requestheader-allowed-names": '["kube-apiserver"]',
         "requestheader-client-ca-file": ONE,
@@ -26,36 +26,38 @@ def test_the_first_server_says_all_that_is_needed() -> None:
     }
 
 
-def test_what_others_have_said_stays_and_nothing_comes_twice() -> None:
-    theirs = trust.of_server(TWO + OLD, "front-proxy-client")
-    before = trust.combined({}, theirs, lambda certificate: True)
+def test_existing_entries_are_kept_without_duplicates() -> None:
+    other_server = trust.of_server(TWO + OLD, "front-proxy-client")
+    before = trust.combined({}, other_server, lambda certificate: True)
     assert before["client-ca-file"] == TWO + OLD
-    both = trust.combined(before, OURS, is_good)
+    both = trust.combined(before, LOCAL_DATA, is_valid)
     assert both["client-ca-file"] == both["requestheader-client-ca-file"] == TWO + ONE
     assert both["requestheader-allowed-names"] == '["front-proxy-client","kube-apiserver"]'
     assert both["requestheader-group-headers"] == '["X-Remote-Group"]'
-    assert trust.combined(both, OURS, is_good) == both
+    assert trust.combined(both, LOCAL_DATA, is_valid) == both
 
 
-def test_what_makes_no_sense_is_replaced() -> None:
-    for nonsense in ("[", "{}", "7", "[7]"):
-        said = {"requestheader-allowed-names": nonsense, "client-ca-file": "x", "more": "y"}
-        assert trust.combined(said, OURS, is_good) == trust.combined({}, OURS, is_good)
+def test_malformed_values_are_replaced() -> None:
+    for malformed in ("[", "{}", "7", "[7]"):
+        data = {"requestheader-allowed-names": malformed, "client-ca-file": "x", "more": "y"}
+        assert trust.combined(data, LOCAL_DATA, is_valid) == trust.combined(
+            {}, LOCAL_DATA, is_valid
+        )
 
 
-def test_without_a_good_certificate_nothing_is_said() -> None:
-    assert trust.combined({}, OURS, lambda certificate: False) == {}
+def test_nothing_is_published_without_a_valid_certificate() -> None:
+    assert trust.combined({}, LOCAL_DATA, lambda certificate: False) == {}
 
 
-def test_proxies_of_another_authority_are_trusted_too() -> None:
-    ours = trust.of_server("A\n", "kube-apiserver")
+def test_front_proxy_ca_and_headers_are_added() -> None:
+    own = trust.of_server("A\n", "kube-apiserver")
     lists = {key: ["x"] for key in trust.LISTS} | {
         "requestheader-username-headers": ["x-remote-user", "X-Name"]
     }
-    said = trust.with_proxies(ours, "B\n", lists)
-    assert said[trust.REQUEST_HEADER_CA] == "A\nB\n"
-    assert said[trust.CLIENT_CA] == "A\n"
-    assert said["requestheader-allowed-names"] == '["kube-apiserver","x"]'
-    assert said["requestheader-username-headers"] == '["X-Remote-User","X-Name"]'
+    data = trust.with_proxies(own, "B\n", lists)
+    assert data[trust.REQUEST_HEADER_CA] == "A\nB\n"
+    assert data[trust.CLIENT_CA] == "A\n"
+    assert data["requestheader-allowed-names"] == '["kube-apiserver","x"]'
+    assert data["requestheader-username-headers"] == '["X-Remote-User","X-Name"]'
     lists["requestheader-allowed-names"] = []
-    assert trust.with_proxies(ours, "B\n", lists)["requestheader-allowed-names"] == "[]"
+    assert trust.with_proxies(own, "B\n", lists)["requestheader-allowed-names"] == "[]"

@@ -33,29 +33,29 @@ _OLD = {
 }
 
 
-def _kept(new: dict[str, object], *steps: str | int) -> bool:
+def _is_unchanged(new: dict[str, object], *steps: str | int) -> bool:
     return is_unchanged(_SCHEMA, {**_OLD, "spec": {**_OLD["spec"], **new}}, _OLD, steps)
 
 
-def test_a_value_is_compared_with_the_one_in_its_place() -> None:
-    assert _kept({"name": "b"}, "spec", "labels", "a")
-    assert not _kept({"name": "b"}, "spec", "name")
-    assert not _kept({"name": "b"}, "spec")
-    assert not _kept({"labels": {"a": "c"}}, "spec", "labels", "a")
+def test_value_is_compared_with_the_old_value_at_its_path() -> None:
+    assert _is_unchanged({"name": "b"}, "spec", "labels", "a")
+    assert not _is_unchanged({"name": "b"}, "spec", "name")
+    assert not _is_unchanged({"name": "b"}, "spec")
+    assert not _is_unchanged({"labels": {"a": "c"}}, "spec", "labels", "a")
 
 
-def test_items_with_keys_may_change_places() -> None:
+def test_map_list_items_are_correlated_by_key() -> None:
     moved = {"keyed": [{"id": "2", "value": "b"}, {"id": "1", "value": "c"}]}
-    assert _kept(moved, "spec", "keyed", 0, "value")
-    assert not _kept(moved, "spec", "keyed", 1, "value")
-    assert _kept({"keyed": _OLD["spec"]["keyed"][::-1]}, "spec", "keyed")
+    assert _is_unchanged(moved, "spec", "keyed", 0, "value")
+    assert not _is_unchanged(moved, "spec", "keyed", 1, "value")
+    assert _is_unchanged({"keyed": _OLD["spec"]["keyed"][::-1]}, "spec", "keyed")
 
 
-def test_without_a_counterpart_the_value_around_decides() -> None:
-    assert _kept({"name": "b"}, "spec", "atomic", 1, "x")
-    assert not _kept({"atomic": [{"x": 1}, {"x": 3}]}, "spec", "atomic", 0, "x")
-    assert not _kept({"labels": {"a": "b", "c": "d"}}, "spec", "labels", "c")
+def test_uncorrelatable_value_is_compared_by_its_parent() -> None:
+    assert _is_unchanged({"name": "b"}, "spec", "atomic", 1, "x")
+    assert not _is_unchanged({"atomic": [{"x": 1}, {"x": 3}]}, "spec", "atomic", 0, "x")
+    assert not _is_unchanged({"labels": {"a": "b", "c": "d"}}, "spec", "labels", "c")
 
 
-def test_the_version_is_never_forgiven() -> None:
-    assert not _kept({}, "apiVersion")
+def test_api_version_is_never_ratcheted() -> None:
+    assert not _is_unchanged({}, "apiVersion")

@@ -64,12 +64,12 @@ def established(**spec: Any) -> Definition:
         ("$.spec.on", [True]),
     ],
 )
-def test_a_path_finds_what_kubectl_finds(path: str, found: list[Any]) -> None:
+def test_json_path_matches_like_kubectl(path: str, found: list[Any]) -> None:
     assert parse(path).find(OBJECT) == found
 
 
 @pytest.mark.parametrize("path", [".a[", ".a[x]", ".a[?(@.b==]", ".a b", ".a[?(@.b=!1)]"])
-def test_what_is_no_path_is_refused(path: str) -> None:
+def test_invalid_json_path_is_rejected(path: str) -> None:
     with pytest.raises(JsonPathError):
         parse(path)
 
@@ -84,55 +84,55 @@ def test_columns_show_values_of_their_type_only() -> None:
         {"name": "None", "type": "string", "jsonPath": ".spec.none"},
         {"name": "Beyond", "type": "string", "jsonPath": ".spec.hosts[9]"},
     ]
-    made = columns.of(wanted)
-    cells = [column.value(OBJECT, NOW) for column in made]
+    table_columns = columns.of(wanted)
+    cells = [column.value(OBJECT, NOW) for column in table_columns]
     assert cells == ["a", 3, "3", '["x","y","z"]', None, "<invalid>", None, None]
-    assert [column.priority for column in made] == [0, 0, 0, 1, 0, 0, 0, 0]
+    assert [column.priority for column in table_columns] == [0, 0, 0, 1, 0, 0, 0, 0]
 
 
-def test_age_is_shown_where_a_definition_asks_for_nothing() -> None:
+def test_default_columns_are_name_and_age() -> None:
     assert [column.name for column in columns.of([])] == ["Name", "Age"]
 
 
 def test_free_names_are_accepted() -> None:
     status = naming.compute_status(definition().tree(), (set(), set()), NOW)
     assert status["acceptedNames"]["plural"] == "gadgets"
-    said = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
-    assert said == {
+    conditions = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
+    assert conditions == {
         "NamesAccepted": ("True", "NoConflicts"),
         "Established": ("True", "InitialNamesAccepted"),
     }
     assert naming.is_settled(definition(status=status))
 
 
-def test_a_definition_whose_webhook_nobody_could_trust_is_not_established() -> None:
+def test_crd_with_an_invalid_ca_bundle_is_not_established() -> None:
     client = {"url": "https://x", "caBundle": "eA=="}
     wanted = definition(conversion={"strategy": "Webhook", "webhook": {"clientConfig": client}})
     status = naming.compute_status(wanted.tree(), (set(), set()), NOW)
-    said = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
-    assert said["Established"] == ("False", "InvalidCABundle")
+    conditions = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
+    assert conditions["Established"] == ("False", "InvalidCABundle")
 
 
-def test_names_that_others_have_are_not_given() -> None:
+def test_conflicting_names_are_not_accepted() -> None:
     wanted = definition(names={"shortNames": ["g", "gd"]})
     status = naming.compute_status(wanted.tree(), ({"g", "gadget"}, {"GadgetList"}), NOW)
     assert status["acceptedNames"] == {"plural": "gadgets", "kind": "Gadget"}
-    said = {each["type"]: each for each in status["conditions"]}
-    assert said["NamesAccepted"]["reason"] == "ListKindConflict"
-    assert said["NamesAccepted"]["message"] == '"GadgetList" is already in use'
-    assert said["Established"]["reason"] == "NotAccepted"
+    conditions = {each["type"]: each for each in status["conditions"]}
+    assert conditions["NamesAccepted"]["reason"] == "ListKindConflict"
+    assert conditions["NamesAccepted"]["message"] == '"GadgetList" is already in use'
+    assert conditions["Established"]["reason"] == "NotAccepted"
 
 
-def test_an_established_definition_stays_so_whatever_it_wants_to_be_called() -> None:
+def test_established_crd_stays_established_on_a_name_conflict() -> None:
     status = naming.compute_status(definition().tree(), (set(), set()), NOW)
     renamed = definition(names={"shortNames": ["g"]}, status=status)
     after = naming.compute_status(renamed.tree(), ({"g"}, set()), NOW)
-    said = {each["type"]: each["status"] for each in after["conditions"]}
-    assert said == {"NamesAccepted": "False", "Established": "True"}
+    conditions = {each["type"]: each["status"] for each in after["conditions"]}
+    assert conditions == {"NamesAccepted": "False", "Established": "True"}
     assert "shortNames" not in after["acceptedNames"]
 
 
-def test_only_versions_that_are_served_are_there() -> None:
+def test_catalogue_has_only_served_versions_of_established_crds() -> None:
     catalogue = Catalogue()
     stored = {"name": "v1", "served": False, "storage": True}
     catalogue.put(established(versions=[stored, {"name": "v2", "served": True}]))
@@ -158,7 +158,7 @@ def test_an_object_is_served_in_every_version() -> None:
     assert versions.to_storage(orjson.loads(written), served) == orjson.loads(raw)
 
 
-def test_replicas_are_where_the_definition_says() -> None:
+def test_scale_subresource_uses_the_crd_replica_paths() -> None:
     paths = {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"}
     version = {"name": "v1", "served": True, "storage": True, "subresources": {"scale": paths}}
     catalogue = Catalogue()
@@ -172,7 +172,7 @@ def test_replicas_are_where_the_definition_says() -> None:
     assert OBJECT["spec"]["size"] == 3
 
 
-def test_users_of_a_version_without_future_are_told_which_has_one() -> None:
+def test_deprecation_warning_names_the_replacement_version() -> None:
     old = {"name": "v1beta1", "served": True, "deprecated": True}
     new = {"name": "v1", "served": True, "storage": True}
     catalogue = Catalogue()
@@ -192,7 +192,9 @@ def test_users_of_a_version_without_future_are_told_which_has_one() -> None:
         ("https://github.com/kubernetes/enhancements/pull/1", "True", []),
     ],
 )
-def test_kubernetes_own_groups_need_an_approval(text: str, status: str, reasons: list[str]) -> None:
+def test_k8s_io_groups_need_the_api_approval_annotation(
+    text: str, status: str, reasons: list[str]
+) -> None:
     annotations = {approval.ANNOTATION: text} if text else {}
     assert approval.approval_condition(annotations)[0] == status
     assert [cause.reason for cause in approval.check("a.k8s.io", annotations)] == reasons

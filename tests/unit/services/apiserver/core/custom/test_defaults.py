@@ -8,9 +8,9 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.custom import schema_rules
 
 
-def said(**below: Any) -> list[tuple[str, str]]:
+def schema_errors(**keywords: Any) -> list[tuple[str, str]]:
     """Return the errors of a schema whose `spec.a` has these keywords."""
-    spec = {"type": "object", "properties": {"a": below}}
+    spec = {"type": "object", "properties": {"a": keywords}}
     tree: Json = {"type": "object", "properties": {"spec": spec}}
     found = schema_rules.schema("s", tree, has_status=False)
     at = "s.properties[spec].properties[a]"
@@ -19,7 +19,7 @@ def said(**below: Any) -> list[tuple[str, str]]:
 
 def test_a_pattern_must_compile() -> None:
     why = "must be a valid regular expression, but isn't: error parsing regexp: "
-    assert said(type="string", pattern="(a") == [
+    assert schema_errors(type="string", pattern="(a") == [
         (".pattern", f'Invalid value: "(a": {why}missing closing ): `(a`')
     ]
 
@@ -48,16 +48,16 @@ def test_a_pattern_must_compile() -> None:
         ),
     ],
 )
-def test_a_default_must_be_what_the_schema_takes(schema: Json, field: str, why: str) -> None:
-    assert said(**schema) == [(field, why)]
+def test_default_must_be_valid_against_its_schema(schema: Json, field: str, why: str) -> None:
+    assert schema_errors(**schema) == [(field, why)]
 
 
-def test_defaults_inside_metadata_must_fit_there() -> None:
+def test_default_inside_metadata_must_be_valid_metadata() -> None:
     metadata = {
         "type": "object",
         "properties": {"labels": {"type": "object", "default": {"a b": "c"}}},
     }
-    found = said(
+    found = schema_errors(
         **{"type": "object", "x-kubernetes-embedded-resource": True},
         properties={"metadata": metadata},
     )

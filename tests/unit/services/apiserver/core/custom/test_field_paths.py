@@ -27,5 +27,5 @@ _SCHEMA = {
         (r".spec['\q']", None),
     ],
 )
-def test_paths_lead_to_fields_that_a_schema_has(path: str, shown: str | None) -> None:
+def test_field_path_resolves_only_to_schema_fields(path: str, shown: str | None) -> None:
     assert resolve(path, _SCHEMA) == shown

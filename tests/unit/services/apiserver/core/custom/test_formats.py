@@ -39,12 +39,12 @@ from pybernetes.services.apiserver.core.custom import faults, formats
         ("uuid4", "f47ac10b-58cc-4372-a567-0e02b2c3d479", "f47ac10b-58cc-3372-a567-0e02b2c3d479"),
     ],
 )
-def test_a_format_takes_what_it_is_made_for(name: str, good: str, bad: str) -> None:
+def test_formats_accept_valid_and_reject_invalid_strings(name: str, good: str, bad: str) -> None:
     assert formats.matches(name, good)
     assert not formats.matches(name, bad)
 
 
-def test_a_format_that_nobody_knows_or_of_another_type_means_nothing() -> None:
+def test_unknown_or_mismatched_format_is_ignored() -> None:
     assert formats.of({"type": "string", "format": "colour"}) == ""
     assert formats.of({"type": "string", "format": "int32"}) == ""
     assert formats.of({"type": "object", "format": "date"}) == ""
@@ -52,7 +52,7 @@ def test_a_format_that_nobody_knows_or_of_another_type_means_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("schema", "value", "said"),
+    ("schema", "value", "messages"),
     [
         ({"type": "integer"}, 1.0, []),
         (
@@ -78,9 +78,9 @@ def test_a_format_that_nobody_knows_or_of_another_type_means_nothing() -> None:
         ({"enum": [True]}, 1, ['supported values: "true"']),
     ],
 )
-def test_numbers_are_compared_as_in_go(schema: Json, value: Any, said: list[str]) -> None:
+def test_numbers_are_compared_as_in_go(schema: Json, value: Any, messages: list[str]) -> None:
     whole = {"type": "object", "properties": {"a": schema}}
     found = [cause.message for cause in faults.faults(whole, {"a": value})]
-    assert len(found) == len(said)
-    for message, wanted in zip(found, said, strict=True):
+    assert len(found) == len(messages)
+    for message, wanted in zip(found, messages, strict=True):
         assert message.endswith(wanted)

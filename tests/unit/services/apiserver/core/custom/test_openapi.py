@@ -27,7 +27,7 @@ def view(**spec: Any) -> Scheme:
     return whole.only([replace(served, type=kind)], [kind, list_kind])
 
 
-def test_a_custom_kind_is_explained_like_any_other() -> None:
+def test_custom_resource_is_published_like_a_built_in_kind() -> None:
     document = openapi.document(view(a=STRING), "a.example.com", "v1")
     schemas = document["components"]["schemas"]
     thing = schemas["com.example.a.v1.Thing"]
@@ -52,7 +52,7 @@ def test_a_custom_kind_is_explained_like_any_other() -> None:
     openapi_wire.encode(document)
 
 
-def test_what_extensions_mean_is_said_in_plain_words_too() -> None:
+def test_int_or_string_and_embedded_resource_are_expanded() -> None:
     port = {"x-kubernetes-int-or-string": True}
     pod = {"type": "object", "x-kubernetes-embedded-resource": True}
     document = openapi.document(view(port=port, pod=pod), "a.example.com", "v1")
@@ -63,7 +63,7 @@ def test_what_extensions_mean_is_said_in_plain_words_too() -> None:
     assert spec["pod"]["required"] == ["kind", "apiVersion"]
 
 
-def test_the_elder_document_leaves_out_what_its_readers_cannot_cope_with() -> None:
+def test_v2_document_omits_unsupported_keywords() -> None:
     rows = {"type": "array", "items": {"type": "object", "properties": {"a": STRING}}}
     found = openapi_v2.document(
         view(

@@ -7,23 +7,23 @@ from pybernetes.services.apiserver.core.custom.rule_definitions import check
 _TEXT = {"type": "string"}
 
 
-def _said(rule: dict[str, Any], **properties: dict[str, Any]) -> list[tuple[str, str]]:
+def _errors(rule: dict[str, Any], **properties: dict[str, Any]) -> list[tuple[str, str]]:
     spec = {"type": "object", "properties": properties, "x-kubernetes-validations": [rule]}
     schema = {"type": "object", "properties": {"spec": spec}}
-    place = "schema.properties[spec].x-kubernetes-validations[0]."
+    prefix = "schema.properties[spec].x-kubernetes-validations[0]."
     return [
-        (cause.field.removeprefix(place), cause.message.partition("}: ")[2] or cause.message)
+        (cause.field.removeprefix(prefix), cause.message.partition("}: ")[2] or cause.message)
         for cause in check("schema", schema)
     ]
 
 
-def test_rules_that_fit_are_accepted() -> None:
+def test_valid_rules_are_accepted() -> None:
     rule = {
         "rule": "self.name.startsWith('a') && self.name == oldSelf.name",
         "messageExpression": "'no: ' + self.name",
         "fieldPath": ".name",
     }
-    assert _said(rule, name={**_TEXT, "maxLength": 63}) == []
+    assert _errors(rule, name={**_TEXT, "maxLength": 63}) == []
 
 
 @pytest.mark.parametrize(
@@ -64,13 +64,13 @@ def test_rules_that_fit_are_accepted() -> None:
         ),
     ],
 )
-def test_rules_that_do_not_fit_are_explained(
+def test_invalid_rule_is_rejected_with_its_field(
     rule: dict[str, Any], field: str, message: str
 ) -> None:
-    assert _said(rule, name=_TEXT) == [(field, message)]
+    assert _errors(rule, name=_TEXT) == [(field, message)]
 
 
-def test_the_rule_is_shown_as_kubernetes_shows_it() -> None:
+def test_rule_is_formatted_in_errors_as_in_kubernetes() -> None:
     spec = {"type": "object", "x-kubernetes-validations": [{"rule": "1 < 2 && x"}]}
     (found,) = check("schema", spec)
     assert found.message.startswith(
@@ -79,9 +79,9 @@ def test_the_rule_is_shown_as_kubernetes_shows_it() -> None:
     )
 
 
-def test_rules_that_can_be_too_dear_are_refused() -> None:
+def test_rule_over_the_estimated_cost_budget_is_rejected() -> None:
     names = {"type": "array", "items": _TEXT}
-    found = _said({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=names)
+    found = _errors({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=names)
     advice = (
         "(try simplifying the rule, or adding maxItems, maxProperties, and maxLength where "
         "arrays, maps, and strings are declared)"
@@ -103,10 +103,10 @@ def test_rules_that_can_be_too_dear_are_refused() -> None:
         ),
     ]
     bounded = {**names, "maxItems": 10, "items": {**_TEXT, "maxLength": 10}}
-    assert _said({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=bounded) == []
+    assert _errors({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=bounded) == []
 
 
-def test_items_that_cannot_be_told_apart_have_no_past() -> None:
+def test_old_self_is_forbidden_in_uncorrelatable_lists() -> None:
     item = {**_TEXT, "maxLength": 5, "x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
     names = {"type": "array", "maxItems": 5, "items": item}
     (found,) = check("schema", {"type": "object", "properties": {"names": names}})
@@ -117,7 +117,7 @@ def test_items_that_cannot_be_told_apart_have_no_past() -> None:
     )
 
 
-def test_defaults_keep_the_rules() -> None:
+def test_defaults_must_pass_the_validation_rules() -> None:
     positive = {"rule": "self.size > 0", "message": "positive"}
     disk = {
         "type": "object",

@@ -27,7 +27,7 @@ _LONGEST = 3 * 1024 * 1024 - 2
         ),
     ],
 )
-def test_values_have_types_and_bounds(
+def test_schema_maps_to_a_cel_type_with_size_bounds(
     schema: dict[str, Any], type_: Any, size: int, bytes_min: int
 ) -> None:
     found = declare(schema)
@@ -35,7 +35,7 @@ def test_values_have_types_and_bounds(
     assert (found.type, found.type.size_max, found.bytes_min) == (type_, size, bytes_min)
 
 
-def test_fields_are_found_as_expressions_spell_them() -> None:
+def test_fields_are_looked_up_by_escaped_name() -> None:
     schema = {
         "type": "object",
         "required": ["a-b", "namespace"],

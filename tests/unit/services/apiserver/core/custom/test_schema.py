@@ -26,74 +26,74 @@ def obj(**spec: Any) -> Json:
     return {"apiVersion": "a.b/v1", "kind": "A", "metadata": {"name": "a"}, "spec": spec}
 
 
-def normalised(known: Structural, **spec: Any) -> tuple[Json, list[str]]:
+def normalised(structural: Structural, **spec: Any) -> tuple[Json, list[str]]:
     """Return the normalised spec and the problem messages."""
     tree = obj(**spec)
-    problems = known.normalise(tree)
+    problems = structural.normalise(tree)
     return tree["spec"], [each.message for each in problems]
 
 
-def causes(known: Structural, **spec: Any) -> list[tuple[str, str]]:
+def causes(structural: Structural, **spec: Any) -> list[tuple[str, str]]:
     """Return the validation errors of a new object."""
-    return [(each.field, each.message) for each in known.validate(obj(**spec))]
+    return [(each.field, each.message) for each in structural.validate(obj(**spec))]
 
 
-def test_unknown_fields_are_dropped_and_named() -> None:
-    known = schema(a=STRING, rows={"type": "array", "items": {"type": "object"}})
-    assert normalised(known, a="x", b=1, rows=[{}, {"c": {}}]) == (
+def test_unknown_fields_are_pruned_and_reported() -> None:
+    structural = schema(a=STRING, rows={"type": "array", "items": {"type": "object"}})
+    assert normalised(structural, a="x", b=1, rows=[{}, {"c": {}}]) == (
         {"a": "x", "rows": [{}, {}]},
         ['unknown field "spec.b"', 'unknown field "spec.rows[1].c"'],
     )
 
 
-def test_unknown_fields_stay_where_a_schema_says_so_but_not_below_what_it_knows() -> None:
-    known = schema(
+def test_preserve_unknown_fields_does_not_apply_below_declared_fields() -> None:
+    structural = schema(
         any={
             "type": "object",
             "x-kubernetes-preserve-unknown-fields": True,
             "properties": {"known": {"type": "object", "properties": {"a": STRING}}},
         }
     )
-    stored, said = normalised(known, any={"x": {"y": 1}, "known": {"a": "a", "b": "b"}})
+    stored, messages = normalised(structural, any={"x": {"y": 1}, "known": {"a": "a", "b": "b"}})
     assert stored == {"any": {"x": {"y": 1}, "known": {"a": "a"}}}
-    assert said == ['unknown field "spec.any.known.b"']
+    assert messages == ['unknown field "spec.any.known.b"']
 
 
-def test_metadata_is_that_of_every_object() -> None:
+def test_metadata_is_pruned_as_object_meta() -> None:
     tree = {"apiVersion": "a.b/v1", "kind": "A", "metadata": {"name": "a", "colour": "red"}}
     problems = schema().normalise(tree)
     assert [each.message for each in problems] == ['unknown field "metadata.colour"']
     assert tree["metadata"] == {"name": "a"}
 
 
-def test_defaults_fill_what_is_missing_and_what_is_null_but_may_not_be() -> None:
-    known = schema(
+def test_defaults_replace_missing_and_non_nullable_null_values() -> None:
+    structural = schema(
         a={"type": "string", "default": "x"},
         b={"type": "string", "default": "x"},
         c={"type": "string", "default": "x", "nullable": True},
         d={"type": "object", "default": {}, "properties": {"e": {**INTEGER, "default": 1}}},
         f=STRING,
     )
-    assert normalised(known, a=None, c=None, f=None) == (
+    assert normalised(structural, a=None, c=None, f=None) == (
         {"a": "x", "b": "x", "c": None, "d": {"e": 1}},
         [],
     )
 
 
-def test_a_default_is_nobody_elses_object() -> None:
-    known = schema(a={"type": "array", "default": [1], "items": INTEGER})
-    first, _ = normalised(known)
+def test_default_values_are_copied() -> None:
+    structural = schema(a={"type": "array", "default": [1], "items": INTEGER})
+    first, _ = normalised(structural)
     first["a"].append(2)
-    assert normalised(known)[0] == {"a": [1]}
+    assert normalised(structural)[0] == {"a": [1]}
 
 
-def test_defaults_reach_into_lists_and_maps() -> None:
+def test_defaults_apply_inside_lists_and_maps() -> None:
     item = {"type": "object", "properties": {"n": {**INTEGER, "default": 1}}}
-    known = schema(
+    structural = schema(
         rows={"type": "array", "items": item},
         map={"type": "object", "additionalProperties": {**STRING, "default": "x"}},
     )
-    stored, _ = normalised(known, rows=[{}, {"n": 2}], map={"a": None, "b": "b"})
+    stored, _ = normalised(structural, rows=[{}, {"n": 2}], map={"a": None, "b": "b"})
     assert stored == {"rows": [{"n": 1}, {"n": 2}], "map": {"a": "x", "b": "b"}}
 
 
@@ -104,33 +104,33 @@ EMBEDDED = {
 }
 
 
-def test_an_embedded_object_has_the_metadata_of_every_object() -> None:
+def test_embedded_resource_metadata_is_pruned_as_object_meta() -> None:
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "x": 1}, "spec": {"y": 1}}
-    stored, said = normalised(schema(pod=EMBEDDED), pod=pod)
+    stored, messages = normalised(schema(pod=EMBEDDED), pod=pod)
     assert stored["pod"]["metadata"] == {"name": "a"}
     assert stored["pod"]["spec"] == {"y": 1}
-    assert said == ['unknown field "spec.pod.metadata.x"']
+    assert messages == ['unknown field "spec.pod.metadata.x"']
 
 
-def test_an_embedded_object_must_say_what_it_is() -> None:
-    known = schema(pod=EMBEDDED)
-    assert causes(known, pod={"kind": "a b", "metadata": {"labels": {"a b": ""}}})[0] == (
+def test_embedded_resource_needs_valid_api_version_kind_and_metadata() -> None:
+    structural = schema(pod=EMBEDDED)
+    assert causes(structural, pod={"kind": "a b", "metadata": {"labels": {"a b": ""}}})[0] == (
         "spec.pod.apiVersion",
         "Required value",
     )
-    assert [field for field, _ in causes(known, pod={"apiVersion": "v1", "kind": "-"})] == [
+    assert [field for field, _ in causes(structural, pod={"apiVersion": "v1", "kind": "-"})] == [
         "spec.pod.kind"
     ]
-    fields = [field for field, _ in causes(known, pod={"metadata": {"labels": {"a b": ""}}})]
+    fields = [field for field, _ in causes(structural, pod={"metadata": {"labels": {"a b": ""}}})]
     assert "spec.pod.metadata.labels" in fields
 
 
-def test_malformed_metadata_of_an_embedded_object_is_refused_unless_it_was_stored() -> None:
-    known, pod = schema(pod=EMBEDDED), {"metadata": {"labels": [], "name": "a"}, "kind": 1}
-    _, said = normalised(known, pod=dict(pod))
-    assert said[0] == "spec.pod.kind: Invalid value: 1: must be a string"
+def test_malformed_embedded_metadata_is_rejected_unless_stored() -> None:
+    structural, pod = schema(pod=EMBEDDED), {"metadata": {"labels": [], "name": "a"}, "kind": 1}
+    _, messages = normalised(structural, pod=dict(pod))
+    assert messages[0] == "spec.pod.kind: Invalid value: 1: must be a string"
     tree = obj(pod=pod)
-    known.restore(tree)
+    structural.restore(tree)
     assert tree["spec"] == {"pod": {"metadata": {"name": "a"}}}
 
 
@@ -193,69 +193,71 @@ def test_malformed_metadata_of_an_embedded_object_is_refused_unless_it_was_store
         ),
     ],
 )
-def test_a_value_that_breaks_a_rule_is_refused_in_kubernetes_words(
+def test_schema_violation_has_kubernetes_error_message(
     rule: Json, value: Any, message: str
 ) -> None:
     assert causes(schema(a=rule), a=value) == [("spec.a", message)]
 
 
 def test_a_missing_field_is_named() -> None:
-    known = schema(a={"type": "object", "required": ["b"], "properties": {"b": STRING}})
-    assert causes(known, a={}) == [("spec.a.b", "Required value")]
+    structural = schema(a={"type": "object", "required": ["b"], "properties": {"b": STRING}})
+    assert causes(structural, a={}) == [("spec.a.b", "Required value")]
 
 
-def test_of_alternatives_the_one_is_explained_that_fits_best() -> None:
-    known = schema(
+def test_one_of_reports_the_closest_alternative() -> None:
+    structural = schema(
         a={
             "type": "object",
             "properties": {"x": INTEGER, "y": STRING, "z": STRING},
             "oneOf": [{"required": ["x"]}, {"required": ["y", "z"]}],
         }
     )
-    assert causes(known, a={"x": 1}) == []
+    assert causes(structural, a={"x": 1}) == []
     detail = '"spec.a" must validate one and only one schema (oneOf). '
-    assert causes(known, a={}) == [
+    assert causes(structural, a={}) == [
         ("<nil>", f'Invalid value: "": {detail}Found none valid'),
         ("spec.a.x", "Required value"),
     ]
-    assert causes(known, a={"x": 1, "y": "", "z": ""}) == [
+    assert causes(structural, a={"x": 1, "y": "", "z": ""}) == [
         ("<nil>", f'Invalid value: "": {detail}Found 2 valid alternatives')
     ]
 
 
-def test_what_an_update_leaves_as_it_was_is_forgiven() -> None:
+def test_ratcheting_allows_unchanged_invalid_values() -> None:
     rows = {
         "type": "array",
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["n"],
         "items": {"type": "object", "required": ["n"], "properties": {"n": STRING, "v": INTEGER}},
     }
-    known = schema(a=INTEGER, rows=rows)
+    structural = schema(a=INTEGER, rows=rows)
     old = obj(a="old", rows=[{"n": "x", "v": "old"}])
 
-    def said(**spec: Any) -> list[str]:
-        return [each.field for each in known.validate_update(obj(**spec), old, is_status=False)]
+    def invalid_fields(**spec: Any) -> list[str]:
+        return [
+            each.field for each in structural.validate_update(obj(**spec), old, is_status=False)
+        ]
 
-    assert said(a="old", rows=[{"n": "y", "v": 1}, {"n": "x", "v": "old"}]) == []
-    assert said(a="new", rows=[{"n": "y", "v": "new"}, {"n": "x", "v": "old"}]) == [
+    assert invalid_fields(a="old", rows=[{"n": "y", "v": 1}, {"n": "x", "v": "old"}]) == []
+    assert invalid_fields(a="new", rows=[{"n": "y", "v": "new"}, {"n": "x", "v": "old"}]) == [
         "spec.a",
         "spec.rows[0].v",
     ]
 
 
-def test_items_that_changed_places_are_what_they_were() -> None:
+def test_ratcheting_treats_a_reordered_map_list_as_unchanged() -> None:
     row = {"type": "object", "required": ["name"], "properties": {"name": STRING}}
     keys = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
-    known = schema(rows={"type": "array", "maxItems": 1, "items": row, **keys})
+    structural = schema(rows={"type": "array", "maxItems": 1, "items": row, **keys})
     a, b, c = ({"name": name} for name in "abc")
     old = obj(rows=[a, b])
-    assert not list(known.validate_update(obj(rows=[b, a]), old, is_status=False))
-    assert list(known.validate_update(obj(rows=[c, a]), old, is_status=False))
+    assert not list(structural.validate_update(obj(rows=[b, a]), old, is_status=False))
+    assert list(structural.validate_update(obj(rows=[c, a]), old, is_status=False))
 
 
-def test_items_with_the_same_keys_are_refused() -> None:
+def test_duplicate_keys_in_map_and_set_lists_are_rejected() -> None:
     item = {"type": "object", "properties": {"n": STRING, "p": INTEGER}}
-    known = schema(
+    structural = schema(
         rows={
             "type": "array",
             "items": item,
@@ -265,17 +267,17 @@ def test_items_with_the_same_keys_are_refused() -> None:
         set={"type": "array", "items": STRING, "x-kubernetes-list-type": "set"},
     )
     same = [{"n": "a", "p": 1}, {"n": "a", "p": 2}, {"n": "a", "p": 1}]
-    assert causes(known, rows=same, set=["a", "a", "a", "b"]) == [
+    assert causes(structural, rows=same, set=["a", "a", "a", "b"]) == [
         ("spec.rows[2]", 'Duplicate value: {"n":"a","p":1}'),
         ("spec.set[1]", 'Duplicate value: "a"'),
     ]
 
 
-def test_a_status_is_judged_by_its_own_part_of_the_schema() -> None:
+def test_status_update_validates_only_the_status_schema() -> None:
     status = {"type": "object", "properties": {"ready": {"type": "boolean"}}}
     spec = {"type": "object", "required": ["a"], "properties": {"a": STRING}}
-    known = Structural({"type": "object", "properties": {"spec": spec, "status": status}})
-    found = known.validate_update(
+    structural = Structural({"type": "object", "properties": {"spec": spec, "status": status}})
+    found = structural.validate_update(
         {"spec": {}, "status": {"ready": 1}}, {"spec": {}}, is_status=True
     )
     assert [(each.field, each.message) for each in found] == [
@@ -286,21 +288,21 @@ def test_a_status_is_judged_by_its_own_part_of_the_schema() -> None:
     ]
 
 
-def test_fields_are_owned_as_lists_and_maps_say() -> None:
+def test_field_ownership_follows_list_and_map_types() -> None:
     rows = {
         "type": "array",
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["n"],
         "items": {"type": "object", "properties": {"n": STRING}},
     }
-    known = schema(
+    structural = schema(
         rows=rows,
         plain={"type": "array", "items": STRING},
         whole={"type": "object", "x-kubernetes-map-type": "atomic", "properties": {"a": STRING}},
         any={"type": "object", "x-kubernetes-preserve-unknown-fields": True},
     )
     spec = {"rows": [{"n": "x"}], "plain": ["a"], "whole": {"a": "b"}, "any": {"a": {"b": [1]}}}
-    assert apply.fields_of(known.shape, {"spec": spec}) == {
+    assert apply.fields_of(structural.shape, {"spec": spec}) == {
         "f:spec": {
             "f:rows": {'k:{"n":"x"}': {".": {}, "f:n": {}}},
             "f:plain": {},
@@ -310,15 +312,17 @@ def test_fields_are_owned_as_lists_and_maps_say() -> None:
     }
 
 
-def test_an_applied_configuration_may_say_only_what_there_is() -> None:
-    known = schema(a=INTEGER, any={"type": "object", "x-kubernetes-preserve-unknown-fields": True})
-    assert known.faults(obj(a="x", any={"b": 1}, c=1)) == [
+def test_apply_configuration_must_match_the_schema() -> None:
+    structural = schema(
+        a=INTEGER, any={"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    )
+    assert structural.faults(obj(a="x", any={"b": 1}, c=1)) == [
         ".spec.a: expected numeric (int or float), got string",
         ".spec.c: field not declared in schema",
     ]
 
 
-def test_a_stored_object_has_the_defaults_of_the_version_in_which_it_is_stored() -> None:
+def test_stored_object_gets_the_defaults_of_the_storage_version() -> None:
     def version(name: str, field: str) -> Json:
         spec = {
             "type": "object",
@@ -342,7 +346,7 @@ def test_a_stored_object_has_the_defaults_of_the_version_in_which_it_is_stored()
     assert to_storage(sent, served["v2"])["spec"] == {"v1": "v1", "v2": "v2"}
 
 
-def test_managers_own_as_a_whole_what_is_divided_no_more() -> None:
+def test_ownership_collapses_when_a_field_becomes_atomic() -> None:
     text = schema(a=STRING, b={"type": "object", "additionalProperties": STRING})
     rows = {".": {}, 'k:{"name":"x"}': {".": {}, "f:name": {}}}
     fields = {"f:spec": {"f:a": rows, "f:b": {"f:c": {}}, "f:gone": {"f:d": {}}}}

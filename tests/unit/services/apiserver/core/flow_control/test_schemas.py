@@ -8,11 +8,11 @@ from pybernetes.services.apiserver.core.flow_control.defaults import LEVELS, SCH
 from pybernetes.services.apiserver.core.flow_control.levels import levels_of
 from pybernetes.services.apiserver.core.flow_control.schemas import schemas_of
 
-KNOWN = "system:authenticated"
-ADMIN, BOB = User("admin", ("system:masters", KNOWN)), User("bob", (KNOWN,))
-NODE = User("system:node:a", ("system:nodes", KNOWN))
-ROBOT = User("system:serviceaccount:default:robot", ("system:serviceaccounts", KNOWN))
-DNS = User("system:serviceaccount:kube-system:dns", ("system:serviceaccounts", KNOWN))
+AUTHENTICATED = "system:authenticated"
+ADMIN, BOB = User("admin", ("system:masters", AUTHENTICATED)), User("bob", (AUTHENTICATED,))
+NODE = User("system:node:a", ("system:nodes", AUTHENTICATED))
+ROBOT = User("system:serviceaccount:default:robot", ("system:serviceaccounts", AUTHENTICATED))
+DNS = User("system:serviceaccount:kube-system:dns", ("system:serviceaccounts", AUTHENTICATED))
 LEASE = Access(verb="update", group="coordination.k8s.io", resource="leases", namespace="a")
 POD, STATUS = (
     Access(verb="get", resource="pods", namespace="a"),
@@ -34,17 +34,17 @@ HEALTH, OTHER = Access(verb="get", path="/livez/ping"), Access(verb="get", path=
         (DNS, LEASE, "system-leader-election", DNS.name),
         (DNS, POD, "kube-system-service-accounts", "a"),
         (ROBOT, POD, "service-accounts", ROBOT.name),
-        (User("system:kube-scheduler", (KNOWN,)), POD, "kube-scheduler", "a"),
+        (User("system:kube-scheduler", (AUTHENTICATED,)), POD, "kube-scheduler", "a"),
     ],
 )
-def test_the_first_schema_that_covers_a_request_counts(
+def test_first_matching_flow_schema_applies(
     user: User, access: Access, name: str, flow: str
 ) -> None:
     found = next(each for each in schemas_of(SCHEMAS) if each.covers(user, access))
     assert (found.name, found.flow(user, access)) == (name, flow)
 
 
-def test_levels_share_the_seats() -> None:
+def test_seats_are_divided_by_concurrency_shares() -> None:
     levels = levels_of(LEVELS, 600)
     assert {name: level.seats for name, level in levels.items()} == {
         "exempt": 0,
@@ -58,16 +58,16 @@ def test_levels_share_the_seats() -> None:
     }
 
 
-def test_what_must_be_is_put_right_and_what_is_suggested_may_be_changed() -> None:
+def test_mandatory_config_is_restored_and_suggested_config_is_editable() -> None:
     catch_all, global_default = LEVELS[1], LEVELS[7]
     changed = {"type": "Limited", "limited": {"nominalConcurrencyShares": 1}}
     assert reconciled(catch_all, catch_all) is None
-    better = reconciled({**catch_all, "spec": changed}, catch_all)
-    assert better is not None
-    assert better["spec"] == catch_all["spec"]
-    mine = {"metadata": {"name": "global-default", "generation": 2}, "spec": changed}
-    better = reconciled(mine, global_default)
-    assert better is not None
-    assert better["spec"] == changed
-    assert better["metadata"]["annotations"] == {"apf.kubernetes.io/autoupdate-spec": "false"}
-    assert reconciled(better, global_default) is None
+    result = reconciled({**catch_all, "spec": changed}, catch_all)
+    assert result is not None
+    assert result["spec"] == catch_all["spec"]
+    edited = {"metadata": {"name": "global-default", "generation": 2}, "spec": changed}
+    result = reconciled(edited, global_default)
+    assert result is not None
+    assert result["spec"] == changed
+    assert result["metadata"]["annotations"] == {"apf.kubernetes.io/autoupdate-spec": "false"}
+    assert reconciled(result, global_default) is None

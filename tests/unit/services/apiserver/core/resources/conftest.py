@@ -11,10 +11,10 @@ from tests.support import writes
 Tree = dict[str, Any]
 
 
-class Judge:
+class Validator:
     """Runs an object through create or update, after changing some of its fields."""
 
-    def made(self, good: Tree, changes: Mapping[str, Any] | None = None) -> Tree:
+    def create(self, good: Tree, changes: Mapping[str, Any] | None = None) -> Tree:
         """Return the object as it is stored. Raises Invalid."""
         obj = _changed({"metadata": {"name": "x"}, **good}, changes or {})
         return writes.create(obj.pop("kind"), obj.pop("apiVersion"), **obj)
@@ -31,13 +31,13 @@ class Judge:
 
     def faults(self, good: Tree, changes: Mapping[str, Any]) -> list[str]:
         """Return the validation errors of a create."""
-        return writes.said_of(lambda: self.made(good, changes))
+        return writes.said_of(lambda: self.create(good, changes))
 
-    def update_faults(
+    def update_errors(
         self, good: Tree, changes: Mapping[str, Any], subresource: str = ""
     ) -> list[str]:
         """Create a valid object, and return the validation errors of an update to it."""
-        return self.refusal(self.made(good), changes, subresource)
+        return self.refusal(self.create(good), changes, subresource)
 
     def refusal(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> list[str]:
         """Return the validation errors of an update to a stored object."""
@@ -45,8 +45,8 @@ class Judge:
 
 
 @pytest.fixture
-def judge() -> Judge:
-    return Judge()
+def validator() -> Validator:
+    return Validator()
 
 
 def _changed(good: Tree, changes: Mapping[str, Any]) -> Tree:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -55,7 +55,7 @@ CONFIG = f"{HOOK}.clientConfig"
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             WEBHOOKS,
@@ -180,16 +180,16 @@ CONFIG = f"{HOOK}.clientConfig"
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == messages
 
 
-def test_an_update_names_the_version_that_it_replaces(judge: Judge) -> None:
+def test_update_requires_a_resource_version(validator: Validator) -> None:
     with pytest.raises(Exception, match="must be specified for an update") as caught:
-        judge.updated(judge.made(WEBHOOKS), {"metadata.resourceVersion": None})
+        validator.updated(validator.create(WEBHOOKS), {"metadata.resourceVersion": None})
     assert str(caught.value) == (
         'validatingwebhookconfigurations.admissionregistration.k8s.io "x" is invalid: '
         "metadata.resourceVersion: Invalid value: 0: must be specified for an update"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -22,7 +22,7 @@ SERVICE: Tree = {
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "messages"),
     [
         (
             {"metadata.name": "v2.example.com"},
@@ -45,7 +45,7 @@ SERVICE: Tree = {
         ),
     ],
 )
-def test_bad_ones_are_refused_with_all_that_is_wrong(
-    judge: Judge, changes: Tree, said: list[str]
+def test_invalid_api_service_reports_all_errors(
+    validator: Validator, changes: Tree, messages: list[str]
 ) -> None:
-    assert judge.faults(SERVICE, changes) == said
+    assert validator.faults(SERVICE, changes) == messages

@@ -9,11 +9,11 @@ import pytest
 from pybernetes.cluster.pki import issuer
 from tests.support.sample_kinds import certificate_request
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
-ASKED: Tree = {
+CSR: Tree = {
     "apiVersion": "certificates.k8s.io/v1",
     "kind": "CertificateSigningRequest",
     "spec": {
@@ -24,11 +24,11 @@ ASKED: Tree = {
 }
 APPROVED: Tree = {"type": "Approved", "status": "True", "reason": "Ok"}
 NOW = "2026-01-02T03:04:05Z"
-DATED: Tree = {"lastUpdateTime": NOW, "lastTransitionTime": NOW}
+CONDITION_TIMES: Tree = {"lastUpdateTime": NOW, "lastTransitionTime": NOW}
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "messages"),
     [
         (
             {"spec.request": "AAAA", "spec.usages": [], "spec.expirationSeconds": 5},
@@ -63,27 +63,27 @@ DATED: Tree = {"lastUpdateTime": NOW, "lastTransitionTime": NOW}
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, changes: Tree, said: list[str]
+def test_invalid_csr_reports_all_errors_in_order(
+    validator: Validator, changes: Tree, messages: list[str]
 ) -> None:
-    assert judge.faults(ASKED, changes) == said
+    assert validator.faults(CSR, changes) == messages
 
 
-def test_an_approval_decides_and_a_status_brings_the_certificate(
-    judge: Judge, tmp_path: Path
+def test_approval_sets_conditions_and_status_sets_the_certificate(
+    validator: Validator, tmp_path: Path
 ) -> None:
-    asked = judge.made(ASKED)
+    csr = validator.create(CSR)
     decision = {"status": {"conditions": [APPROVED], "certificate": "QUJD"}, "spec.usages": []}
-    approved = judge.updated(asked, decision, "approval")
-    assert approved["status"] == {"conditions": [APPROVED | DATED]}
-    assert approved["spec"] == asked["spec"]
+    approved = validator.updated(csr, decision, "approval")
+    assert approved["status"] == {"conditions": [APPROVED | CONDITION_TIMES]}
+    assert approved["spec"] == csr["spec"]
     chain = base64.b64encode(issuer.make_ca(tmp_path).file.read_bytes()).decode()
-    issued = judge.updated(approved, {"status.certificate": chain}, "status")
-    assert issued["status"] == {"conditions": [APPROVED | DATED], "certificate": chain}
+    issued = validator.updated(approved, {"status.certificate": chain}, "status")
+    assert issued["status"] == {"conditions": [APPROVED | CONDITION_TIMES], "certificate": chain}
 
 
 @pytest.mark.parametrize(
-    ("status", "subresource", "said"),
+    ("status", "subresource", "messages"),
     [
         (
             {"conditions": [{"type": "Denied", "status": "True"}]},
@@ -113,8 +113,10 @@ def test_an_approval_decides_and_a_status_brings_the_certificate(
         ),
     ],
 )
-def test_no_decision_is_taken_back_or_made_elsewhere(
-    judge: Judge, status: Tree, subresource: str, said: list[str]
+def test_invalid_condition_or_certificate_update_is_rejected(
+    validator: Validator, status: Tree, subresource: str, messages: list[str]
 ) -> None:
-    approved = judge.updated(judge.made(ASKED), {"status": {"conditions": [APPROVED]}}, "approval")
-    assert judge.refusal(approved, {"status": status}, subresource) == said
+    approved = validator.updated(
+        validator.create(CSR), {"status": {"conditions": [APPROVED]}}, "approval"
+    )
+    assert validator.refusal(approved, {"status": status}, subresource) == messages

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -143,42 +143,42 @@ SHOWN = "spec.validation.openAPIV3Schema"
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, changes: Tree, said: list[str]
+    validator: Validator, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(LAMPS, {}) == []
-    assert judge.faults(LAMPS, changes) == said
+    assert validator.faults(LAMPS, {}) == []
+    assert validator.faults(LAMPS, changes) == said
 
 
-def test_what_versions_do_not_share_is_named_by_version(judge: Judge) -> None:
+def test_what_versions_do_not_share_is_named_by_version(validator: Validator) -> None:
     first = LAMPS["spec"]["versions"][0]
     second = {**first, "name": "v2", "storage": False, "schema": {"openAPIV3Schema": {}}}
-    assert judge.faults(LAMPS, {"spec.versions": [first, second]}) == [
+    assert validator.faults(LAMPS, {"spec.versions": [first, second]}) == [
         "spec.versions[1].schema.openAPIV3Schema.type: Required value: must not be empty at the "
         "root"
     ]
 
 
-def test_an_established_resource_stays_of_its_kind(judge: Judge) -> None:
-    made = judge.made(LAMPS)
+def test_an_established_resource_stays_of_its_kind(validator: Validator) -> None:
+    made = validator.create(LAMPS)
     changes = {"spec.scope": "Cluster"}
-    assert judge.refusal(made, changes) == []
+    assert validator.refusal(made, changes) == []
     established = {"type": "Established", "status": "True"}
-    served = judge.updated(made, {"status.conditions": [established]}, "status")
-    assert judge.refusal(served, changes) == [
+    served = validator.updated(made, {"status.conditions": [established]}, "status")
+    assert validator.refusal(served, changes) == [
         'spec.scope: Invalid value: "Cluster": field is immutable'
     ]
 
 
-def test_versions_that_were_stored_cannot_go(judge: Judge) -> None:
+def test_versions_that_were_stored_cannot_go(validator: Validator) -> None:
     (only,) = LAMPS["spec"]["versions"]
-    said = judge.update_faults(LAMPS, {"spec.versions": [{**only, "name": "v2"}]})
+    said = validator.update_errors(LAMPS, {"spec.versions": [{**only, "name": "v2"}]})
     assert [line.partition(": missing")[0] for line in said] == [
         'status.storedVersions[0]: Invalid value: "v1"'
     ]
 
 
-def test_a_definition_gets_the_names_that_follow_from_its_kind(judge: Judge) -> None:
-    made = judge.made(LAMPS)
+def test_a_definition_gets_the_names_that_follow_from_its_kind(validator: Validator) -> None:
+    made = validator.create(LAMPS)
     names = made["spec"]["names"]
     kind = names["kind"]
     assert (names["singular"], names["listKind"]) == (kind.lower(), f"{kind}List")

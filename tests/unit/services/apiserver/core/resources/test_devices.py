@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -182,53 +182,53 @@ IS_NO_REQUEST = (
     ],
 )
 def test_bad_ones_are_refused_with_all_that_is_wrong(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, changes) == said
 
 
-def test_what_is_claimed_and_what_was_given_stay(judge: Judge) -> None:
+def test_what_is_claimed_and_what_was_given_stay(validator: Validator) -> None:
     given = {"allocation": {"devices": {"results": []}}}
     user = {"resource": "pods", "name": "web", "uid": "1"}
-    made = judge.made(CLAIM)
-    assert judge.refusal(made, {"status.reservedFor": [user]}, "status") == [
+    made = validator.create(CLAIM)
+    assert validator.refusal(made, {"status.reservedFor": [user]}, "status") == [
         "status.reservedFor: Forbidden: may not be specified when `allocated` is not set"
     ]
-    taken = judge.updated(made, {"status": {**given, "reservedFor": [user]}}, "status")
+    taken = validator.updated(made, {"status": {**given, "reservedFor": [user]}}, "status")
     other = {"nodeSelector": {"nodeSelectorTerms": [{}]}}
-    assert judge.refusal(taken, {"status.allocation": other}, "status")
-    [said] = judge.refusal(taken, {f"{REQUEST}.name": "b"})
+    assert validator.refusal(taken, {"status.allocation": other}, "status")
+    [said] = validator.refusal(taken, {f"{REQUEST}.name": "b"})
     assert said.startswith("spec: Invalid value: ")
 
 
-def test_only_what_was_asked_for_is_given(judge: Judge) -> None:
+def test_only_what_was_asked_for_is_given(validator: Validator) -> None:
     given = {"request": "b", "driver": "example.com", "pool": "n", "device": "gpu-0"}
     status = {"allocation": {"devices": {"results": [given]}}, "devices": [given | {"pool": "m"}]}
-    assert judge.refusal(judge.made(CLAIM), {"status": status}, "status") == [
+    assert validator.refusal(validator.create(CLAIM), {"status": status}, "status") == [
         f'status.allocation.devices.results[0].request: Invalid value: "b": {IS_NO_REQUEST}',
         'status.devices[0]: Invalid value: "example.com/m/gpu-0": must be an allocated device in '
         "the claim",
     ]
 
 
-def test_a_taint_says_since_when_it_is_there(judge: Judge) -> None:
+def test_a_taint_says_since_when_it_is_there(validator: Validator) -> None:
     taint = {"key": "broken", "effect": "NoSchedule"}
-    made = judge.made(SLICE, {"spec.devices[0]": {"name": "a", "taints": [taint]}})
+    made = validator.create(SLICE, {"spec.devices[0]": {"name": "a", "taints": [taint]}})
     assert made["spec"]["devices"][0]["taints"][0]["timeAdded"] == "2026-01-02T03:04:05Z"
 
 
-def test_a_claim_asks_for_one_device_unless_it_says_otherwise(judge: Judge) -> None:
-    [request] = judge.made(CLAIM)["spec"]["devices"]["requests"]
+def test_a_claim_asks_for_one_device_unless_it_says_otherwise(validator: Validator) -> None:
+    [request] = validator.create(CLAIM)["spec"]["devices"]["requests"]
     assert (request["exactly"]["allocationMode"], request["exactly"]["count"]) == ("ExactCount", 1)
 
 
-def test_a_driver_speaks_only_of_devices_that_are_still_given(judge: Judge) -> None:
+def test_a_driver_speaks_only_of_devices_that_are_still_given(validator: Validator) -> None:
     gpu, disk = (
         {"driver": "example.com", "pool": "n", "device": name} for name in ("gpu-0", "disk-0")
     )
     results = [{**device, "request": "a"} for device in (gpu, disk)]
     status = {"allocation": {"devices": {"results": results}}, "devices": [gpu, disk]}
-    taken = judge.updated(judge.made(CLAIM), {"status": status}, "status")
+    taken = validator.updated(validator.create(CLAIM), {"status": status}, "status")
     assert taken["status"]["devices"] == [gpu, disk]
-    returned = judge.updated(taken, {"status.allocation": None}, "status")
+    returned = validator.updated(taken, {"status.allocation": None}, "status")
     assert "devices" not in returned["status"]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -76,13 +76,15 @@ FIRST = "endpoints[0]"
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said
 
 
-def test_another_label_makes_another_generation_of_a_slice(judge: Judge) -> None:
-    made = judge.made(SLICE)
-    assert judge.updated(made, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"] == 1
-    assert judge.updated(made, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2
+def test_another_label_makes_another_generation_of_a_slice(validator: Validator) -> None:
+    made = validator.create(SLICE)
+    assert (
+        validator.updated(made, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"] == 1
+    )
+    assert validator.updated(made, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -56,21 +56,21 @@ NEW: Tree = {
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said
 
 
-def test_a_new_event_may_go_on_but_not_say_something_else(judge: Judge) -> None:
+def test_a_new_event_may_go_on_but_not_say_something_else(validator: Validator) -> None:
     again = {"count": 2, "lastObservedTime": "2026-01-01T00:01:00.000000Z"}
-    assert judge.update_faults(NEW, {"series": again}) == []
-    assert judge.update_faults(NEW, {"regarding.name": "api", "note": "oh"}) == [
+    assert validator.update_errors(NEW, {"series": again}) == []
+    assert validator.update_errors(NEW, {"regarding.name": "api", "note": "oh"}) == [
         'involvedObject: Invalid value: {"Kind":"Pod","Namespace":"default","Name":"api",'
         '"UID":"","APIVersion":"","ResourceVersion":"","FieldPath":""}: field is immutable',
         'message: Invalid value: "oh": field is immutable',
     ]
 
 
-def test_an_old_event_may_say_anything_else(judge: Judge) -> None:
-    assert judge.update_faults(OLD, {"involvedObject.name": "api", "reason": "Other"}) == []
+def test_an_old_event_may_say_anything_else(validator: Validator) -> None:
+    assert validator.update_errors(OLD, {"involvedObject.name": "api", "reason": "Other"}) == []

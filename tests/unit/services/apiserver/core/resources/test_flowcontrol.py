@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -75,7 +75,7 @@ QUEUING = "spec.limited.limitResponse.queuing"
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said

@@ -9,7 +9,7 @@ from pybernetes.services.apiserver.core.tables import table
 from tests.support.api_fuzz.templates import template
 from tests.support.writes import NOW
 
-from .conftest import Judge
+from .conftest import Validator
 
 FITTED = {
     "apiextensions.v1.CustomResourceDefinition": {"metadata.name": "things.a.b"},
@@ -23,9 +23,9 @@ STORED = [served for served in scheme.load().resources() if template(served.type
 
 
 @pytest.mark.parametrize("served", STORED, ids=lambda served: served.type.name)
-def test_a_good_one_is_taken_and_shown(judge: Judge, served: ResourceType) -> None:
+def test_a_good_one_is_taken_and_shown(validator: Validator, served: ResourceType) -> None:
     changes = FITTED.get(served.type.name, {"metadata.name": "x"})
-    made = judge.made(template(served.type), changes)
+    made = validator.create(template(served.type), changes)
     strategy = strategies.for_resource(served.resource.group, served.resource.plural)
     cells = table.row(made, strategy, NOW, include="None")["cells"]
     assert made["metadata"]["name"] in cells

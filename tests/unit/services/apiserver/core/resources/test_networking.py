@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -177,10 +177,10 @@ LABEL = (
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said
 
 
 @pytest.mark.parametrize(
@@ -208,15 +208,15 @@ def test_a_bad_one_hears_all_that_is_wrong_in_order(
     ],
 )
 def test_what_others_rely_on_cannot_change(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.update_faults(good, changes) == said
+    assert validator.update_errors(good, changes) == said
 
 
-def test_an_ingress_is_reached_by_addresses_and_names(judge: Judge) -> None:
+def test_an_ingress_is_reached_by_addresses_and_names(validator: Validator) -> None:
     points = [{"ip": "010.0.0.1"}, {"hostname": "10.0.0.1"}, {"ip": "10.0.0.1"}]
     changes = {"status": {"loadBalancer": {"ingress": points}}}
-    assert judge.update_faults(INGRESS, changes, "status") == [
+    assert validator.update_errors(INGRESS, changes, "status") == [
         'status.loadBalancer.ingress[0].ip: Invalid value: "010.0.0.1": must not have leading 0s',
         'status.loadBalancer.ingress[1].hostname: Invalid value: "10.0.0.1": must be a DNS name, '
         "not an IP address",

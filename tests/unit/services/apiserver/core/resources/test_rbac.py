@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -81,23 +81,23 @@ BUDGET: Tree = {
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said
 
 
-def test_a_binding_keeps_its_role(judge: Judge) -> None:
-    assert judge.update_faults(BINDING, {"roleRef.name": "edit"}) == [
+def test_a_binding_keeps_its_role(validator: Validator) -> None:
+    assert validator.update_errors(BINDING, {"roleRef.name": "edit"}) == [
         f'roleRef: Invalid value: {{"APIGroup":"{GROUP}","Kind":"ClusterRole","Name":"edit"}}: '
         "cannot change roleRef"
     ]
 
 
-def test_a_budgets_status_counts_pods_and_dates_conditions(judge: Judge) -> None:
+def test_a_budgets_status_counts_pods_and_dates_conditions(validator: Validator) -> None:
     condition = {"type": "DisruptionAllowed", "status": "Maybe", "reason": "no reason"}
     changes = {"status": {"conditions": [condition], "currentHealthy": -1}}
-    said = judge.update_faults(BUDGET, changes, "status")
+    said = validator.update_errors(BUDGET, changes, "status")
     assert [line.partition(": ")[0] for line in said] == [
         "status.conditions[0].status",
         "status.conditions[0].lastTransitionTime",

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import Judge
+from .conftest import Validator
 
 Tree = dict[str, Any]
 
@@ -96,10 +96,10 @@ NODE: Tree = {
     ],
 )
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.faults(good, {}) == []
-    assert judge.faults(good, changes) == said
+    assert validator.faults(good, {}) == []
+    assert validator.faults(good, changes) == said
 
 
 @pytest.mark.parametrize(
@@ -144,12 +144,12 @@ def test_a_bad_one_hears_all_that_is_wrong_in_order(
     ],
 )
 def test_what_volumes_were_made_with_cannot_change(
-    judge: Judge, good: Tree, changes: Tree, said: list[str]
+    validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert judge.update_faults(good, changes) == said
+    assert validator.update_errors(good, changes) == said
 
 
-def test_a_drivers_generation_counts_changes_only(judge: Judge) -> None:
-    driver = judge.made(DRIVER)
+def test_a_drivers_generation_counts_changes_only(validator: Validator) -> None:
+    driver = validator.create(DRIVER)
     assert "generation" not in driver["metadata"]
-    assert judge.updated(driver, {"spec.podInfoOnMount": True})["metadata"]["generation"] == 1
+    assert validator.updated(driver, {"spec.podInfoOnMount": True})["metadata"]["generation"] == 1
