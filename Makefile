@@ -51,6 +51,7 @@ upgrade:  ## upgrade all dependencies and rewrite constraints.txt
 	rm -rf .venv
 	$(PYTHON) -m venv .venv
 	$(call install,)
+	$(PIP) --editable '.[docs]'
 	$(BIN)/pip freeze --disable-pip-version-check --exclude-editable > constraints.txt
 	touch $(BIN)/.installed
 
@@ -60,6 +61,11 @@ proto: setup  ## regenerate pybernetes/rpc, pybernetes/api and the descriptors f
 
 proto-release: setup  ## at a release: record protos/, so that later changes must stay compatible
 	$(BIN)/python tools/released_protos.py --release
+
+.PHONY: docs
+docs: setup  ## build the manual as a site, in dist/site
+	$(PIP) --constraint constraints.txt --editable '.[docs]'
+	$(BIN)/mkdocs build --strict
 
 .PHONY: cli-docs
 cli-docs: setup  ## regenerate docs/cli.md from the --help texts

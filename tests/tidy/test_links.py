@@ -73,3 +73,16 @@ def test_references_to_pages_in_code_resolve() -> None:
 def test_adr_numbers_are_unique() -> None:
     numbers = sorted(page.name[:4] for page in files("docs/adr/0*.md"))
     assert numbers == sorted(set(numbers))
+
+
+def test_the_adr_index_lists_every_adr_by_its_title() -> None:
+    index = (ROOT / "docs/adr/README.md").read_text()
+    listed = re.findall(r"^(\d+\.) \[(.+)\]\((.+)\)", index, re.MULTILINE)
+    assert {name: f"{number} {title}" for number, title, name in listed} == {
+        page.name: HEADING.findall(prose(page))[0] for page in files("docs/adr/0*.md")
+    }
+
+
+def test_the_index_links_to_every_page() -> None:
+    linked = {ROOT / "docs" / link for link in LINK.findall(prose(ROOT / "docs/index.md"))}
+    assert set(files("docs/*.md", ":!docs/adr/0*", ":!docs/index.md")) - linked == set()

@@ -1,0 +1,52 @@
+# The manual as a site: `make docs`.
+site_name: Pybernetes
+site_dir: dist/site
+hooks: [tools/docs_site.py]
+theme:
+  name: material
+  font: false
+  features: [navigation.tabs, navigation.sections, content.code.copy]
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          options:
+            heading_level: 3
+            inherited_members: true
+            members_order: source
+            show_if_no_docstring: true
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            filters: ["!^_", "^__call__$"]
+markdown_extensions:
+  - pymdownx.superfences
+  - toc: {permalink: true}
+validation:
+  omitted_files: warn
+  unrecognized_links: warn
+  anchors: warn
+not_in_nav: adr/0*.md
+nav:
+  - Home: index.md
+  - Tutorial: tutorial.md
+  - Guides:
+      - Setting up: [installation.md, rootless.md, in-docker.md, troubleshooting.md, console.md]
+      - Testing: [testing.md, ci.md, kind.md, simulation.md]
+      - Applications: [workloads.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
+      - Networking: [networking.md, ingress.md, network-policy.md]
+      - Operations: [operations.md, deployment.md, runbook.md, backup.md, monitoring.md, security.md, pod-security.md]
+  - Reference:
+      - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
+      - Components: [apiserver.md, store.md, nodes.md, runtimes.md]
+      - Compatibility: [limits.md, differences.md, conformance.md, repository/CHANGELOG.md, repository/SECURITY.md]
+  - Design:
+      - How it works: [repository/ARCHITECTURE.md, adr/README.md, dependencies.md, performance.md, robustness.md]
+      - Changing it:
+          - repository/CONTRIBUTING.md
+          - checklists/new-resource.md
+          - checklists/new-reconciler.md
+          - checklists/new-plugin.md
+          - checklists/new-rpc.md
+          - checklists/new-up-flag.md

@@ -1,0 +1,53 @@
+"""MkDocs hooks that make links to files outside docs/ work on the site as they do on GitHub.
+
+Each linked file is published below `repository/`, and the link is rewritten to match.
+"""
+
+import os
+import re
+from pathlib import Path
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
+
+ROOT = Path(__file__).resolve().parents[1]
+DOCS = ROOT / "docs"
+LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[)#])")
+"""The path of a relative link."""
+CODE = re.compile(r"`[^`\n]+`")
+
+
+def target(source: File, link: str) -> Path:
+    """Return the linked file; a directory stands for its README, as on GitHub."""
+    path = (Path(source.abs_src_path).parent / link).resolve()
+    return path / "README.md" if path.is_dir() else path
+
+
+def site_path(path: Path) -> str:
+    if path.is_relative_to(DOCS):
+        return path.relative_to(DOCS).as_posix()
+    return f"repository/{path.relative_to(ROOT).as_posix()}"
+
+
+def on_files(files: Files, config: MkDocsConfig) -> Files:
+    pages = list(files.documentation_pages())
+    for page in pages:  # grows with each linked page
+        for link in LINK.findall(page.content_string):
+            path = target(page, link)
+            if path.is_file() and site_path(path) not in files.src_uris:
+                file = File(site_path(path), None, config.site_dir, config.use_directory_urls)
+                file.abs_src_path = str(path)
+                files.append(file)
+                if file.is_documentation_page():
+                    pages.append(file)
+    return files
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    # In a table, GitHub needs a pipe in code to be escaped; MkDocs would show the backslash.
+    markdown = CODE.sub(lambda code: code[0].replace("\\|", "|"), markdown)
+    directory = os.path.dirname(page.file.src_uri) or "."
+    return LINK.sub(
+        lambda link: os.path.relpath(site_path(target(page.file, link[0])), directory), markdown
+    )
