@@ -77,7 +77,7 @@ def test_adr_numbers_are_unique() -> None:
 
 def test_the_adr_index_lists_every_adr_by_its_title() -> None:
     index = (ROOT / "docs/adr/README.md").read_text()
-    listed = re.findall(r"^(\d+\.) \[(.+)\]\((.+)\)", index, re.MULTILINE)
+    listed = re.findall(r"^(\d+\.) \[(.+)\]\((.+\.md)\)", index, re.MULTILINE)
     assert {name: f"{number} {title}" for number, title, name in listed} == {
         page.name: HEADING.findall(prose(page))[0] for page in files("docs/adr/0*.md")
     }

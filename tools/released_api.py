@@ -1,0 +1,214 @@
+"""Check that the released public API still exists; with --release, record a new release.
+
+released_api.txt has a line for each name of docs/public-api.md, with its members after a colon:
+
+    module    exported names
+    class     public attributes
+    def       `N:name` is a positional parameter, `name` a keyword-only one; `!`: required
+    command   `--flag`, `--flag=default`, `--flag:choice`; `N:` is a positional argument
+
+Anything may be added, except a required parameter or a default for a released flag.
+protos/ has its own list.
+"""
+
+import argparse
+import importlib
+import inspect
+import pkgutil
+import re
+import runpy
+import sys
+import tomllib
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import MISSING, fields
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import yaml
+
+ROOT = Path(__file__).parents[1]
+BASELINE = Path(__file__).with_suffix(".txt")
+HEADER = "# The public API of all releases. Written by `tools/released_api.py --release`.\n"
+MODULES = {
+    "pybernetes.client": r"__all__",
+    "pybernetes.pytest": r"__all__",
+    "pybernetes.scheduling": r"__all__",
+    "pybernetes.client.settle": r"components|Components|NotSettledError",
+    "pybernetes.component.rpc_channel": r"dial",
+    "pybernetes.machinery.errors": r"[A-Z][a-z]\w+",
+}
+"""The public names of each module: its `__all__`, or those of its own that match."""
+NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
+"""Modules that have an `__all__`, but no documented signatures."""
+VARIABLE = r"PYBERNETES_(?:DATA_DIR|TRANSPORT|KIND_\w+|GRPC_)"
+
+Api = dict[str, list[str]]
+Entries = Iterator[tuple[str, Iterable[str]]]
+
+
+def parameters(function: Any) -> Iterator[str]:
+    found = inspect.signature(function).parameters.values()
+    for index, each in enumerate(each for each in found if each.name not in ("self", "cls")):
+        if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
+            yield "*" if each.kind is each.VAR_POSITIONAL else "**"
+        else:
+            position = "" if each.kind is each.KEYWORD_ONLY else f"{index}:"
+            yield position + each.name + "!" * (each.default is each.empty)
+
+
+def class_entries(path: str, cls: type) -> Entries:
+    names: set[str] = set()
+    for base in cls.__mro__:
+        if base.__module__.startswith("pybernetes."):
+            names |= {*vars(base), *inspect.get_annotations(base)}
+            if code := getattr(vars(base).get("__init__"), "__code__", None):
+                source = inspect.getsource(code) if Path(code.co_filename).is_file() else ""
+                names.update(re.findall(r"self\.(\w+)(?=(?:, self\.\w+)*(?::[^=\n]+)? = )", source))
+    public = sorted(name for name in names if not name.startswith("_"))
+    yield f"class {path}", public
+    for name in (*sorted(names & {"__init__", "__call__"}), *public):
+        member = getattr(cls, name, None)
+        is_method = inspect.isfunction(member) or inspect.ismethod(member)
+        if is_method and member.__name__ != "_no_init_or_replace_init":  # a Protocol's
+            yield f"def {path}.{name}", parameters(member)
+
+
+def module_entries(path: str, pattern: str) -> Entries:
+    module = importlib.import_module(path)
+    own = (name for name, it in vars(module).items() if getattr(it, "__module__", "") == path)
+    names = module.__all__ if pattern == "__all__" else [x for x in own if re.fullmatch(pattern, x)]
+    yield f"module {path}", sorted(names)
+    for name in names:
+        value = getattr(module, name)
+        if inspect.isfunction(value):
+            yield f"def {path}.{name}", parameters(value)
+        elif inspect.isclass(value) and not path.startswith("pybernetes.api."):
+            yield from class_entries(f"{path}.{name}", value)
+
+
+def python_entries() -> Entries:
+    for path, pattern in MODULES.items():
+        yield from module_entries(path, pattern)
+    for path in NAMES_ONLY:
+        yield f"module {path}", sorted(importlib.import_module(path).__all__)
+    for each in pkgutil.iter_modules([str(ROOT / "pybernetes" / "api")], "pybernetes.api."):
+        yield from module_entries(each.name, r"[A-Z]\w*")
+
+
+def pytest_entries() -> Entries:
+    plugin = importlib.import_module("pybernetes.pytest.plugin")
+    yield "pytest fixtures", [name for name in vars(plugin) if re.fullmatch(r"pyb(_.*)?", name)]
+    yield "pytest marker", re.findall(r'^\w+|\w+=[\w"*]+', plugin.MARKER.partition("):")[0])
+
+
+def flag_entries(name: str, parser: argparse.ArgumentParser) -> Entries:
+    members, position = [], 0
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for command, subparser in action.choices.items():
+                yield from flag_entries(f"{name} {command}", subparser)
+        elif action.help != argparse.SUPPRESS and not isinstance(action, argparse._HelpAction):
+            flags = action.option_strings or [f"{position}:"]
+            position += not action.option_strings
+            members += [flag + "!" * action.required for flag in flags]
+            members += [f"{flags[-1]}:{text(choice)}" for choice in action.choices or ()]
+            if action.default not in (None, "", [], (), argparse.SUPPRESS) and action.nargs != 0:
+                members.append(f"{flags[-1]}={text(action.default)}")
+    yield f"command {name}", members
+
+
+def text(value: object) -> str:
+    joined = ",".join(map(str, value)) if isinstance(value, tuple | list) else str(value)
+    return quote(joined, safe="/:,*=<%")
+
+
+def command_entries(parsers: Iterable[argparse.ArgumentParser]) -> Entries:
+    for parser in parsers:
+        yield from flag_entries(parser.prog, parser)
+    scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
+    yield "scripts", scripts
+    for program, entry_point in scripts.items():
+        if "services." in entry_point:
+            config = importlib.import_module(entry_point.replace("__main__:main", "config")).Config
+            defaults = [
+                f"--{each.name.replace('_', '-')}={text(each.default)}"
+                for each in fields(config)
+                if each.default not in (MISSING, None, "", ())
+            ]
+            yield f"command {program}", defaults
+
+
+def file_entries() -> Entries:
+    makefile = (ROOT / "Makefile").read_text()
+    yield "make targets", re.findall(r"^([a-z-]+):.*## ", makefile, re.MULTILINE)
+    sources = (path.read_text() for path in (ROOT / "pybernetes").rglob("*.py"))
+    yield "variables", sorted({name for each in sources for name in re.findall(VARIABLE, each)})
+    drivers = (ROOT / "pybernetes").glob("testing/dra_driver.py")
+    yield "python -m", [f"pybernetes.testing.{each.stem}" for each in drivers]
+    for action in ROOT.glob("action.yml"):
+        yield "action inputs", yaml.safe_load(action.read_text())["inputs"]
+
+
+def merged(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:
+    api: Api = {}
+    for group in groups:
+        for name, members in group:
+            api[name] = list(dict.fromkeys((*api.get(name, ()), *members)))
+    return api
+
+
+def current() -> Api:
+    parsers = runpy.run_path(str(ROOT / "tools" / "cli_reference.py"))["parsers"]()
+    kind = importlib.import_module("pybernetes.cli.kind").build_parser()
+    commands = command_entries((*parsers, kind))
+    return merged(python_entries(), pytest_entries(), commands, file_entries())
+
+
+def breaks(released: Api, now: Api) -> Iterator[str]:
+    """Yield each released member that is gone, each new requirement and each new default."""
+    for name, members in released.items():
+        if name not in now:
+            yield f"{name} was removed"
+            continue
+        for member in members:
+            if member not in now[name] and member.removesuffix("!") not in now[name]:
+                yield f"{name}: {member} was removed or changed"
+        for member in now[name]:
+            if member.endswith("!") and member not in members:
+                yield f"{name}: {member[:-1]} is newly required"
+            flag, has_default, _ = member.partition("=")
+            if (
+                has_default
+                and flag in members
+                and not any(x.startswith(f"{flag}=") for x in members)
+            ):
+                yield f"{name}: {member} is a new default"
+
+
+def read(baseline: Path = BASELINE) -> Api:
+    rows = (line.partition(":") for line in baseline.read_text().splitlines()[1:])
+    return {name: members.split() for name, _, members in rows}
+
+
+def write(api: Api) -> None:
+    lines = (" ".join((f"{name}:", *members)) + "\n" for name, members in sorted(api.items()))
+    BASELINE.write_text(HEADER + "".join(lines))
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Return 1 for an incompatible change, which is never recorded."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--release", action="store_true", help="record the current API")
+    arguments = parser.parse_args(argv)
+    now = current()
+    if found := list(breaks(read(), now)):
+        print("Incompatible with a release:", *found, sep="\n  ")
+        return 1
+    if arguments.release:
+        write(now)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
