@@ -27,7 +27,7 @@ _RESTARTS_ALWAYS = "Always"
 
 
 def validate_pod_update(new: Json, old: Json) -> Causes:
-    """Yield what an update of a pod changes that may not change."""
+    """Forbid changes to a pod's immutable spec fields and annotations."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
     for listed in ("containers", "initContainers"):
@@ -49,7 +49,7 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
 
 
 def validate_pod_status(new: Json, old: Json) -> Causes:
-    """Yield what a report on a pod may not say."""
+    """Validate a pod status update."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
     status, before = trees.members(new, "status"), trees.members(old, "status")
     for path, condition in trees.indexed(status, "conditions", "status."):
@@ -77,7 +77,7 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
 
 
 def _comparable(spec: Json) -> Json:
-    """Return the spec without what an update may change (each has its own rule)."""
+    """Return the spec without its mutable fields, which are validated separately."""
     kept = trees.without(spec, "activeDeadlineSeconds", "tolerations", "schedulingGates")
     if kept.get("terminationGracePeriodSeconds", 0) < 0:
         kept["terminationGracePeriodSeconds"] = 1
@@ -117,9 +117,9 @@ def _gate_faults(after: Json, before: Json) -> Causes:
 
 
 def _selection_faults(after: Json, before: Json) -> Causes:
-    """As long as a pod is gated, its choice of nodes may get narrower.
+    """While a pod is gated, allow nodeSelector and nodeAffinity only to become stricter.
 
-    What has been judged here is taken out of both, in place.
+    Removes these fields from both specs, in place.
     """
     new, old = after.pop("nodeSelector", None) or {}, before.pop("nodeSelector", None) or {}
     if not old.items() <= new.items():
@@ -155,7 +155,7 @@ def _only_adds(new: Json, old: Json) -> bool:
 
 
 def _final(statuses: Iterable[Json], spec: Json, listed: str) -> set[Any]:
-    """Return the names of the containers that have ended for good."""
+    """Return the names of the containers that have terminated and will not restart."""
     ended = {
         status.get("name"): trees.count(status, "state.terminated.exitCode")
         for status in statuses
@@ -170,7 +170,7 @@ def _final(statuses: Iterable[Json], spec: Json, listed: str) -> set[Any]:
 
 
 def _may_begin_anew(spec: Json) -> bool:
-    """Say whether the end of some container starts all of them again."""
+    """Return whether any container has a RestartAllContainers rule."""
     return any(
         rule.get("action") == "RestartAllContainers"
         for listed in ("initContainers", "containers")

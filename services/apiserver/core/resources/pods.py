@@ -56,11 +56,10 @@ class Pods(Strategy):
     )
 
     def row_conditions(self, obj: Json) -> list[Json]:
-        """Say that the pod is over, if it is."""
         return pod_columns.row_conditions(obj)
 
     def default(self, obj: Json) -> None:
-        """Fill in requests from limits, host ports, pull policies, address mirrors."""
+        """Default requests from limits, host ports, pull policies, and the podIP fields."""
         spec = trees.ensure(obj, "spec")
         default_pod_spec(spec)
         spec.setdefault("enableServiceLinks", True)
@@ -79,7 +78,7 @@ class Pods(Strategy):
         _mirror_ips(trees.members(obj, "status"))
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start as Pending, with a QoS class."""
+        """Set the phase to Pending and compute the QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
         spec = trees.ensure(obj, "spec")
         _complete_spec(spec, {})
@@ -89,7 +88,7 @@ class Pods(Strategy):
         scheduling.pin_label_keys(spec, trees.labels_of(obj))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep what this endpoint may not change; settle the rest again as admission would."""
+        """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
         if ctx.subresource == "resize":
             keep_all_but_resources(new, old)
         elif ctx.subresource == "ephemeralcontainers":
@@ -107,18 +106,17 @@ class Pods(Strategy):
             _mirror_ips(status)
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """Yield what is wrong with the annotations, and with what is made under the pod's name."""
+        """Validate the annotations, and the names of PVCs generated from the pod's name."""
         spec = trees.members(obj, "spec")
         yield from validate_annotations(trees.annotations_of(obj), spec, "metadata.annotations")
         yield from validate_made_claims(obj)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from validate_pod_spec(trees.members(obj, "spec"), "spec", is_pod=True)
         yield from validate_images(trees.members(obj, "spec"), "spec")
 
     def validate_create(self, obj: Json) -> Causes:
-        """Yield what comes later in a pod's life, and where its annotations contradict it."""
+        """Forbid fields that may only be set later, and annotations that contradict the spec."""
         spec = trees.members(obj, "spec")
         if spec.get("ephemeralContainers"):
             yield checks.forbidden("spec.ephemeralContainers", "cannot be set on create")
@@ -128,7 +126,7 @@ class Pods(Strategy):
         yield from validate_annotations_match_fields(trees.annotations_of(obj), spec, "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Almost nothing of a pod's spec may change."""
+        """Validate by subresource; most of the spec is immutable."""
         if subresource == "status":
             yield from validate_pod_status(new, old)
         elif subresource == "resize":
@@ -139,7 +137,7 @@ class Pods(Strategy):
             yield from validate_pod_update(new, old)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Return the fields that pods are selected by."""
+        """Add the `spec.hostNetwork` and `status.podIPs` field selectors."""
         addresses = ",".join(found.get("ip", "") for found in trees.items(obj, "status.podIPs"))
         is_on_host = bool(trees.at(obj, "spec.hostNetwork"))
         return {
@@ -149,7 +147,7 @@ class Pods(Strategy):
         }
 
     def graceful_delete(self, obj: Json, options: Json) -> int:
-        """Return the grace period; 0 if no node agent has to stop anything."""
+        """Return the grace period; 0 if the pod is unscheduled or has terminated."""
         wished = options.get("gracePeriodSeconds")
         if wished is None:
             wished = trees.at(obj, "spec.terminationGracePeriodSeconds")
@@ -162,9 +160,9 @@ class Pods(Strategy):
 
 
 def bind(pod: Json, binding: Json, now: datetime) -> Json:
-    """Return the pod placed on the node that a v1 Binding names.
+    """Apply a v1 Binding and return the bound pod.
 
-    Raises Conflict if the pod has a node, is being deleted, or is another than the binding's.
+    Raises Conflict if the pod is already bound, is being deleted, or has a different UID.
     """
     name = trees.name_of(pod)
     target, kind = trees.text(binding, "target.name"), trees.text(binding, "target.kind")
@@ -224,9 +222,10 @@ def qos_class(pod: Json) -> str:
 
 
 def _complete_spec(spec: Json, before: Json) -> None:
-    """Default pod-level requests and drop gated volume sources, unless `before` lacks that.
+    """Default pod-level requests and drop feature-gated volume sources.
 
-    `before` is the stored spec: one from an earlier release must still equal itself.
+    Each step is skipped if the stored spec `before` needs it too: a pod from an earlier release
+    must still equal itself on update.
     """
     if (missing := missing_pod_requests(spec)) and not missing_pod_requests(before):
         trees.ensure(spec["resources"], "requests").update(missing)
@@ -236,7 +235,7 @@ def _complete_spec(spec: Json, before: Json) -> None:
 
 
 def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
-    """Return the projections that Kubernetes has off by default and no node agent can fill."""
+    """Return the projected sources that are off by default upstream and unsupported by nodes."""
     return [
         (source, key)
         for volume in trees.items(spec, "volumes")
@@ -247,14 +246,14 @@ def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
 
 
 def _keep_priority(spec: Json, before: Json) -> None:
-    """As the admission plugin Priority: an update that does not say them means those there are."""
+    """Keep the old priority and preemptionPolicy if omitted, like the Priority admission plugin."""
     for key in ("priority", "preemptionPolicy"):
         if spec.get(key) is None:
             keep(spec, before, key)
 
 
 def _keep_observed(status: Json, before: Json) -> None:
-    """Let a report that does not say which generation it is about keep what was said of that."""
+    """Keep the old observedGeneration values where a status update omits them."""
     key = "observedGeneration"
     if not status.get(key):
         keep(status, before, key)
@@ -268,7 +267,7 @@ def _keep_observed(status: Json, before: Json) -> None:
 
 
 def _mirror_ips(status: Json) -> None:
-    """Make podIP and podIPs say the same."""
+    """Keep podIP and podIPs, and hostIP and hostIPs, in sync."""
     for single, plural in (("podIP", "podIPs"), ("hostIP", "hostIPs")):
         listed = trees.items(status, plural)
         if listed and listed[0].get("ip"):

@@ -41,7 +41,7 @@ def containers(spec: Any, *lists: str) -> Iterator[Json]:
 
 
 def default_pod_spec(spec: Json) -> None:
-    """Fill in the conditional defaults that hold in templates too."""
+    """Apply the conditional defaults that pods and pod templates share."""
     for container in containers(spec):
         if not container.get("imagePullPolicy"):
             container["imagePullPolicy"] = pull_policy(container.get("image") or "")
@@ -67,7 +67,7 @@ def default_template(obj: Json, path: str = "spec.template.spec") -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Return the default imagePullPolicy: Always for `latest`, said or meant."""
+    """Return the default imagePullPolicy: Always for an explicit or implied `latest` tag."""
     name, _, digest = image.partition("@")
     _, _, last = name.rpartition("/")
     _, colon, tag = last.partition(":")
@@ -83,7 +83,7 @@ def round_resources(resources: Json) -> None:
 
 
 def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes:
-    """Yield what is wrong with a pod spec at `field`: that of a pod, or of a template for pods."""
+    """Validate the spec at `field` of a pod or pod template."""
     volumes, causes = validate_volumes(spec, field, is_pod=is_pod)
     yield from causes
     yield from _validate_claims(spec, field)
@@ -120,7 +120,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
 
 
 def validate_template(template: Json, field: str) -> Causes:
-    """Yield what is wrong with a template for pods at `field`."""
+    """Validate the pod template at `field`."""
     annotations, spec = trees.annotations_of(template), trees.members(template, "spec")
     yield from checks.labels(f"{field}.labels", trees.labels_of(template))
     yield from checks.annotation_keys(f"{field}.annotations", annotations)
@@ -139,7 +139,7 @@ def _validate_names(spec: Json, field: str, named: Mapping[str, checks.NameRule]
 
 
 def _validate_host_ports(spec: Json, field: str, *, is_pod: bool) -> Causes:
-    """On the node's network a port is the node's; a template may leave that to its pods."""
+    """With hostNetwork, hostPort must equal containerPort; a template may leave it unset."""
     if not spec.get("hostNetwork"):
         return
     for path, container in trees.indexed(spec, "containers", f"{field}."):
@@ -172,6 +172,6 @@ def _validate_claims(spec: Json, field: str) -> Causes:
 
 
 def _shown_claim(claim: Json) -> Json:
-    """Return a claim as Kubernetes shows it: as it is inside."""
+    """Return a PodResourceClaim in Kubernetes' internal form, for error messages."""
     shown: Json = {"Name": claim.get("name") or ""}
     return shown | {key[:1].upper() + key[1:]: claim.get(key) for key in _CLAIM_SOURCES}

@@ -18,7 +18,7 @@ SYSTEM_PRIORITIES: Final = {
     "system-cluster-critical": 2_000_000_000,
     "system-node-critical": 2_000_001_000,
 }
-"""Of the classes that the system keeps for itself."""
+"""The reserved system classes and their values."""
 
 _SYSTEM_PREFIX: Final = "system-"
 _PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
@@ -38,11 +38,11 @@ class PriorityClasses(Strategy):
     )
 
     def desired_state(self, obj: Json) -> Json:
-        """Nothing makes a new generation."""
+        """Return nothing, so that the generation never increments."""
         return {}
 
     def validate(self, obj: Json) -> Causes:
-        """The highest priorities, and names that say so, are the system's own."""
+        """Reserve the `system-` prefix and the highest values for the system classes."""
         name, value = trees.name_of(obj), trees.count(obj, "value")
         if name.startswith(_SYSTEM_PREFIX):
             if fault := _system_fault(name, value, is_default=bool(obj.get("globalDefault"))):
@@ -59,7 +59,7 @@ class PriorityClasses(Strategy):
             yield from checks.chosen("preemptionPolicy", policy, _PREEMPTION_POLICIES)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What pods were admitted with, stays."""
+        """The value and preemptionPolicy are immutable."""
         if trees.count(new, "value") != trees.count(old, "value"):
             yield checks.forbidden("value", "may not be changed in an update.")
         key = "preemptionPolicy"

@@ -44,7 +44,7 @@ _STOP_SIGNALS = {"linux": _LINUX_SIGNALS, "windows": ("SIGKILL", "SIGTERM")}
 
 
 def validate_probe(probe: Any, field: str, kind: str) -> Causes:
-    """Yield what is wrong with a probe of one kind, if there is one."""
+    """Validate a liveness, readiness or startup probe, if set."""
     if not isinstance(probe, dict):
         return
     yield from _validate_handler(probe, field, _PROBE_HANDLERS, None)
@@ -63,10 +63,9 @@ def validate_probe(probe: Any, field: str, kind: str) -> Causes:
 def validate_lifecycle(
     lifecycle: Any, field: str, grace_s: int | None, operating_system: str | None
 ) -> Causes:
-    """Yield what is wrong with the hooks and the stop signal of a container, if there are any.
+    """Validate a container's lifecycle hooks and stop signal, if set.
 
-    `grace_s` is the grace period of its pod, `operating_system` the one it names; None if it does
-    not say.
+    `grace_s` and `operating_system` are the pod's grace period and `os.name`, or None if unset.
     """
     if not isinstance(lifecycle, dict):
         return
@@ -80,7 +79,7 @@ def validate_lifecycle(
 
 
 def validate_port_reference(port: Any, field: str) -> Causes:
-    """Yield what is wrong with a port given by number or by name."""
+    """Validate a port number or port name."""
     if isinstance(port, str):
         yield from checks.named(field, port, names.port_name)
     else:

@@ -40,7 +40,7 @@ _SCOPES = {
     "CrossNamespacePodAffinity": _PODS,
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
-"""What each scope can count."""
+"""The resources that each scope can track."""
 _OPPOSITES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
 _LEAST = "min value {} is greater than "
 _DEFAULT_REQUEST = "default request value {} is greater than "
@@ -63,7 +63,7 @@ class LimitRanges(Strategy):
     creates_on_update = True
 
     def default(self, obj: Json) -> None:
-        """Containers get as default what they may have at most; requests follow limits."""
+        """Default `default` from `max`, and `defaultRequest` from `default` or `min`."""
         for limit in trees.items(obj, "spec.limits"):
             if limit.get("type") != "Container":
                 continue
@@ -76,7 +76,7 @@ class LimitRanges(Strategy):
                     trees.ensure(limit, target).setdefault(name, amount)
 
     def validate(self, obj: Json) -> Causes:
-        """Each type has its limits once, and they contain one another."""
+        """Require unique types, and min <= defaultRequest <= default <= max."""
         types: set[str] = set()
         for field, limit in trees.indexed(obj, "spec.limits"):
             type_ = limit.get("type") or ""
@@ -104,7 +104,7 @@ _ORDER = (
     ("default", "min", "default", _LEAST + "default value {}"),
     ("default", "default", "max", "default value {} is greater than max value {}"),
 )
-"""(the field that is blamed, what must not exceed, what, and how it is said)"""
+"""(field to report, lower field, upper field, message)"""
 
 
 def _validate_type(type_: str, field: str) -> Causes:
@@ -136,7 +136,7 @@ def _ordered(field: str, limit: Json) -> Causes:
         for blamed, lower, upper, text in _ORDER:
             low, high = given[lower].get(name), given[upper].get(name)
             if low is not None and high is not None and quantity.parse(low) > quantity.parse(high):
-                # Of a default it is the bound that is shown.
+                # For `default`, the error shows the violated bound.
                 shown = given[blamed][name]
                 if blamed == "default":
                     shown = low if lower == "min" else high
@@ -193,7 +193,9 @@ class ResourceQuotas(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Resources are known and their amounts make sense; scopes suit each other and them."""
+        """Validate the resource names and quantities, and that the scopes are compatible
+        with them.
+        """
         hard = trees.members(obj, "spec.hard")
         yield from _amounts("spec.hard", hard)
         scopes = trees.items(obj, "spec.scopes")
@@ -201,7 +203,7 @@ class ResourceQuotas(Strategy):
         yield from _selector(trees.members(obj, "spec.scopeSelector"), scopes, sorted(hard))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The scopes stay, in any order."""
+        """The scopes are immutable, apart from their order."""
         if subresource == "status":
             for part in ("hard", "used"):
                 yield from _amounts(f"status.{part}", trees.members(new, f"status.{part}"))

@@ -20,7 +20,7 @@ _SUBJECTS: Final = ("ServiceAccount", *_PERSONS)
 
 
 class Roles(Strategy):
-    """Role: what may be done, in one namespace."""
+    """Role: RBAC permissions in one namespace."""
 
     skips_schema_validation = True
     creates_on_update = True
@@ -29,7 +29,7 @@ class Roles(Strategy):
     may_name_urls = False
 
     def validate(self, obj: Json) -> Causes:
-        """Each rule needs verbs, and resources or URLs to use them on."""
+        """Require verbs, and either resources or non-resource URLs, in each rule."""
         for path, rule in trees.indexed(obj, "rules"):
             if not rule.get("verbs"):
                 yield checks.required(f"{path}.verbs", "verbs must contain at least one value")
@@ -56,12 +56,12 @@ class Roles(Strategy):
 
 
 class ClusterRoles(Roles):
-    """ClusterRole: what may be done, anywhere."""
+    """ClusterRole: cluster-wide RBAC permissions."""
 
     may_name_urls = True
 
     def validate(self, obj: Json) -> Causes:
-        """As for any role, and the selectors of the roles that it consists of."""
+        """Validate the rules and the aggregationRule."""
         yield from super().validate(obj)
         field = "aggregationRule.clusterRoleSelectors"
         if obj.get("aggregationRule") is not None and not trees.items(obj, field):
@@ -84,7 +84,7 @@ def _subjects(kind: str) -> cols.Column:
 
 
 class Bindings(Strategy):
-    """RoleBinding and ClusterRoleBinding: who has which role."""
+    """RoleBinding and ClusterRoleBinding: grant a role to subjects."""
 
     skips_schema_validation = True
     creates_on_update = True
@@ -103,7 +103,7 @@ class Bindings(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Users, groups and roles are of this API group."""
+        """Default the apiGroup of the roleRef and of User and Group subjects."""
         reference = obj.get("roleRef")
         if isinstance(reference, dict) and not reference.get("apiGroup"):
             reference["apiGroup"] = GROUP
@@ -112,7 +112,7 @@ class Bindings(Strategy):
                 subject["apiGroup"] = GROUP
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the role's and the subjects' names."""
+        """Validate the roleRef and the subjects."""
         reference, is_namespaced = trees.members(obj, "roleRef"), bool(trees.namespace_of(obj))
         kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
         if reference.get("apiGroup") != GROUP:
@@ -126,7 +126,7 @@ class Bindings(Strategy):
             yield from _subject(path, subject, is_namespaced=is_namespaced)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The role stays: another one needs another binding."""
+        """The roleRef is immutable."""
         reference = trees.members(new, "roleRef")
         if reference != old.get("roleRef"):
             shown = checks.internal(reference, APIGroup="apiGroup", Kind="kind", Name="name")

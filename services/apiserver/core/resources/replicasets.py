@@ -33,17 +33,16 @@ class ReplicaSets(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults."""
+        """Default the pod template."""
         default_template(obj)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from workloads.validate_counts(obj, "replicas", "minReadySeconds")
         yield from workloads.validate_selector(obj, "deployment")
         yield from workloads.validate_pods(obj, "ReplicaSet")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The selector stays; a report makes sense."""
+        """The selector is immutable; a status update must have consistent replica counts."""
         if subresource == "status":
             yield from _validate_report(new)
             return
@@ -70,7 +69,7 @@ class ReplicationControllers(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults; selector and labels come from the template's labels."""
+        """Default the pod template, and the selector and labels from the template's labels."""
         default_template(obj)
         found = workloads.template_labels(obj)
         if found:
@@ -81,7 +80,6 @@ class ReplicationControllers(Strategy):
                 metadata["labels"] = dict(found)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from workloads.validate_counts(obj, "minReadySeconds")
         selector, found = trees.members(obj, "spec.selector"), workloads.template_labels(obj)
         if not selector:
@@ -97,12 +95,12 @@ class ReplicationControllers(Strategy):
         yield from workloads.validate_endless(template, "ReplicationController")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A report makes sense."""
+        """Validate the replica counts of a status update."""
         if subresource == "status":
             yield from _validate_report(new)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
-        """Return the fields that controllers are selected by."""
+        """Add the `status.replicas` field selector."""
         replicas = str(trees.count(obj, "status.replicas"))
         return {**super().selectable_fields(obj), "status.replicas": replicas}
 

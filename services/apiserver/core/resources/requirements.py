@@ -23,7 +23,7 @@ COUNTED = frozenset(
         *("configmaps", "persistentvolumeclaims", "services.nodeports", "services.loadbalancers"),
     }
 )
-"""Resources of which there is no half."""
+"""Object count resources, whose quantities must be integers."""
 
 _COMPUTE = ("cpu", "memory")
 _OF_CONTAINERS = frozenset({"cpu", "memory", "ephemeral-storage"})
@@ -39,7 +39,7 @@ _CACHE_ENTRIES = 1024
 
 
 def validate_resources(resources: Any, field: str, claims: Collection[str]) -> Causes:
-    """Yield what is wrong with a container's resources; `claims` are the names its pod has."""
+    """Validate a container's resources; `claims` are the names in the pod's resourceClaims."""
     if isinstance(resources, dict):
         yield from _validate_amounts(resources, field, is_pod=False)
         yield from _validate_claims(resources, f"{field}.claims", claims)
@@ -60,7 +60,7 @@ def missing_pod_requests(spec: Json) -> dict[str, str]:
 
 
 def validate_pod_resources(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the resources of a pod spec as a whole."""
+    """Validate pod-level resources."""
     resources, field = spec.get("resources"), f"{field}.resources"
     if not isinstance(resources, dict):
         return
@@ -83,7 +83,7 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
 
 
 def validate_resize_policy(container: Json, field: str, restart_policy: str) -> Causes:
-    """Yield what is wrong with the resizePolicy of a container of a pod with a restart policy."""
+    """Validate a container's resizePolicy against the pod's restartPolicy."""
     field, seen = f"{field}.resizePolicy", set()
     for index, policy in enumerate(trees.items(container, "resizePolicy")):
         name, restart = policy.get("resourceName") or "", policy.get("restartPolicy") or ""
@@ -101,7 +101,7 @@ def validate_resize_policy(container: Json, field: str, restart_policy: str) -> 
 
 
 def validate_quantity(name: str, amount: str, field: str) -> Causes:
-    """Yield what is wrong with an amount of a resource, whoever has it."""
+    """Require a non-negative quantity, and an integer for counted and extended resources."""
     parsed = quantity.parse(amount)
     if parsed < 0:
         yield checks.invalid(field, amount, "must be greater than or equal to 0")
@@ -110,23 +110,23 @@ def validate_quantity(name: str, amount: str, field: str) -> Causes:
 
 
 def validate_known(name: str, field: str) -> Causes:
-    """Yield what is wrong with the name of a resource that need not be one of containers."""
+    """Validate a standard or fully qualified resource name."""
     for problem in _name_problems(name):
         yield checks.invalid(field, name, problem)
 
 
 def validate_of_containers(name: str, field: str) -> Causes:
-    """Yield what is wrong with the name of a resource that containers are to have."""
+    """Validate a container resource name."""
     yield from _validate_name(name, field, is_pod=False)
 
 
 def is_native(name: str) -> bool:
-    """Tell whether a resource is Kubernetes' own."""
+    """Return whether a resource name is unqualified or in the kubernetes.io namespace."""
     return "/" not in name or "kubernetes.io/" in name
 
 
 def may_overcommit(name: str) -> bool:
-    """Tell whether more of a resource may be promised than there is."""
+    """Return whether a resource's request may be lower than its limit."""
     return is_native(name) and not _is_huge(name)
 
 
@@ -136,7 +136,7 @@ def _is_huge(name: str) -> bool:
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def is_extended(name: str) -> bool:
-    """Tell whether a resource is one that a device or an administrator brings, counted in whole."""
+    """Return whether a name is a valid extended resource name."""
     if is_native(name) or name.startswith("requests."):
         return False
     return not names.qualified_name(f"requests.{name}")
@@ -212,7 +212,7 @@ def _is_divisible(name: str, amount: Decimal) -> bool:
 
 
 def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Causes:
-    """A claim is either used as a whole, once, or by its requests, each once."""
+    """Require each claim to be referenced once as a whole, or once per request."""
     seen: set[str] = set()
     for path, claim in trees.indexed(resources, "claims", field.removesuffix("claims")):
         name, request = claim.get("name") or "", claim.get("request") or ""
@@ -248,7 +248,7 @@ def _validate_total(
 
 
 def _total(spec: Json, kind: str) -> dict[str, Decimal]:
-    """Return what the containers have together: the most of those that ever run at one time."""
+    """Return the aggregate of the containers' resources: the peak over those that run together."""
     running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
     for container in trees.items(spec, "initContainers"):

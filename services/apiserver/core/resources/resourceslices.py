@@ -19,9 +19,9 @@ from ..tables import columns as cols
 
 DEVICES_MAX: Final = 128
 SPECIAL_DEVICES_MAX: Final = 64
-"""If any has taints, or shares counters with others."""
+"""The device limit if any device has taints or consumes shared counters."""
 ATTRIBUTES_MAX: Final = 32
-"""Of one device, capacities included."""
+"""Maximum number of attributes plus capacities per device."""
 ATTRIBUTE_BYTES_MAX: Final = 64
 TAINTS_MAX: Final = 16
 
@@ -49,17 +49,17 @@ class ResourceSlices(Strategy):
     )
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Say since when taints are there."""
+        """Set timeAdded on device taints."""
         super().prepare_for_create(obj, ctx)
         _date_taints(obj, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Say since when taints are there."""
+        """Set timeAdded on new device taints."""
         super().prepare_for_update(new, old, ctx)
         _date_taints(new, ctx)
 
     def validate(self, obj: Json) -> Causes:
-        """Devices of one driver in one place, each with a name of its own."""
+        """Validate the driver, pool, node selection and uniquely named devices."""
         spec = trees.members(obj, "spec")
         yield from checks.driver("spec.driver", spec.get("driver") or "")
         pool = trees.members(spec, "pool")
@@ -87,7 +87,7 @@ class ResourceSlices(Strategy):
         )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Where devices are, and whose, stays."""
+        """The pool name, driver and nodeName are immutable."""
         for path in ("spec.pool.name", "spec.driver", "spec.nodeName"):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
 

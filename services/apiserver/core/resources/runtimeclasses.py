@@ -23,7 +23,7 @@ class RuntimeClasses(Strategy):
     columns = (cols.NAME, cols.at("Handler", "handler"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:
-        """A handler, what it costs, and where it is."""
+        """Validate the handler, overhead and scheduling."""
         yield from checks.named("handler", obj.get("handler"), names.dns1123_label)
         if obj.get("overhead") is not None:
             limits = trees.members(obj, "overhead.podFixed")
@@ -45,5 +45,5 @@ class RuntimeClasses(Strategy):
             seen.append(shown)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The handler stays."""
+        """The handler is immutable."""
         yield from checks.immutable("handler", new.get("handler"), old.get("handler"))

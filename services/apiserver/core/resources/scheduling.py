@@ -30,7 +30,7 @@ _NO_SELECTOR = "must not be specified when labelSelector is not set"
 
 
 def validate_affinity(affinity: Any, field: str) -> Causes:
-    """Yield what is wrong with the affinity of a pod, if it has one."""
+    """Validate a pod's affinity, if set."""
     to_nodes = trees.members(affinity, "nodeAffinity")
     path = f"{field}.nodeAffinity"
     if (selector := to_nodes.get(REQUIRED)) is not None:
@@ -50,7 +50,7 @@ def validate_affinity(affinity: Any, field: str) -> Causes:
 
 
 def validate_node_selector(selector: Json, field: str) -> Causes:
-    """Yield what is wrong with a NodeSelector: nodes that something is bound to."""
+    """Validate a NodeSelector."""
     path = f"{field}.nodeSelectorTerms"
     if not selector.get("nodeSelectorTerms"):
         yield checks.required(path, "must have at least one node selector term")
@@ -59,7 +59,7 @@ def validate_node_selector(selector: Json, field: str) -> Causes:
 
 
 def validate_spreading(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the topologySpreadConstraints of a pod spec."""
+    """Validate a pod's topologySpreadConstraints."""
     constraints = trees.items(spec, "topologySpreadConstraints")
     kinds = [(each.get("topologyKey"), each.get("whenUnsatisfiable")) for each in constraints]
     for index, constraint in enumerate(constraints):
@@ -86,13 +86,11 @@ def validate_spreading(spec: Json, field: str) -> Causes:
 
 
 def validate_tolerations(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the tolerations of a pod spec."""
     for path, toleration in trees.indexed(spec, "tolerations", f"{field}."):
         yield from validate_toleration(toleration, path)
 
 
 def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
-    """Yield what is wrong with one toleration."""
     key, operator = toleration.get("key") or "", toleration.get("operator") or ""
     value, effect = toleration.get("value") or "", toleration.get("effect") or ""
     if key:
@@ -110,13 +108,13 @@ def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
             text = "value must be empty when `operator` is 'Exists'"
             yield checks.invalid(f"{field}.operator", value, text)
     else:
-        more = _COMPARISONS if operator in _COMPARISONS else ()  # an alpha feature has them
+        more = _COMPARISONS if operator in _COMPARISONS else ()  # behind an alpha feature gate
         yield checks.not_supported(f"{field}.operator", operator, ("Equal", "Exists", *more))
     yield from checks.one_of(f"{field}.effect", effect, TAINT_EFFECTS)
 
 
 def validate_gates(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the schedulingGates of a pod spec."""
+    """Validate a pod's schedulingGates."""
     seen: set[str] = set()
     for path, gate in trees.indexed(spec, "schedulingGates", f"{field}."):
         name = gate.get("name") or ""
@@ -127,7 +125,7 @@ def validate_gates(spec: Json, field: str) -> Causes:
 
 
 def pin_label_keys(spec: Json, labels: Mapping[str, str]) -> None:
-    """Turn, in place, keys of a new pod's labels that others shall share into expressions."""
+    """Merge matchLabelKeys and mismatchLabelKeys into a new pod's label selectors, in place."""
     for constraint in trees.items(spec, "topologySpreadConstraints"):
         _pin(constraint, labels)
     for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
@@ -159,7 +157,7 @@ def _validate_weight(term: Json, field: str) -> Causes:
 
 
 def _validate_node_term(term: Json, field: str, *, is_strict: bool) -> Causes:
-    """`is_strict`: values must be such as labels can have."""
+    """`is_strict`: values must be valid label values."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         values = trees.items(expression, "values")
         if expression.get("operator") in ("Gt", "Lt"):
@@ -201,7 +199,7 @@ def _validate_pod_term(term: Json, field: str) -> Causes:
 
 
 def _validate_label_keys(term: Json, field: str) -> Causes:
-    """The keys of labels are the pod's own, and no selector asks for them in another way."""
+    """Validate matchLabelKeys and mismatchLabelKeys, which must not overlap with the selector."""
     selector = term.get("labelSelector")
     match, mismatch = (trees.items(term, key) for key in ("matchLabelKeys", "mismatchLabelKeys"))
     for listed, keys in (("matchLabelKeys", match), ("mismatchLabelKeys", mismatch)):
@@ -221,7 +219,7 @@ def _validate_label_keys(term: Json, field: str) -> Causes:
 
 
 def _asked_twice(selector: Any) -> Iterator[str]:
-    """Yield the keys that a selector has more than one condition on."""
+    """Yield the keys that a selector has more than one requirement for."""
     seen = set(trees.members(selector, "matchLabels"))
     for expression in trees.items(selector, "matchExpressions"):
         key = expression.get("key") or ""

@@ -16,10 +16,10 @@ from ..rules.checks import Causes
 from .windows import validate_windows_options
 
 VISITED = ("initContainers", "containers", "ephemeralContainers")
-"""The order in which rules about all containers of a pod look at them."""
+"""A pod's container lists, in validation order."""
 
 _ID_MAX = 2**31 - 1
-_PROFILE_LENGTH_MAX = 4095  # the longest path, without its end
+_PROFILE_LENGTH_MAX = 4095  # PATH_MAX without the terminating NUL
 _PROFILE_TYPES = ("Localhost", "RuntimeDefault", "Unconfined")
 _SYSCTL_LENGTH_MAX = 253
 _SYSCTL_SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
@@ -63,12 +63,12 @@ _CONTAINER_NOT_WINDOWS = (
 
 
 def has_host_users(spec: Json) -> bool:
-    """Tell whether a pod's users are the node's, as they are unless it says otherwise."""
+    """Return whether the pod uses the host's user namespace, which is the default."""
     return spec.get("hostUsers") is not False
 
 
 def validate_security(context: Any, field: str, *, host_users: bool) -> Causes:
-    """Yield what is wrong with a container's securityContext."""
+    """Validate a container's securityContext."""
     if not isinstance(context, dict):
         return
     yield from _validate_ids(context, field, "runAsUser", "runAsGroup")
@@ -91,7 +91,7 @@ def validate_security(context: Any, field: str, *, host_users: bool) -> Causes:
 
 
 def validate_pod_security(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the securityContext of a pod spec at `field`."""
+    """Validate the securityContext of the pod spec at `field`."""
     context, field = trees.members(spec, "securityContext"), f"{field}.securityContext"
     yield from _validate_ids(context, field, "fsGroup", "runAsUser", "runAsGroup")
     for path, group in trees.indexed(context, "supplementalGroups", f"{field}."):
@@ -109,7 +109,7 @@ def validate_pod_security(spec: Json, field: str) -> Causes:
 
 
 def validate_isolation(spec: Json, field: str) -> Causes:
-    """Yield where a pod spec's HostProcess containers or own users do not go with the rest."""
+    """Validate the constraints of HostProcess containers and of `hostUsers: false`."""
     yield from _validate_host_process(spec, field)
     if has_host_users(spec):
         return
@@ -127,7 +127,7 @@ def validate_isolation(spec: Json, field: str) -> Causes:
 
 
 def validate_os(spec: Json, field: str) -> Causes:
-    """Yield what does not go with the operating system that a pod spec names."""
+    """Forbid the fields that the pod's `os.name` does not support."""
     if not isinstance(spec.get("os"), dict):
         return
     system = trees.text(spec, "os.name")
@@ -228,7 +228,9 @@ def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
 
 
 def _shared_namespace(spec: Json, sysctl: str) -> str:
-    """Return the field that shares with the node what a sysctl would set."""
+    """Return hostNetwork or hostIPC if the pod shares the sysctl's namespace with the host,
+    or "".
+    """
     first = min((at for at in map(sysctl.find, "./") if at >= 0), default=-1)
     if first >= 0 and sysctl[first] == "/":
         sysctl = sysctl.translate({ord("/"): ".", ord("."): "/"})
