@@ -15,7 +15,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from ..writing import convert
 from . import autoscaler_columns
-from .requirements import validate_of_containers
+from .requirements import validate_container_resource_name
 
 TYPES: Final = ("ContainerResource", "External", "Object", "Pods", "Resource")
 
@@ -174,7 +174,7 @@ def _validate_names(kind: str, source: Json, field: str) -> Causes:
     if not source.get("name"):
         yield checks.required(f"{field}.name", "must specify a resource name")
     elif is_container_metric:
-        yield from validate_of_containers(source["name"], f"{field}.name")
+        yield from validate_container_resource_name(source["name"], f"{field}.name")
     if is_container_metric and not source.get("container"):
         yield checks.required(f"{field}.container", "must specify a container")
     elif is_container_metric:

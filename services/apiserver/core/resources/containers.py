@@ -18,7 +18,7 @@ from .environment import validate_environment, validate_file_volumes
 from .mounts import validate_mounts
 from .probes import PROBES, validate_lifecycle, validate_probe
 from .requirements import validate_resize_policy, validate_resources
-from .security import VISITED, has_host_users, validate_security
+from .security import CONTAINER_LISTS, has_host_users, validate_security
 
 _TERMINATION_MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
@@ -81,7 +81,7 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 def validate_files(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
     volumes = {each.get("name") or "": each for each in trees.items(spec, "volumes")}
-    for list_name in VISITED:
+    for list_name in CONTAINER_LISTS:
         for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield from validate_file_volumes(container, path, volumes)
 

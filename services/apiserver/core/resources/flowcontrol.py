@@ -270,7 +270,7 @@ def _limited(limited: Json) -> Causes:
 
 
 def _queuing(queuing: Json) -> Causes:
-    length, queues, hand_size = (
+    length, queues, hand = (
         queuing.get(key) or 0 for key in ("queueLengthLimit", "queues", "handSize")
     )
     if length <= 0:
@@ -280,15 +280,15 @@ def _queuing(queuing: Json) -> Causes:
     elif queues > QUEUES_MAX:
         yield checks.invalid(f"{_QUEUING}.queues", queues, f"must not be greater than {QUEUES_MAX}")
     field = f"{_QUEUING}.handSize"
-    if hand_size <= 0:
-        yield checks.invalid(field, hand_size, "must be positive")
-    elif hand_size > queues:
-        yield checks.invalid(field, hand_size, f"should not be greater than queues ({queues})")
-    elif math.ceil(math.log2(queues) * hand_size) > HASH_BITS_MAX:
+    if hand <= 0:
+        yield checks.invalid(field, hand, "must be positive")
+    elif hand > queues:
+        yield checks.invalid(field, hand, f"should not be greater than queues ({queues})")
+    elif math.ceil(math.log2(queues) * hand) > HASH_BITS_MAX:
         yield checks.invalid(
             field,
-            hand_size,
-            f"required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater "
+            hand,
+            f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater "
             f"than {HASH_BITS_MAX}",
         )
 

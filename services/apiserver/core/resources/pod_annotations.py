@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
-from .security import VISITED
+from .security import CONTAINER_LISTS
 
 MIRROR = "kubernetes.io/config.mirror"
 """Marks the mirror pod of a static pod."""
@@ -96,7 +96,7 @@ def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -
 
 
 def _containers(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    for list_name in VISITED:
+    for list_name in CONTAINER_LISTS:
         yield from trees.indexed(spec, list_name, f"{field}.")
 
 

@@ -16,13 +16,13 @@ from ..rules.checks import Causes
 from .pod_annotations import validate_annotation_update
 from .scheduling import REQUIRED
 
-_ONLY_THESE = (
+_IMMUTABLE_SPEC = (
     "pod updates may not change fields other than `spec.containers[*].image`,"
     "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,"
     "`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
-_OWN_CONDITIONS = ("PodScheduled", "Ready", "Initialized")
+_BUILT_IN_CONDITIONS = ("PodScheduled", "Ready", "Initialized")
 _RESTARTS_ALWAYS = "Always"
 
 
@@ -30,22 +30,22 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
     """Forbid changes to a pod's immutable spec fields and annotations."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
-    for listed in ("containers", "initContainers"):
-        if len(trees.items(after, listed)) != len(trees.items(before, listed)):
+    for list_name in ("containers", "initContainers"):
+        if len(trees.items(after, list_name)) != len(trees.items(before, list_name)):
             text = "pod updates may not add or remove containers"
-            yield checks.forbidden(f"spec.{listed}", text)
+            yield checks.forbidden(f"spec.{list_name}", text)
             return
-    wrong = list(_deadline_faults(after, before))
-    yield from wrong
-    if wrong and after.get("activeDeadlineSeconds") is not None:
+    errors = list(_deadline_faults(after, before))
+    yield from errors
+    if errors and after.get("activeDeadlineSeconds") is not None:
         return
     yield from _toleration_faults(after, before)
     yield from _gate_faults(after, before)
-    kept, had = _comparable(after), _comparable(before)
+    new_spec, old_spec = _comparable(after), _comparable(before)
     if before.get("schedulingGates"):
-        yield from _selection_faults(kept, had)
-    if kept != had:
-        yield checks.forbidden("spec", f"{_ONLY_THESE}\n{diffs.unified(had, kept)}")
+        yield from _selection_faults(new_spec, old_spec)
+    if new_spec != old_spec:
+        yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(old_spec, new_spec)}")
 
 
 def validate_pod_status(new: Json, old: Json) -> Causes:
@@ -54,7 +54,7 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
     status, before = trees.members(new, "status"), trees.members(old, "status")
     for path, condition in trees.indexed(status, "conditions", "status."):
         type_ = condition.get("type") or ""
-        if type_ not in _OWN_CONDITIONS:
+        if type_ not in _BUILT_IN_CONDITIONS:
             yield from checks.named(f"{path}.Type", type_, names.qualified_name)
     nominated = status.get("nominatedNodeName")
     if nominated and nominated != before.get("nominatedNodeName"):
@@ -64,27 +64,27 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
             yield checks.forbidden("status.nominatedNodeName", text)
     yield from checks.immutable("status.qosClass", status.get("qosClass"), before.get("qosClass"))
     spec = trees.members(old, "spec")
-    for statuses, listed in (
+    for statuses, list_name in (
         ("containerStatuses", "containers"),
         ("initContainerStatuses", "initContainers"),
         ("ephemeralContainerStatuses", ""),
     ):
-        final = _final(trees.items(before, statuses), spec, listed)
+        final = _finished_containers(trees.items(before, statuses), spec, list_name)
         if final:
-            yield from _revivals(status, statuses, final)
+            yield from _validate_stay_terminated(status, statuses, final)
     for key in ("podIPs", "hostIPs"):
         yield from _address_faults(status, key)
 
 
 def _comparable(spec: Json) -> Json:
     """Return the spec without its mutable fields, which are validated separately."""
-    kept = trees.without(spec, "activeDeadlineSeconds", "tolerations", "schedulingGates")
-    if kept.get("terminationGracePeriodSeconds", 0) < 0:
-        kept["terminationGracePeriodSeconds"] = 1
-    for listed in ("containers", "initContainers"):
-        if listed in kept:
-            kept[listed] = [trees.without(container, "image") for container in kept[listed]]
-    return kept
+    rest = trees.without(spec, "activeDeadlineSeconds", "tolerations", "schedulingGates")
+    if rest.get("terminationGracePeriodSeconds", 0) < 0:
+        rest["terminationGracePeriodSeconds"] = 1
+    for list_name in ("containers", "initContainers"):
+        if list_name in rest:
+            rest[list_name] = [trees.without(container, "image") for container in rest[list_name]]
+    return rest
 
 
 def _deadline_faults(after: Json, before: Json) -> Causes:
@@ -97,9 +97,11 @@ def _deadline_faults(after: Json, before: Json) -> Causes:
 
 
 def _toleration_faults(after: Json, before: Json) -> Causes:
-    kept = [trees.without(found, "tolerationSeconds") for found in after.get("tolerations") or ()]
+    new_tolerations = [
+        trees.without(found, "tolerationSeconds") for found in after.get("tolerations") or ()
+    ]
     for toleration in trees.items(before, "tolerations"):
-        if trees.without(toleration, "tolerationSeconds") not in kept:
+        if trees.without(toleration, "tolerationSeconds") not in new_tolerations:
             yield checks.forbidden(
                 "spec.tolerations",
                 "existing toleration can not be modified except its tolerationSeconds",
@@ -108,10 +110,10 @@ def _toleration_faults(after: Json, before: Json) -> Causes:
 
 
 def _gate_faults(after: Json, before: Json) -> Causes:
-    known = {gate.get("name") for gate in trees.items(before, "schedulingGates")}
+    old_gates = {gate.get("name") for gate in trees.items(before, "schedulingGates")}
     for path, gate in trees.indexed(after, "schedulingGates", "spec."):
         name = gate.get("name") or ""
-        if name not in known:
+        if name not in old_gates:
             text = f"only deletion is allowed, but found new scheduling gate '{name}'"
             yield checks.forbidden(f"{path}.name", text)
 
@@ -125,15 +127,18 @@ def _selection_faults(after: Json, before: Json) -> Causes:
     if not old.items() <= new.items():
         text = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         yield checks.invalid("spec.nodeSelector", new, text)
-    wished, had = (dict(trees.members(spec, "affinity")) for spec in (after, before))
-    to_nodes, were = (found.pop("nodeAffinity", None) for found in (wished, had))
-    for spec, rest in ((after, wished), (before, had)):
+    new_affinity, old_affinity = (dict(trees.members(spec, "affinity")) for spec in (after, before))
+    new_node_affinity, old_node_affinity = (
+        found.pop("nodeAffinity", None) for found in (new_affinity, old_affinity)
+    )
+    for spec, rest in ((after, new_affinity), (before, old_affinity)):
         spec["affinity"] = rest
-    if to_nodes == were:
+    if new_node_affinity == old_node_affinity:
         return
     field = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
     new_terms, terms = (
-        trees.items(found, f"{REQUIRED}.nodeSelectorTerms") for found in (to_nodes, were)
+        trees.items(found, f"{REQUIRED}.nodeSelectorTerms")
+        for found in (new_node_affinity, old_node_affinity)
     )
     if terms and len(terms) != len(new_terms):
         text = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
@@ -154,40 +159,42 @@ def _only_adds(new: Json, old: Json) -> bool:
     )
 
 
-def _final(statuses: Iterable[Json], spec: Json, listed: str) -> set[Any]:
+def _finished_containers(statuses: Iterable[Json], spec: Json, list_name: str) -> set[Any]:
     """Return the names of the containers that have terminated and will not restart."""
-    ended = {
+    exit_codes = {
         status.get("name"): trees.count(status, "state.terminated.exitCode")
         for status in statuses
         if trees.at(status, "state.terminated") is not None
     }
-    if not ended or not listed:
-        return set(ended)
-    if _may_begin_anew(spec):
+    if not exit_codes or not list_name:
+        return set(exit_codes)
+    if _can_restart_all(spec):
         return set()
-    containers = {each.get("name"): each for each in trees.items(spec, listed)}
-    return {name for name, code in ended.items() if not _restarts(containers.get(name), spec, code)}
+    containers = {each.get("name"): each for each in trees.items(spec, list_name)}
+    return {
+        name for name, code in exit_codes.items() if not _restarts(containers.get(name), spec, code)
+    }
 
 
-def _may_begin_anew(spec: Json) -> bool:
+def _can_restart_all(spec: Json) -> bool:
     """Return whether any container has a RestartAllContainers rule."""
     return any(
         rule.get("action") == "RestartAllContainers"
-        for listed in ("initContainers", "containers")
-        for container in trees.items(spec, listed)
+        for list_name in ("initContainers", "containers")
+        for container in trees.items(spec, list_name)
         for rule in trees.items(container, "restartPolicyRules")
     )
 
 
 def _restarts(container: Json | None, spec: Json, exit_code: int) -> bool:
-    own = container or {}
-    policy = own.get("restartPolicy") or spec.get("restartPolicy")
-    if own.get("restartPolicyRules") or policy == _RESTARTS_ALWAYS:
+    settings = container or {}
+    policy = settings.get("restartPolicy") or spec.get("restartPolicy")
+    if settings.get("restartPolicyRules") or policy == _RESTARTS_ALWAYS:
         return True
     return policy == "OnFailure" and exit_code != 0
 
 
-def _revivals(status: Json, statuses: str, final: set[Any]) -> Causes:
+def _validate_stay_terminated(status: Json, statuses: str, final: set[Any]) -> Causes:
     for path, found in trees.indexed(status, statuses, "status."):
         if found.get("name") in final and trees.at(found, "state.terminated") is None:
             text = "may not be transitioned to non-terminated state"

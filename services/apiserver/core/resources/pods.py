@@ -75,7 +75,7 @@ class Pods(Strategy):
                 for port in trees.items(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
-        _mirror_ips(trees.members(obj, "status"))
+        _sync_ips(trees.members(obj, "status"))
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and compute the QoS class."""
@@ -85,7 +85,7 @@ class Pods(Strategy):
         obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj)}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [dict(_GATED)]
-        scheduling.pin_label_keys(spec, trees.labels_of(obj))
+        scheduling.merge_label_keys(spec, trees.labels_of(obj))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
@@ -103,7 +103,7 @@ class Pods(Strategy):
             if old_class := trees.text(old, "status.qosClass"):
                 status.setdefault("qosClass", old_class)
             _keep_observed(status, trees.members(old, "status"))
-            _mirror_ips(status)
+            _sync_ips(status)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the annotations, and the names of PVCs generated from the pod's name."""
@@ -139,19 +139,19 @@ class Pods(Strategy):
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `spec.hostNetwork` and `status.podIPs` field selectors."""
         addresses = ",".join(found.get("ip", "") for found in trees.items(obj, "status.podIPs"))
-        is_on_host = bool(trees.at(obj, "spec.hostNetwork"))
+        is_host_network = bool(trees.at(obj, "spec.hostNetwork"))
         return {
             **super().selectable_fields(obj),
-            "spec.hostNetwork": "true" if is_on_host else "false",
+            "spec.hostNetwork": "true" if is_host_network else "false",
             "status.podIPs": addresses,
         }
 
     def graceful_delete(self, obj: Json, options: Json) -> int:
         """Return the grace period; 0 if the pod is unscheduled or has terminated."""
-        wished = options.get("gracePeriodSeconds")
-        if wished is None:
-            wished = trees.at(obj, "spec.terminationGracePeriodSeconds")
-        grace_s = 30 if wished is None else int(wished)
+        requested = options.get("gracePeriodSeconds")
+        if requested is None:
+            requested = trees.at(obj, "spec.terminationGracePeriodSeconds")
+        grace_s = 30 if requested is None else int(requested)
         if not trees.text(obj, "spec.nodeName"):
             return 0
         if trees.text(obj, "status.phase") in ("Succeeded", "Failed"):
@@ -166,13 +166,13 @@ def bind(pod: Json, binding: Json, now: datetime) -> Json:
     """
     name = trees.name_of(pod)
     target, kind = trees.text(binding, "target.name"), trees.text(binding, "target.kind")
-    wrong = []
+    causes = []
     if kind not in ("", "Node"):
-        wrong.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
+        causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
     if not target:
-        wrong.append(checks.required("target.name"))
-    if wrong:
-        raise errors.invalid(Resource("", "v1", "Binding", "bindings", True), name, wrong)
+        causes.append(checks.required("target.name"))
+    if causes:
+        raise errors.invalid(Resource("", "v1", "Binding", "bindings", True), name, causes)
     uid = trees.text(binding, "metadata.uid")
     if uid and uid != trees.text(pod, "metadata.uid"):
         raise errors.conflict(
@@ -209,13 +209,13 @@ def qos_class(pod: Json) -> str:
     is_pod_level = trees.at(spec, "resources.requests") or trees.at(spec, "resources.limits")
     for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
         limits = trees.members(container, "resources.limits")
-        asked = trees.members(container, "resources.requests")
+        container_requests = trees.members(container, "resources.requests")
         for name in _QOS_RESOURCES:
-            for amount in (limits.get(name), asked.get(name, limits.get(name))):
+            for amount in (limits.get(name), container_requests.get(name, limits.get(name))):
                 if amount is not None and amount != "0":
                     requests.setdefault(name, set()).add(amount)
             has_limit = limits.get(name) not in (None, "0")
-            limited &= has_limit and asked.get(name, limits[name]) == limits[name]
+            limited &= has_limit and container_requests.get(name, limits[name]) == limits[name]
     if not requests:
         return "BestEffort"
     return "Guaranteed" if limited else "Burstable"
@@ -257,20 +257,22 @@ def _keep_observed(status: Json, before: Json) -> None:
     key = "observedGeneration"
     if not status.get(key):
         keep(status, before, key)
-    left = list(trees.items(before, "conditions"))
+    unmatched = list(trees.items(before, "conditions"))
     for condition in trees.items(status, "conditions"):
-        same = next((each for each in left if each.get("type") == condition.get("type")), None)
-        if same is not None:
-            left.remove(same)  # there may be several of one type
+        previous = next(
+            (each for each in unmatched if each.get("type") == condition.get("type")), None
+        )
+        if previous is not None:
+            unmatched.remove(previous)  # there may be several of one type
             if not condition.get(key):
-                keep(condition, same, key)
+                keep(condition, previous, key)
 
 
-def _mirror_ips(status: Json) -> None:
+def _sync_ips(status: Json) -> None:
     """Keep podIP and podIPs, and hostIP and hostIPs, in sync."""
     for single, plural in (("podIP", "podIPs"), ("hostIP", "hostIPs")):
-        listed = trees.items(status, plural)
-        if listed and listed[0].get("ip"):
-            status[single] = listed[0]["ip"]
+        entries = trees.items(status, plural)
+        if entries and entries[0].get("ip"):
+            status[single] = entries[0]["ip"]
         elif status.get(single):
             status[plural] = [{"ip": status[single]}]

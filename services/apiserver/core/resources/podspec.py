@@ -36,8 +36,8 @@ _CLASSES = {
 
 def containers(spec: Any, *lists: str) -> Iterator[Json]:
     """Yield the containers of a pod spec, of all lists or of those named."""
-    for listed in lists or security.VISITED:
-        yield from trees.items(spec, listed)
+    for list_name in lists or security.CONTAINER_LISTS:
+        yield from trees.items(spec, list_name)
 
 
 def default_pod_spec(spec: Json) -> None:
@@ -100,7 +100,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
         type_ = gate.get("conditionType")
         yield from checks.named(f"{path}.conditionType", type_, names.qualified_name)
     yield from scheduling.validate_gates(spec, field)
-    yield from scheduling.validate_spreading(spec, field)
+    yield from scheduling.validate_topology_spread(spec, field)
     yield from security.validate_isolation(spec, field)
     yield from dns.validate_hostname_override(spec, field)
     yield from _validate_names(spec, field, _NAMES)
@@ -132,8 +132,8 @@ def validate_template(template: Json, field: str) -> Causes:
         yield checks.forbidden(f"{field}.spec.ephemeralContainers", text)
 
 
-def _validate_names(spec: Json, field: str, named: Mapping[str, checks.NameRule]) -> Causes:
-    for key, rule in named.items():
+def _validate_names(spec: Json, field: str, rules: Mapping[str, checks.NameRule]) -> Causes:
+    for key, rule in rules.items():
         if spec.get(key):
             yield from checks.named(f"{field}.{key}", spec[key], rule)
 
@@ -143,11 +143,11 @@ def _validate_host_ports(spec: Json, field: str, *, is_pod: bool) -> Causes:
     if not spec.get("hostNetwork"):
         return
     for path, container in trees.indexed(spec, "containers", f"{field}."):
-        for place, port in trees.indexed(container, "ports", f"{path}."):
+        for port_path, port in trees.indexed(container, "ports", f"{path}."):
             host = port.get("hostPort") or 0
             if (is_pod or host) and host != (port.get("containerPort") or 0):
                 text = "must match `containerPort` when `hostNetwork` is true"
-                yield checks.invalid(f"{place}.hostPort", host, text)
+                yield checks.invalid(f"{port_path}.hostPort", host, text)
 
 
 def _validate_claims(spec: Json, field: str) -> Causes:
@@ -160,18 +160,18 @@ def _validate_claims(spec: Json, field: str) -> Causes:
             yield from checks.unless_empty(f"{path}.name", name, names.dns1123_label)
         if name:
             seen.add(name)
-        given = [key for key in _CLAIM_SOURCES if claim.get(key) is not None]
-        if len(given) > 1:
+        sources = [key for key in _CLAIM_SOURCES if claim.get(key) is not None]
+        if len(sources) > 1:
             text = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be "
-            yield checks.invalid(path, _shown_claim(claim), f"{text}specified")
-        if not given:
+            yield checks.invalid(path, _internal_claim(claim), f"{text}specified")
+        if not sources:
             text = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
-            yield checks.invalid(path, _shown_claim(claim), text)
-        for key in given:
+            yield checks.invalid(path, _internal_claim(claim), text)
+        for key in sources:
             yield from checks.named(f"{path}.{key}", claim[key], names.dns1123_subdomain)
 
 
-def _shown_claim(claim: Json) -> Json:
+def _internal_claim(claim: Json) -> Json:
     """Return a PodResourceClaim in Kubernetes' internal form, for error messages."""
-    shown: Json = {"Name": claim.get("name") or ""}
-    return shown | {key[:1].upper() + key[1:]: claim.get(key) for key in _CLAIM_SOURCES}
+    value: Json = {"Name": claim.get("name") or ""}
+    return value | {key[:1].upper() + key[1:]: claim.get(key) for key in _CLAIM_SOURCES}

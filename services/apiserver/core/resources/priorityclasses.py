@@ -67,9 +67,9 @@ class PriorityClasses(Strategy):
 
 
 def _system_fault(name: str, value: int, *, is_default: bool) -> str:
-    wanted = SYSTEM_PRIORITIES.get(name)
-    if wanted is None:
+    expected = SYSTEM_PRIORITIES.get(name)
+    if expected is None:
         return f"{name} is not a known system priority class"
-    if value != wanted:
-        return f"value of {name} PriorityClass must be {wanted}"
+    if value != expected:
+        return f"value of {name} PriorityClass must be {expected}"
     return f"globalDefault of {name} PriorityClass must be false" if is_default else ""

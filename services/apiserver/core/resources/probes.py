@@ -99,13 +99,13 @@ def _validate_stop_signal(signal: str, field: str, operating_system: str | None)
 def _validate_handler(
     handler: Json, field: str, kinds: tuple[str, ...], grace_s: int | None
 ) -> Causes:
-    given = [kind for kind in kinds if handler.get(kind) is not None]
-    if not given:
+    handler_kinds = [kind for kind in kinds if handler.get(kind) is not None]
+    if not handler_kinds:
         yield checks.required(field, "must specify a handler type")
         return
-    first = given[0]
+    first = handler_kinds[0]
     yield from _validate_action(first, handler[first], f"{field}.{first}", grace_s)
-    for extra in given[1:]:
+    for extra in handler_kinds[1:]:
         yield checks.forbidden(f"{field}.{extra}", "may not specify more than 1 handler type")
 
 

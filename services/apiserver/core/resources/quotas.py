@@ -14,9 +14,9 @@ from ..tables import columns as cols
 from .requirements import (
     COUNTED,
     may_overcommit,
-    validate_known,
-    validate_of_containers,
+    validate_container_resource_name,
     validate_quantity,
+    validate_resource_name,
 )
 
 _COMPUTE = frozenset(
@@ -41,11 +41,11 @@ _SCOPES = {
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
 """The resources that each scope can track."""
-_OPPOSITES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
-_LEAST = "min value {} is greater than "
+_CONFLICTING_SCOPES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
+_MIN_VALUE = "min value {} is greater than "
 _DEFAULT_REQUEST = "default request value {} is greater than "
 _HUGE_PAGES = ("hugepages-", "requests.hugepages-")
-_ONLY_THERE = (
+_EXISTS_ONLY_SCOPES = (
     *("BestEffort", "NotBestEffort", "Terminating", "NotTerminating"),
     "CrossNamespacePodAffinity",
 )
@@ -85,23 +85,23 @@ class LimitRanges(Strategy):
                 yield checks.duplicate(f"{field}.type", type_)
             types.add(type_)
             yield from _validate_parts(limit, type_, field)
-            is_claim = type_ == "PersistentVolumeClaim"
-            if is_claim and all(trees.at(limit, f"{part}.storage") is None for part in _EXTREMES):
+            is_pvc = type_ == "PersistentVolumeClaim"
+            if is_pvc and all(trees.at(limit, f"{part}.storage") is None for part in _BOUNDS):
                 text = "either minimum or maximum storage value is required, but neither was "
                 yield checks.required(f"{field}.limits", f"{text}provided")
-            yield from _ordered(field, limit)
+            yield from _validate_order(field, limit)
 
 
-_EXTREMES = ("max", "min")
+_BOUNDS = ("max", "min")
 _DEFAULTS = ("default", "defaultRequest")
 _RATIO = "maxLimitRequestRatio"
 _LIMITED = ("Container", "PersistentVolumeClaim", "Pod")
 _ORDER = (
     ("min", "min", "max", "min value {} is greater than max value {}"),
-    ("defaultRequest", "min", "defaultRequest", _LEAST + "default request value {}"),
+    ("defaultRequest", "min", "defaultRequest", _MIN_VALUE + "default request value {}"),
     ("defaultRequest", "defaultRequest", "max", _DEFAULT_REQUEST + "max value {}"),
     ("defaultRequest", "defaultRequest", "default", _DEFAULT_REQUEST + "default limit value {}"),
-    ("default", "min", "default", _LEAST + "default value {}"),
+    ("default", "min", "default", _MIN_VALUE + "default value {}"),
     ("default", "default", "max", "default value {} is greater than max value {}"),
 )
 """(field to report, lower field, upper field, message)"""
@@ -117,8 +117,12 @@ def _validate_type(type_: str, field: str) -> Causes:
 
 
 def _validate_parts(limit: Json, type_: str, field: str) -> Causes:
-    rule = validate_of_containers if type_ in ("Container", "Pod") else validate_known
-    for part in (*_EXTREMES, *_DEFAULTS, _RATIO):
+    rule = (
+        validate_container_resource_name
+        if type_ in ("Container", "Pod")
+        else validate_resource_name
+    )
+    for part in (*_BOUNDS, *_DEFAULTS, _RATIO):
         found = trees.members(limit, part)
         if found and type_ == "Pod" and part in _DEFAULTS:
             text = "may not be specified when `type` is 'Pod'"
@@ -128,38 +132,38 @@ def _validate_parts(limit: Json, type_: str, field: str) -> Causes:
             yield from rule(name, f"{field}.{part}[{name}]")
 
 
-def _ordered(field: str, limit: Json) -> Causes:
-    given = {part: trees.members(limit, part) for part in (*_EXTREMES, *_DEFAULTS, _RATIO)}
+def _validate_order(field: str, limit: Json) -> Causes:
+    amounts = {part: trees.members(limit, part) for part in (*_BOUNDS, *_DEFAULTS, _RATIO)}
     if limit.get("type") == "Pod":
-        given |= {part: {} for part in _DEFAULTS}
-    for name in sorted({name for found in given.values() for name in found}):
-        for blamed, lower, upper, text in _ORDER:
-            low, high = given[lower].get(name), given[upper].get(name)
+        amounts |= {part: {} for part in _DEFAULTS}
+    for name in sorted({name for found in amounts.values() for name in found}):
+        for reported, lower, upper, text in _ORDER:
+            low, high = amounts[lower].get(name), amounts[upper].get(name)
             if low is not None and high is not None and quantity.parse(low) > quantity.parse(high):
                 # For `default`, the error shows the violated bound.
-                shown = given[blamed][name]
-                if blamed == "default":
-                    shown = low if lower == "min" else high
-                yield checks.invalid(f"{field}.{blamed}[{name}]", shown, text.format(low, high))
-        if (ratio := given[_RATIO].get(name)) is not None:
-            least, most = given["min"].get(name), given["max"].get(name)
-            yield from _validate_ratio(f"{field}.{_RATIO}[{name}]", ratio, least, most)
-        limited, asked = given["default"].get(name), given["defaultRequest"].get(name)
-        if None in (limited, asked) or may_overcommit(name):
+                value = amounts[reported][name]
+                if reported == "default":
+                    value = low if lower == "min" else high
+                yield checks.invalid(f"{field}.{reported}[{name}]", value, text.format(low, high))
+        if (ratio := amounts[_RATIO].get(name)) is not None:
+            minimum, maximum = amounts["min"].get(name), amounts["max"].get(name)
+            yield from _validate_ratio(f"{field}.{_RATIO}[{name}]", ratio, minimum, maximum)
+        default, request = amounts["default"].get(name), amounts["defaultRequest"].get(name)
+        if None in (default, request) or may_overcommit(name):
             continue
-        if quantity.parse(str(limited)) != quantity.parse(str(asked)):
-            text = f"default value {limited} must equal to defaultRequest value {asked} in {name}"
-            yield checks.invalid(f"{field}.defaultRequest[{name}]", asked, text)
+        if quantity.parse(str(default)) != quantity.parse(str(request)):
+            text = f"default value {default} must equal to defaultRequest value {request} in {name}"
+            yield checks.invalid(f"{field}.defaultRequest[{name}]", request, text)
 
 
-def _validate_ratio(field: str, ratio: str, least: str | None, most: str | None) -> Causes:
+def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | None) -> Causes:
     if quantity.parse(ratio) < 1:
         yield checks.invalid(field, ratio, f"ratio {ratio} is less than 1")
-    if least is None or most is None or not quantity.parse(least):
+    if minimum is None or maximum is None or not quantity.parse(minimum):
         return
-    possible = quantity.parse(most) / quantity.parse(least)
-    if quantity.parse(ratio) > possible:
-        text = f"ratio {ratio} is greater than max/min = {float(possible):.6f}"
+    ratio_max = quantity.parse(maximum) / quantity.parse(minimum)
+    if quantity.parse(ratio) > ratio_max:
+        text = f"ratio {ratio} is greater than max/min = {float(ratio_max):.6f}"
         yield checks.invalid(field, ratio, text)
 
 
@@ -208,15 +212,15 @@ class ResourceQuotas(Strategy):
             for part in ("hard", "used"):
                 yield from _amounts(f"status.{part}", trees.members(new, f"status.{part}"))
             return
-        now, before = trees.items(new, "spec.scopes"), trees.items(old, "spec.scopes")
-        if set(now) != set(before):
-            yield checks.invalid("spec.scopes", now, checks.IMMUTABLE)
+        after, before = trees.items(new, "spec.scopes"), trees.items(old, "spec.scopes")
+        if set(after) != set(before):
+            yield checks.invalid("spec.scopes", after, checks.IMMUTABLE)
 
 
 def _amounts(path: str, hard: Json) -> Causes:
     for name, amount in sorted(hard.items()):
         field = f"{path}[{name}]"
-        yield from validate_known(name, field)
+        yield from validate_resource_name(name, field)
         if "/" not in name and not _is_standard(name):
             yield checks.invalid(field, name, "must be a standard resource for quota")
         yield from validate_quantity(name, str(amount), field)
@@ -226,22 +230,22 @@ def _is_standard(name: str) -> bool:
     return name in _STANDARD or name.startswith(_HUGE_PAGES)
 
 
-def _suits(scope: Any, counted: Iterable[str]) -> bool:
-    known = _SCOPES.get(scope)
-    return known is None or all(name in known for name in counted if _is_standard(name))
+def _scope_tracks(scope: Any, resources: Iterable[str]) -> bool:
+    tracked = _SCOPES.get(scope)
+    return tracked is None or all(name in tracked for name in resources if _is_standard(name))
 
 
-def _scopes(scopes: list[Any], counted: Iterable[str]) -> Causes:
+def _scopes(scopes: list[Any], resources: Iterable[str]) -> Causes:
     for scope in scopes:
         if scope not in _SCOPES:
             yield checks.invalid("spec.scopes", scopes, "unsupported scope")
-        if not _suits(scope, counted):
+        if not _scope_tracks(scope, resources):
             yield checks.invalid("spec.scopes", scopes, "unsupported scope applied to resource")
-    if any(pair <= set(scopes) for pair in _OPPOSITES):
+    if any(pair <= set(scopes) for pair in _CONFLICTING_SCOPES):
         yield checks.invalid("spec.scopes", scopes, "conflicting scopes")
 
 
-def _selector(selector: Json, scopes: list[Any], counted: Iterable[str]) -> Causes:
+def _selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Causes:
     field = "spec.scopeSelector.matchExpressions"
     expressions = trees.items(selector, "matchExpressions")
     for expression in expressions:
@@ -249,9 +253,9 @@ def _selector(selector: Json, scopes: list[Any], counted: Iterable[str]) -> Caus
         values = trees.items(expression, "values")
         if scope not in _SCOPES:
             yield checks.invalid(f"{field}.scopeName", scope, "unsupported scope")
-        if not _suits(scope, counted):
+        if not _scope_tracks(scope, resources):
             yield checks.invalid(field, selector, "unsupported scope applied to resource")
-        if scope in _ONLY_THERE and operator != "Exists":
+        if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
             yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY)
         if operator in ("In", "NotIn"):
             if not values:
@@ -262,6 +266,6 @@ def _selector(selector: Json, scopes: list[Any], counted: Iterable[str]) -> Caus
         elif values:
             text = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope "
             yield checks.invalid(f"{field}.values", values, f"{text}selector")
-    chosen = {expression.get("scopeName") for expression in expressions}
-    if any(pair <= chosen for pair in _OPPOSITES):
+    scope_names = {expression.get("scopeName") for expression in expressions}
+    if any(pair <= scope_names for pair in _CONFLICTING_SCOPES):
         yield checks.invalid(field, scopes, "conflicting scopes")

@@ -15,8 +15,8 @@ from ..rules.checks import Causes
 from ..tables import columns as cols
 
 GROUP = "rbac.authorization.k8s.io"
-_PERSONS: Final = ("User", "Group")
-_SUBJECTS: Final = ("ServiceAccount", *_PERSONS)
+_USER_KINDS: Final = ("User", "Group")
+_SUBJECTS: Final = ("ServiceAccount", *_USER_KINDS)
 
 
 class Roles(Strategy):
@@ -26,7 +26,7 @@ class Roles(Strategy):
     creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     columns = (cols.NAME, cols.CREATED_AT)
-    may_name_urls = False
+    allows_non_resource_urls = False
 
     def validate(self, obj: Json) -> Causes:
         """Require verbs, and either resources or non-resource URLs, in each rule."""
@@ -47,7 +47,7 @@ class Roles(Strategy):
 
     def _urls(self, path: str, rule: Json) -> Causes:
         field, urls = f"{path}.nonResourceURLs", rule["nonResourceURLs"]
-        if not self.may_name_urls:
+        if not self.allows_non_resource_urls:
             detail = "namespaced rules cannot apply to non-resource URLs"
             yield checks.invalid(field, urls, detail)
         if rule.get("apiGroups") or rule.get("resources") or rule.get("resourceNames"):
@@ -58,7 +58,7 @@ class Roles(Strategy):
 class ClusterRoles(Roles):
     """ClusterRole: cluster-wide RBAC permissions."""
 
-    may_name_urls = True
+    allows_non_resource_urls = True
 
     def validate(self, obj: Json) -> Causes:
         """Validate the rules and the aggregationRule."""
@@ -108,7 +108,7 @@ class Bindings(Strategy):
         if isinstance(reference, dict) and not reference.get("apiGroup"):
             reference["apiGroup"] = GROUP
         for subject in trees.items(obj, "subjects"):
-            if subject.get("kind") in _PERSONS and not subject.get("apiGroup"):
+            if subject.get("kind") in _USER_KINDS and not subject.get("apiGroup"):
                 subject["apiGroup"] = GROUP
 
     def validate(self, obj: Json) -> Causes:
@@ -129,8 +129,8 @@ class Bindings(Strategy):
         """The roleRef is immutable."""
         reference = trees.members(new, "roleRef")
         if reference != old.get("roleRef"):
-            shown = checks.internal(reference, APIGroup="apiGroup", Kind="kind", Name="name")
-            yield checks.invalid("roleRef", shown, "cannot change roleRef")
+            value = checks.internal(reference, APIGroup="apiGroup", Kind="kind", Name="name")
+            yield checks.invalid("roleRef", value, "cannot change roleRef")
 
 
 def _subject(path: str, subject: Json, *, is_namespaced: bool) -> Causes:
@@ -144,7 +144,7 @@ def _subject(path: str, subject: Json, *, is_namespaced: bool) -> Causes:
             yield checks.not_supported(f"{path}.apiGroup", group, ("",))
         if not is_namespaced and not subject.get("namespace"):
             yield checks.required(f"{path}.namespace")
-    elif kind in _PERSONS:
+    elif kind in _USER_KINDS:
         if not name:
             yield checks.invalid(f"{path}.name", name, f"{kind.lower()} name cannot be empty")
         if group != GROUP:

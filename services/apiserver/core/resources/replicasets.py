@@ -44,7 +44,7 @@ class ReplicaSets(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The selector is immutable; a status update must have consistent replica counts."""
         if subresource == "status":
-            yield from _validate_report(new)
+            yield from _validate_status(new)
             return
         yield from checks.immutable(
             "spec.selector", trees.at(new, "spec.selector"), trees.at(old, "spec.selector")
@@ -97,7 +97,7 @@ class ReplicationControllers(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the replica counts of a status update."""
         if subresource == "status":
-            yield from _validate_report(new)
+            yield from _validate_status(new)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `status.replicas` field selector."""
@@ -105,7 +105,7 @@ class ReplicationControllers(Strategy):
         return {**super().selectable_fields(obj), "status.replicas": replicas}
 
 
-def _validate_report(obj: Json) -> Causes:
+def _validate_status(obj: Json) -> Causes:
     numbers = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
     status = trees.members(obj, "status")
     yield from workloads.validate_counted(status, *numbers, ready_at_most="readyReplicas")

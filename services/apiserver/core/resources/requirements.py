@@ -50,12 +50,19 @@ def missing_pod_requests(spec: Json) -> dict[str, str]:
     limits = trees.members(spec, "resources.limits")
     if not limits:
         return {}
-    found = {name: most for name, most in limits.items() if name in _COMPUTE or _is_huge(name)}
+    found = {
+        name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
+    }
     for name, amount in _total(spec, "requests").items():
         if name in _COMPUTE:
-            every = (*trees.items(spec, "containers"), *trees.items(spec, "initContainers"))
-            stated = (trees.members(each, "resources.requests").get(name) for each in every)
-            found[name] = quantity.format_like(amount, next(filter(None, stated), "0"))
+            all_containers = (
+                *trees.items(spec, "containers"),
+                *trees.items(spec, "initContainers"),
+            )
+            requests = (
+                trees.members(each, "resources.requests").get(name) for each in all_containers
+            )
+            found[name] = quantity.format_like(amount, next(filter(None, requests), "0"))
     return trees.without(found, *trees.members(spec, "resources.requests"))
 
 
@@ -72,7 +79,7 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         yield checks.forbidden(f"{field}.claims", text)
     yield from _validate_amounts(resources, field, is_pod=True)
     yield from _validate_total(resources, "requests", _total(spec, "requests"), field)
-    huge = {name: most for name, most in _total(spec, "limits").items() if _is_huge(name)}
+    huge = {name: most for name, most in _total(spec, "limits").items() if _is_hugepages(name)}
     yield from _validate_total(resources, "limits", huge, field)
     limits = trees.members(resources, "limits")
     for path, container in trees.indexed(spec, "containers", f"{field}."):
@@ -109,13 +116,13 @@ def validate_quantity(name: str, amount: str, field: str) -> Causes:
         yield checks.invalid(field, amount, "must be an integer")
 
 
-def validate_known(name: str, field: str) -> Causes:
+def validate_resource_name(name: str, field: str) -> Causes:
     """Validate a standard or fully qualified resource name."""
     for problem in _name_problems(name):
         yield checks.invalid(field, name, problem)
 
 
-def validate_of_containers(name: str, field: str) -> Causes:
+def validate_container_resource_name(name: str, field: str) -> Causes:
     """Validate a container resource name."""
     yield from _validate_name(name, field, is_pod=False)
 
@@ -127,10 +134,10 @@ def is_native(name: str) -> bool:
 
 def may_overcommit(name: str) -> bool:
     """Return whether a resource's request may be lower than its limit."""
-    return is_native(name) and not _is_huge(name)
+    return is_native(name) and not _is_hugepages(name)
 
 
-def _is_huge(name: str) -> bool:
+def _is_hugepages(name: str) -> bool:
     return name.startswith(HUGEPAGES)
 
 
@@ -149,25 +156,25 @@ def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
     for name, amount in requests.items():
         yield from _validate_amount(name, str(amount), f"{field}.requests[{name}]", is_pod=is_pod)
         yield from _validate_against_limit(name, str(amount), limits, field)
-    given = {**limits, **requests}
-    if any(map(_is_huge, given)) and not any(name in given for name in _COMPUTE):
+    combined = {**limits, **requests}
+    if any(map(_is_hugepages, combined)) and not any(name in combined for name in _COMPUTE):
         yield checks.forbidden(field, "HugePages require cpu or memory")
 
 
 def _validate_against_limit(
     name: str, amount: str, limits: Mapping[str, Any], field: str
 ) -> Causes:
-    is_soft = may_overcommit(name)
+    can_overcommit = may_overcommit(name)
     if name not in limits:
-        if not is_soft:
+        if not can_overcommit:
             text = "Limit must be set for non overcommitable resources"
             yield checks.required(f"{field}.limits", text)
         return
-    wished, limit = quantity.parse(amount), quantity.parse(limits[name])
+    request, limit = quantity.parse(amount), quantity.parse(limits[name])
     text = ""
-    if not is_soft and wished != limit:
+    if not can_overcommit and request != limit:
         text = "must be equal to"
-    elif wished > limit:
+    elif request > limit:
         text = "must be less than or equal to"
     if text:
         yield checks.invalid(f"{field}.requests", amount, f"{text} {name} limit of {limits[name]}")
@@ -176,7 +183,7 @@ def _validate_against_limit(
 def _validate_amount(name: str, amount: str, field: str, *, is_pod: bool) -> Causes:
     yield from _validate_name(name, field, is_pod=is_pod)
     yield from validate_quantity(name, amount, field)
-    if _is_huge(name) and not _is_divisible(name, quantity.parse(amount)):
+    if _is_hugepages(name) and not _is_divisible(name, quantity.parse(amount)):
         text = f"{amount} is not positive integer multiple of {name}"
         yield checks.invalid(field, amount, text)
 
@@ -192,10 +199,10 @@ def _name_problems(name: str) -> list[str]:
 def _validate_name(name: str, field: str, *, is_pod: bool) -> Causes:
     problems = _name_problems(name)
     if is_pod:
-        if not problems and not (name in _COMPUTE or _is_huge(name)):
+        if not problems and not (name in _COMPUTE or _is_hugepages(name)):
             yield checks.not_supported(field, name, _OF_PODS)
     elif "/" not in name:
-        if name not in _OF_CONTAINERS and not _is_huge(name):
+        if name not in _OF_CONTAINERS and not _is_hugepages(name):
             problems.append("must be a standard resource for containers")
     elif not is_native(name) and not is_extended(name):
         problems.append("doesn't follow extended resource name standard")
@@ -231,20 +238,20 @@ def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Ca
                 yield checks.duplicate(path, name)
             seen.add(key)
         if name not in claims:
-            known = f": {', '.join(sorted(claims))}" if claims else " which is empty"
-            text = f"must be one of the names in pod.spec.resourceClaims{known}"
+            hint = f": {', '.join(sorted(claims))}" if claims else " which is empty"
+            text = f"must be one of the names in pod.spec.resourceClaims{hint}"
             yield checks.not_found(path, name, text)
 
 
 def _validate_total(
     resources: Json, kind: str, totals: Mapping[str, Decimal], field: str
 ) -> Causes:
-    of_pod = trees.members(resources, kind)
+    pod_level = trees.members(resources, kind)
     for name, total in totals.items():
-        if name in of_pod and total > quantity.parse(of_pod[name]):
-            shown = quantity.format_like(total, of_pod[name])
-            text = f"must be greater than or equal to aggregate container {kind} of {shown}"
-            yield checks.invalid(f"{field}.{kind}[{name}]", str(of_pod[name]), text)
+        if name in pod_level and total > quantity.parse(pod_level[name]):
+            total_text = quantity.format_like(total, pod_level[name])
+            text = f"must be greater than or equal to aggregate container {kind} of {total_text}"
+            yield checks.invalid(f"{field}.{kind}[{name}]", str(pod_level[name]), text)
 
 
 def _total(spec: Json, kind: str) -> dict[str, Decimal]:
@@ -252,13 +259,13 @@ def _total(spec: Json, kind: str) -> dict[str, Decimal]:
     running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
     for container in trees.items(spec, "initContainers"):
-        own = _amounts_of(container, kind)
+        amounts = _amounts_of(container, kind)
         if container.get("restartPolicy") == "Always":
-            _add(running, own)
-            own = {}
-        at_once = dict(running)
-        _add(at_once, own)
-        for name, amount in at_once.items():
+            _add(running, amounts)
+            amounts = {}
+        concurrent = dict(running)
+        _add(concurrent, amounts)
+        for name, amount in concurrent.items():
             peak[name] = max(peak.get(name, amount), amount)
     for container in trees.items(spec, "containers"):
         _add(running, _amounts_of(container, kind))
@@ -272,6 +279,6 @@ def _amounts_of(container: Json, kind: str) -> dict[str, Decimal]:
     return {name: quantity.parse(amount) for name, amount in found.items()}
 
 
-def _add(total: dict[str, Decimal], more: Mapping[str, Decimal]) -> None:
-    for name, amount in more.items():
+def _add(total: dict[str, Decimal], amounts: Mapping[str, Decimal]) -> None:
+    for name, amount in amounts.items():
         total[name] = total.get(name, Decimal(0)) + amount

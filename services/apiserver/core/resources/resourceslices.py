@@ -25,8 +25,8 @@ ATTRIBUTES_MAX: Final = 32
 ATTRIBUTE_BYTES_MAX: Final = 64
 TAINTS_MAX: Final = 16
 
-_PLACES: Final = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
-_DEVICE_PLACES: Final = ("nodeName", "nodeSelector", "allNodes")
+_NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
+_DEVICE_NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes")
 _VERSION: Final = re.compile(
     r"(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
     r"(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
@@ -51,12 +51,12 @@ class ResourceSlices(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set timeAdded on device taints."""
         super().prepare_for_create(obj, ctx)
-        _date_taints(obj, ctx)
+        _set_time_added(obj, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Set timeAdded on new device taints."""
         super().prepare_for_update(new, old, ctx)
-        _date_taints(new, ctx)
+        _set_time_added(new, ctx)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the driver, pool, node selection and uniquely named devices."""
@@ -70,7 +70,7 @@ class ResourceSlices(Strategy):
         if generation < 0:
             detail = "must be greater than or equal to zero"
             yield checks.invalid("spec.pool.generation", generation, detail)
-        yield from _place(spec)
+        yield from _node_selection(spec)
         devices = trees.items(spec, "devices")
         yield from device_amounts.counter_sets(
             "spec.sharedCounters", trees.items(spec, "sharedCounters")
@@ -92,7 +92,7 @@ class ResourceSlices(Strategy):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
 
 
-def _place(spec: Json) -> Causes:
+def _node_selection(spec: Json) -> Causes:
     if spec.get("nodeName"):
         yield from checks.named("spec.nodeName", spec["nodeName"], names.dns1123_subdomain)
     elif spec.get("nodeName") == "":
@@ -105,13 +105,13 @@ def _place(spec: Json) -> Causes:
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         field = "spec.nodeSelector.nodeSelectorTerms"
         yield checks.invalid(field, terms, "must have exactly one node selector term")
-    given = [f"`{key}`" for key in _PLACES if spec.get(key)]
-    detail = f"exactly one of {', '.join(f'`{key}`' for key in _PLACES)} is required"
-    if not given:
+    set_fields = [f"`{key}`" for key in _NODE_SELECTIONS if spec.get(key)]
+    detail = f"exactly one of {', '.join(f'`{key}`' for key in _NODE_SELECTIONS)} is required"
+    if not set_fields:
         yield checks.required("spec", detail)
-    elif len(given) > 1:
-        shown = f"{{{', '.join(given)}}}"
-        yield checks.invalid("spec", shown, f"{detail}, but multiple fields are set")
+    elif len(set_fields) > 1:
+        value = f"{{{', '.join(set_fields)}}}"
+        yield checks.invalid("spec", value, f"{detail}, but multiple fields are set")
 
 
 def _device(path: str, device: Json, *, has_places: bool) -> Causes:
@@ -134,15 +134,15 @@ def _device(path: str, device: Json, *, has_places: bool) -> Causes:
     consumed = trees.items(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
     yield from device_rules.bindings(path, device)
-    given = [f"`{key}`" for key in _DEVICE_PLACES if device.get(key)]
-    if has_places and len(given) != 1:
+    set_fields = [f"`{key}`" for key in _DEVICE_NODE_SELECTIONS if device.get(key)]
+    if has_places and len(set_fields) != 1:
         detail = (
             "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
             "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
         )
-        shown = f"{{{', '.join(given)}}}"
-        yield checks.invalid(path, shown, detail) if given else checks.required(path, detail)
-    elif given and not has_places:
+        shown = f"{{{', '.join(set_fields)}}}"
+        yield checks.invalid(path, shown, detail) if set_fields else checks.required(path, detail)
+    elif set_fields and not has_places:
         yield checks.invalid(
             path,
             None,
@@ -164,7 +164,7 @@ def _attribute(field: str, value: Mapping[str, Any]) -> Causes:
         yield checks.invalid(field, value or "", "exactly one value must be specified")
 
 
-def _date_taints(obj: Json, ctx: Context) -> None:
+def _set_time_added(obj: Json, ctx: Context) -> None:
     for device in trees.items(obj, "spec.devices"):
         for taint in trees.items(device, "taints"):
             taint.setdefault("timeAdded", timestamps.format(ctx.now))

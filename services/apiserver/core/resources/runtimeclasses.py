@@ -36,13 +36,13 @@ class RuntimeClasses(Strategy):
             yield from validate_toleration(toleration, path)
         seen: list[Json] = []
         for index, toleration in enumerate(tolerations):
-            shown = checks.internal(
+            value = checks.internal(
                 toleration, Key="key", Operator="operator", Value="value", Effect="effect"
             )
-            if shown in seen:
+            if value in seen:
                 seconds = {"TolerationSeconds": toleration.get("tolerationSeconds")}
-                yield checks.duplicate(f"scheduling.tolerations[{index}]", shown | seconds)
-            seen.append(shown)
+                yield checks.duplicate(f"scheduling.tolerations[{index}]", value | seconds)
+            seen.append(value)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The handler is immutable."""

@@ -31,22 +31,22 @@ _NO_SELECTOR = "must not be specified when labelSelector is not set"
 
 def validate_affinity(affinity: Any, field: str) -> Causes:
     """Validate a pod's affinity, if set."""
-    to_nodes = trees.members(affinity, "nodeAffinity")
+    node_affinity = trees.members(affinity, "nodeAffinity")
     path = f"{field}.nodeAffinity"
-    if (selector := to_nodes.get(REQUIRED)) is not None:
+    if (selector := node_affinity.get(REQUIRED)) is not None:
         yield from validate_node_selector(selector, f"{path}.{REQUIRED}")
-    for place, term in trees.indexed(to_nodes, PREFERRED, f"{path}."):
-        yield from _validate_weight(term, place)
+    for term_path, term in trees.indexed(node_affinity, PREFERRED, f"{path}."):
+        yield from _validate_weight(term, term_path)
         preference = trees.members(term, "preference")
-        yield from _validate_node_term(preference, f"{place}.preference", is_strict=False)
+        yield from _validate_node_term(preference, f"{term_path}.preference", is_strict=False)
     for kind in ("podAffinity", "podAntiAffinity"):
-        to_pods = trees.members(affinity, kind)
-        for place, term in trees.indexed(to_pods, REQUIRED, f"{field}.{kind}."):
-            yield from _validate_pod_term(term, place)
-        for place, term in trees.indexed(to_pods, PREFERRED, f"{field}.{kind}."):
-            yield from _validate_weight(term, place)
+        pod_affinity = trees.members(affinity, kind)
+        for term_path, term in trees.indexed(pod_affinity, REQUIRED, f"{field}.{kind}."):
+            yield from _validate_pod_term(term, term_path)
+        for term_path, term in trees.indexed(pod_affinity, PREFERRED, f"{field}.{kind}."):
+            yield from _validate_weight(term, term_path)
             inner = trees.members(term, "podAffinityTerm")
-            yield from _validate_pod_term(inner, f"{place}.podAffinityTerm")
+            yield from _validate_pod_term(inner, f"{term_path}.podAffinityTerm")
 
 
 def validate_node_selector(selector: Json, field: str) -> Causes:
@@ -54,11 +54,11 @@ def validate_node_selector(selector: Json, field: str) -> Causes:
     path = f"{field}.nodeSelectorTerms"
     if not selector.get("nodeSelectorTerms"):
         yield checks.required(path, "must have at least one node selector term")
-    for place, term in trees.indexed(selector, "nodeSelectorTerms", f"{field}."):
-        yield from _validate_node_term(term, place, is_strict=True)
+    for term_path, term in trees.indexed(selector, "nodeSelectorTerms", f"{field}."):
+        yield from _validate_node_term(term, term_path, is_strict=True)
 
 
-def validate_spreading(spec: Json, field: str) -> Causes:
+def validate_topology_spread(spec: Json, field: str) -> Causes:
     """Validate a pod's topologySpreadConstraints."""
     constraints = trees.items(spec, "topologySpreadConstraints")
     kinds = [(each.get("topologyKey"), each.get("whenUnsatisfiable")) for each in constraints]
@@ -71,13 +71,13 @@ def validate_spreading(spec: Json, field: str) -> Causes:
         if action not in _ACTIONS:
             yield checks.not_supported(f"{path}.whenUnsatisfiable", action, _ACTIONS)
         if kinds[index] in kinds[index + 1 :]:
-            shown = f"{{{constraint.get('topologyKey') or ''}, {action}}}"
-            yield checks.duplicate(f"{path}.{{topologyKey, whenUnsatisfiable}}", shown)
-        if (least := constraint.get("minDomains")) is not None:
-            yield from checks.positive(f"{path}.minDomains", least)
+            value = f"{{{constraint.get('topologyKey') or ''}, {action}}}"
+            yield checks.duplicate(f"{path}.{{topologyKey, whenUnsatisfiable}}", value)
+        if (min_domains := constraint.get("minDomains")) is not None:
+            yield from checks.positive(f"{path}.minDomains", min_domains)
             if action != _ACTIONS[0]:
                 text = f"can only use minDomains if whenUnsatisfiable={_ACTIONS[0]}, not {action}"
-                yield checks.invalid(f"{path}.minDomains", least, text)
+                yield checks.invalid(f"{path}.minDomains", min_domains, text)
         for key in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
             if constraint.get(key) is not None and constraint[key] not in _INCLUSIONS:
                 yield checks.not_supported(f"{path}.{key}", constraint[key], _INCLUSIONS)
@@ -108,8 +108,10 @@ def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
             text = "value must be empty when `operator` is 'Exists'"
             yield checks.invalid(f"{field}.operator", value, text)
     else:
-        more = _COMPARISONS if operator in _COMPARISONS else ()  # behind an alpha feature gate
-        yield checks.not_supported(f"{field}.operator", operator, ("Equal", "Exists", *more))
+        comparisons = (
+            _COMPARISONS if operator in _COMPARISONS else ()
+        )  # behind an alpha feature gate
+        yield checks.not_supported(f"{field}.operator", operator, ("Equal", "Exists", *comparisons))
     yield from checks.one_of(f"{field}.effect", effect, TAINT_EFFECTS)
 
 
@@ -124,26 +126,26 @@ def validate_gates(spec: Json, field: str) -> Causes:
         seen.add(name)
 
 
-def pin_label_keys(spec: Json, labels: Mapping[str, str]) -> None:
+def merge_label_keys(spec: Json, labels: Mapping[str, str]) -> None:
     """Merge matchLabelKeys and mismatchLabelKeys into a new pod's label selectors, in place."""
     for constraint in trees.items(spec, "topologySpreadConstraints"):
-        _pin(constraint, labels)
+        _merge_keys(constraint, labels)
     for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
-        to_pods = trees.members(spec, f"affinity.{kind}")
-        for term in trees.items(to_pods, REQUIRED):
-            _pin(term, labels)
-        for term in trees.items(to_pods, PREFERRED):
-            _pin(trees.members(term, "podAffinityTerm"), labels)
+        pod_affinity = trees.members(spec, f"affinity.{kind}")
+        for term in trees.items(pod_affinity, REQUIRED):
+            _merge_keys(term, labels)
+        for term in trees.items(pod_affinity, PREFERRED):
+            _merge_keys(trees.members(term, "podAffinityTerm"), labels)
 
 
-def _pin(term: Json, labels: Mapping[str, str]) -> None:
+def _merge_keys(term: Json, labels: Mapping[str, str]) -> None:
     selector = term.get("labelSelector")
     if selector is None:
         return
-    for listed, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")):
+    for list_name, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")):
         added = [
             {"key": key, "operator": operator, "values": [labels[key]]}
-            for key in term.get(listed) or ()
+            for key in term.get(list_name) or ()
             if key in labels
         ]
         if added:
@@ -202,13 +204,13 @@ def _validate_label_keys(term: Json, field: str) -> Causes:
     """Validate matchLabelKeys and mismatchLabelKeys, which must not overlap with the selector."""
     selector = term.get("labelSelector")
     match, mismatch = (trees.items(term, key) for key in ("matchLabelKeys", "mismatchLabelKeys"))
-    for listed, keys in (("matchLabelKeys", match), ("mismatchLabelKeys", mismatch)):
+    for list_name, keys in (("matchLabelKeys", match), ("mismatchLabelKeys", mismatch)):
         if keys and selector is None:
-            yield checks.forbidden(f"{field}.{listed}", _NO_SELECTOR)
+            yield checks.forbidden(f"{field}.{list_name}", _NO_SELECTOR)
             continue
         for index, key in enumerate(keys):
-            yield from checks.named(f"{field}.{listed}[{index}]", key, names.qualified_name)
-    for key in _asked_twice(selector) if match else ():
+            yield from checks.named(f"{field}.{list_name}[{index}]", key, names.qualified_name)
+    for key in _repeated_keys(selector) if match else ():
         if key in match:
             text = "exists in both matchLabelKeys and labelSelector"
             yield checks.invalid(f"{field}[{match.index(key)}]", key, text)
@@ -218,7 +220,7 @@ def _validate_label_keys(term: Json, field: str) -> Causes:
             yield checks.invalid(f"{field}.matchLabelKeys[{index}]", key, text)
 
 
-def _asked_twice(selector: Any) -> Iterator[str]:
+def _repeated_keys(selector: Any) -> Iterator[str]:
     """Yield the keys that a selector has more than one requirement for."""
     seen = set(trees.members(selector, "matchLabels"))
     for expression in trees.items(selector, "matchExpressions"):

@@ -15,7 +15,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .windows import validate_windows_options
 
-VISITED = ("initContainers", "containers", "ephemeralContainers")
+CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
 """A pod's container lists, in validation order."""
 
 _ID_MAX = 2**31 - 1
@@ -26,7 +26,7 @@ _SYSCTL_SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _SYSCTL = re.compile(rf"^({_SYSCTL_SEGMENT}[\./])*{_SYSCTL_SEGMENT}$")
 _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "fs.mqueue.")
 _OPERATING_SYSTEMS = ("linux", "windows")
-_OWN_USERS = "when `hostUsers` is false"
+_HOST_USERS_FALSE = "when `hostUsers` is false"
 _NOT_WINDOWS = "cannot be set for a windows pod"
 _NOT_LINUX = "windows options cannot be set for a linux pod"
 
@@ -113,17 +113,17 @@ def validate_isolation(spec: Json, field: str) -> Causes:
     yield from _validate_host_process(spec, field)
     if has_host_users(spec):
         return
-    for key, shown in (
+    for key, field_name in (
         ("hostNetwork", "hostNetwork"),
         ("hostPID", "HostPID"),
         ("hostIPC", "HostIPC"),
     ):
         if spec.get(key):
-            yield checks.forbidden(f"{field}.{shown}", _OWN_USERS)
-    for listed in VISITED:
-        for path, container in trees.indexed(spec, listed, f"{field}."):
+            yield checks.forbidden(f"{field}.{field_name}", _HOST_USERS_FALSE)
+    for list_name in CONTAINER_LISTS:
+        for path, container in trees.indexed(spec, list_name, f"{field}."):
             if container.get("volumeDevices"):
-                yield checks.forbidden(f"{path}.volumeDevices", _OWN_USERS)
+                yield checks.forbidden(f"{path}.volumeDevices", _HOST_USERS_FALSE)
 
 
 def validate_os(spec: Json, field: str) -> Causes:
@@ -153,8 +153,8 @@ def validate_os(spec: Json, field: str) -> Causes:
 
 
 def _contexts(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    for listed in VISITED:
-        for path, container in trees.indexed(spec, listed, f"{field}."):
+    for list_name in CONTAINER_LISTS:
+        for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield f"{path}.securityContext", trees.members(container, "securityContext")
 
 
@@ -178,9 +178,9 @@ def _validate_seccomp(profile: Any, field: str) -> Causes:
         yield from checks.one_of(f"{field}.type", kind, _PROFILE_TYPES)
     if kind != "Localhost":
         if path is not None:
-            shown = {"Type": kind, "LocalhostProfile": path}
+            value = {"Type": kind, "LocalhostProfile": path}
             text = "can only be set when seccomp type is Localhost"
-            yield checks.invalid(f"{field}.localhostProfile", shown, text)
+            yield checks.invalid(f"{field}.localhostProfile", value, text)
     elif path is None:
         text = "must be set when seccomp type is Localhost"
         yield checks.required(f"{field}.localhostProfile", text)
@@ -192,7 +192,7 @@ def _validate_app_armor(profile: Any, field: str) -> Causes:
     if not isinstance(profile, dict):
         return
     kind, name = profile.get("type") or "", profile.get("localhostProfile")
-    field_of_name = f"{field}.localhostProfile"
+    profile_field = f"{field}.localhostProfile"
     if not kind:
         yield checks.required(f"{field}.type", "type is required when appArmorProfile is set")
     elif kind not in _PROFILE_TYPES:
@@ -200,14 +200,14 @@ def _validate_app_armor(profile: Any, field: str) -> Causes:
     elif kind != "Localhost":
         if name is not None:
             text = "can only be set when AppArmor type is Localhost"
-            yield checks.invalid(field_of_name, name, text)
+            yield checks.invalid(profile_field, name, text)
     elif not name:
-        yield checks.required(field_of_name, "must be set when AppArmor type is Localhost")
+        yield checks.required(profile_field, "must be set when AppArmor type is Localhost")
     else:
         if name != name.strip():
-            yield checks.invalid(field_of_name, name, "must not be padded with whitespace")
+            yield checks.invalid(profile_field, name, "must not be padded with whitespace")
         if len(name.encode()) > _PROFILE_LENGTH_MAX:
-            yield checks.too_long(field_of_name, _PROFILE_LENGTH_MAX)
+            yield checks.too_long(profile_field, _PROFILE_LENGTH_MAX)
 
 
 def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
@@ -242,14 +242,16 @@ def _shared_namespace(spec: Json, sysctl: str) -> str:
 
 def _validate_host_process(spec: Json, field: str) -> Causes:
     key = "windowsOptions.hostProcess"
-    of_pod = trees.at(spec, f"securityContext.{key}")
+    pod_value = trees.at(spec, f"securityContext.{key}")
     are_host: list[bool] = []
     for path, context in _contexts(spec, field):
-        own = trees.at(context, key)
-        if None not in (of_pod, own) and of_pod != own:
+        container_value = trees.at(context, key)
+        if None not in (pod_value, container_value) and pod_value != container_value:
             text = "pod hostProcess value must be identical if both are specified, was "
-            yield checks.invalid(f"{path}.{key}", own, text + ("true" if of_pod else "false"))
-        are_host.append(bool(of_pod if own is None else own))
+            yield checks.invalid(
+                f"{path}.{key}", container_value, text + ("true" if pod_value else "false")
+            )
+        are_host.append(bool(pod_value if container_value is None else container_value))
     if not any(are_host):
         return
     if not all(are_host):

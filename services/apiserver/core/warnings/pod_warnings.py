@@ -16,7 +16,7 @@ from pybernetes.machinery.trimmed import trimmed
 from .. import trees
 from ..resources.pod_annotations import APP_ARMOR, SECCOMP, SECCOMP_OF_POD
 from ..resources.scheduling import PREFERRED, REQUIRED
-from ..resources.security import VISITED
+from ..resources.security import CONTAINER_LISTS
 from ..rules import ips
 from .path_warnings import of_paths
 
@@ -105,7 +105,9 @@ def _about(raw: bytes, field: str) -> Warnings:
     yield from fractions(trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES)
     if annotations:
         yield from _profiles(annotations, spec, base)
-    containers = [found for listed in VISITED for found in trees.indexed(spec, listed, f"{path}.")]
+    containers = [
+        found for listed in CONTAINER_LISTS for found in trees.indexed(spec, listed, f"{path}.")
+    ]
     for place, container in containers:
         yield from _container(container, place)
     yield from _ports(containers, has_host_network=bool(spec.get("hostNetwork")))
@@ -189,7 +191,7 @@ def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings
     in_vain = 'non-functional in v1.27+; use the "seccompProfile" field instead'
     if SECCOMP_OF_POD in annotations and trees.at(spec, seccomp) is None:
         yield f"{path}[{SECCOMP_OF_POD}]: {in_vain}"
-    for container in (each for listed in VISITED for each in trees.items(spec, listed)):
+    for container in (each for listed in CONTAINER_LISTS for each in trees.items(spec, listed)):
         name = container.get("name") or ""
         if SECCOMP + name in annotations and trees.at(container, seccomp) is None:
             yield f"{path}[{SECCOMP}{name}]: {in_vain}"
