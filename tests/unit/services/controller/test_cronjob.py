@@ -1,4 +1,4 @@
-"""CronJob: which start is due, what may run beside it, what is remembered."""
+"""The CronJob reconciler: schedules, concurrencyPolicy, status and history limits."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -33,7 +33,7 @@ def at(text: str) -> datetime:
 
 
 def cronjob(schedule: str = "*/5 * * * *", *, last: str = "", **spec: Any) -> CronJob:
-    """`last`: when a Job was last made."""
+    """`last` is the lastScheduleTime."""
     status = {"lastScheduleTime": f"2026-01-01T{last}Z"} if last else {}
     status |= spec.pop("status", {})
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"completions": 3}}
@@ -46,7 +46,7 @@ def cronjob(schedule: str = "*/5 * * * *", *, last: str = "", **spec: Any) -> Cr
 
 
 def job(owner: CronJob, moment: str, *, ended: str = "", uid: str = "") -> Job:
-    """The Job that was made for a time; `ended`: Complete or Failed."""
+    """The Job for a scheduled time; `finished` is Complete or Failed."""
     tree = new_job(owner, at(moment))
     tree["metadata"]["uid"] = uid or f"of {moment}"
     ends = f"2026-01-01T{moment}Z"

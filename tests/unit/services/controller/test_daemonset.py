@@ -1,4 +1,4 @@
-"""DaemonSets: what each node gets or loses, how templates roll out, what is reported."""
+"""The DaemonSet reconciler: pods per node, rolling updates, revisions and status."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -64,7 +64,7 @@ def pod(
     phase: str = "Running",
     **meta: Any,
 ) -> Pod:
-    """A pod of `agent`; `ready_s`: ready for so many seconds."""
+    """A pod of `agent` that has been ready for `ready_s` seconds."""
     owner = {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "agent", "uid": "ds"}
     labels = {"app": "agent", history.POD_HASH: history.hash_of(agent(image))}
     conditions = []
@@ -101,7 +101,7 @@ def actions(
 
 
 def changes(found: list[Any]) -> tuple[list[str], list[str]]:
-    """Return the pods that go, and the nodes that get one."""
+    """Return the deleted pods, and the nodes on which a pod is created."""
     batched = [act for batch in found if isinstance(batch, Batch) for act in batch.actions]
     gone = [act.obj.metadata.name for act in batched if isinstance(act, Delete)]
     made = [msgspec.convert(act.tree, Pod) for act in batched if isinstance(act, Create)]
@@ -162,7 +162,7 @@ def test_what_waits_for_a_node_that_is_gone_goes_too() -> None:
     waiting = msgspec.convert(
         daemonset.PodFactory(agent(), history.hash_of(agent())).pod("gone"), Pod
     )
-    bound = pod("bound", "gone")  # that one is collected with its node
+    bound = pod("bound", "gone")  # PodGC deletes this one
     assert changes(actions(agent(), (), waiting, bound)) == ([waiting.metadata.name], [])
 
 

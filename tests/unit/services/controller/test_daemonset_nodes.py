@@ -1,4 +1,4 @@
-"""Which nodes a DaemonSet wants, and what its pods look like."""
+"""DaemonSet node eligibility, and the pods built for a node."""
 
 from typing import Any
 

@@ -42,7 +42,7 @@ def template(image: str, **labels: str) -> dict[str, Any]:
 
 
 def owned(owner: Deployment, image: str, replicas: int, revision: int, **more: Any) -> ReplicaSet:
-    """A ReplicaSet of that image; `available`: how many of its pods are."""
+    """A ReplicaSet of that image, with `available` available pods."""
     available = more.pop("available", replicas)
     sizes = more.pop("sizes", rollout.size_annotations(owner))
     name = f"web-{image}"

@@ -1,4 +1,4 @@
-"""EndpointSlices and Endpoints: who stands behind a Service."""
+"""The EndpointSlice and Endpoints reconcilers."""
 
 from datetime import datetime
 from typing import Any
@@ -125,7 +125,7 @@ def test_endpoints_tell_ready_from_not_ready() -> None:
 
 
 def since(number: int, moment: str, *, ready: bool = True) -> Pod:
-    """A pod that has been ready, or not, since some hour."""
+    """A pod whose Ready condition last changed at `moment`."""
     (condition,) = pod(number, ready=ready).status.conditions
     turned = replace(condition, last_transition_time=datetime.fromisoformat(moment))
     found = pod(number, ready=ready)

@@ -1,4 +1,4 @@
-"""Garbage collection: background, foreground, orphaning; and the graph it rests on."""
+"""The garbage collector: background, foreground and orphan deletion, and the owner graph."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscaler: what is scaled, what is reported, what is said when nothing can be."""
+"""The HPA reconciler: scaling decisions, status conditions and failure Events."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

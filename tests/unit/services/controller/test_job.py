@@ -1,4 +1,4 @@
-"""Job: which pods are made, when they count, and what ends it."""
+"""The Job reconciler: pod creation, tracking, backoff and terminal conditions."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -44,7 +44,7 @@ def job(*, status: dict[str, Any] | None = None, template: Any = None, **spec: A
 
 
 def pod(name: str, phase: str = "Running", **more: Any) -> Pod:
-    """A pod of `sum`; `index` and `code` say on what it worked and how it ended."""
+    """A pod of `sum`; `index` is its completion index and `code` its exit code."""
     meta = {"name": name, "namespace": "ns", "uid": name, "labels": {"job": "sum"}}
     meta |= {"ownerReferences": OWNED, "finalizers": [TRACKING], "annotations": {}}
     if "index" in more:
@@ -123,7 +123,7 @@ def test_a_pod_that_ended_is_recorded_then_released_then_counted() -> None:
     recorded = job(completions=2, status={"uncountedTerminatedPods": {"succeeded": ["a"]}})
     found = actions(recorded, done)
     assert (released(found), status(found)["succeeded"]) == (["a"], 1)
-    gone = actions(recorded)  # the finalizer went, and then we crashed
+    gone = actions(recorded)  # a crash after the finalizer was removed
     assert (released(gone), status(gone)["succeeded"]) == ([], 1)
 
 

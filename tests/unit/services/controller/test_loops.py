@@ -1,4 +1,4 @@
-"""The whole service against an Objects server in memory: events in, writes out."""
+"""The whole controller service against an in-memory API server."""
 
 import asyncio
 import time
@@ -40,7 +40,7 @@ class _Stop(Exception):
 
 @asynccontextmanager
 async def running(fake: FakeObjects, **flags: Any) -> AsyncIterator[None]:
-    """Run the controller until the block ends; what crashes in it crashes the test."""
+    """Run the controller service inside the block; an exception in it fails the test."""
     config = Config(listen="127.0.0.1:0", apiserver=fake.target, **flags)
     try:
         async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
@@ -61,7 +61,7 @@ async def fake() -> AsyncIterator[FakeObjects]:
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait for a state of the server; the states come from other tasks of this loop."""
+    """Poll until `condition` is true, letting the event loop's other tasks run."""
     async with asyncio.timeout(10):
         while not condition():  # noqa: ASYNC110 (the server has no event for a state)
             await asyncio.sleep(0.01)
@@ -257,7 +257,8 @@ async def test_one_refused_pod_is_enough_for_a_pass(fake: FakeObjects) -> None:
     fake.fail("Create", *[errors.Forbidden("exceeded quota")] * 300)
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await until(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
-        assert fake.calls.count(("Create", "pods", "")) <= 3  # the first two passes, or one more
+        # the first two reconciles, or one more
+        assert fake.calls.count(("Create", "pods", "")) <= 3
 
 
 async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: FakeObjects) -> None:

@@ -1,4 +1,4 @@
-"""Where an autoscaler's metrics are asked for, and what the answers mean."""
+"""The HPA's client of the custom and external metrics APIs."""
 
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""Namespaces: what they have, and how they go. And pods that nobody would remove."""
+"""Namespace deletion, the default ServiceAccount, the root CA publisher, and PodGC."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -46,7 +46,7 @@ def closing(
 
 
 def told(patch: Patch) -> dict[str, str]:
-    """Return what the conditions that are true say, by their types."""
+    """Return the messages of the True conditions, by type."""
     conditions = patch.tree["status"]["conditions"]
     return {each["type"]: each["message"] for each in conditions if each["status"] == "True"}
 
@@ -143,7 +143,7 @@ def test_an_empty_namespace_is_let_go() -> None:
 
 
 def test_every_namespace_gets_an_account_and_the_authority() -> None:
-    """The authority comes first: pods are let in with the account, and mount both."""
+    """The root CA comes first: pods are admitted once the ServiceAccount exists, and mount both."""
     new = space(going=False)
     (account,) = serviceaccount.reconcile(serviceaccount.Observed(new, None, True, NOW))
     assert isinstance(account, Create)
