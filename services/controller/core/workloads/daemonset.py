@@ -39,7 +39,7 @@ class Observed:
     """Owned pods, and orphans in the namespace whose labels may match."""
     revisions: tuple[ControllerRevision, ...]
     """Owned ControllerRevisions, and orphans whose labels may match."""
-    occupant: ControllerRevision | None
+    colliding_revision: ControllerRevision | None
     """An existing ControllerRevision with the name that a new one for this template would get."""
     replaceable: Mapping[str, datetime]
     """For each failed pod, by uid, when it may be replaced."""
@@ -84,7 +84,7 @@ def _current_revision(
     """
     owner = observed.owner
     if not same:
-        if observed.occupant is not None:
+        if observed.colliding_revision is not None:
             count = (owner.status.collision_count or 0) + 1
             yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
             return None

@@ -35,7 +35,7 @@ class Observed:
     owner: Deployment
     sets: tuple[ReplicaSet, ...]
     """Owned ReplicaSets, and orphans in the namespace whose labels may match."""
-    occupant: ReplicaSet | None
+    colliding_set: ReplicaSet | None
     """An existing ReplicaSet with the name that a new one for this template would get."""
     pods: tuple[Pod, ...]
     """The pods of the owned ReplicaSets; empty unless the strategy is Recreate."""
@@ -73,7 +73,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if deployment.spec.paused:
             yield from truncate_history(deployment, sets.old)
     elif sets.new is None and _may_create_new(observed, sets):
-        if observed.occupant is not None:
+        if observed.colliding_set is not None:
             yield progress.collision_patch(deployment)
             return
         sets, update = yield from _create_new(deployment, sets)

@@ -69,9 +69,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
             )
 
     def initial_keys() -> Iterator[Key]:
-        """Yield the keys at the start of a term; the previous leader's caches may have been
-        newer.
-        """
+        """Yield the keys for a new term; the last leader may have had newer caches."""
         for found in quotas.list():
             charges.change(None, found)
             yield key_of(found)

@@ -46,7 +46,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
                 *revisions.by_index(_OWNER, owner.metadata.uid),
                 *revisions.by_index(_OWNER, selector_key(owner, owner.spec.selector)),
             ),
-            occupant=revisions.get(namespace, history.name_of(owner)),
+            colliding_revision=revisions.get(namespace, history.name_of(owner)),
             replaceable=failures.setdefault(key, Failures()).due(owner, failed, now),
             now=now,
         )

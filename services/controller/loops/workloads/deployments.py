@@ -26,8 +26,8 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
                 pod for rs in sets for pod in caches.pods.by_index("controller", rs.metadata.uid)
             )
         namespace, _ = key
-        occupant = caches.replicasets.get(namespace, deployment.new_name(owner))
-        return deployment.Observed(owner, sets, occupant, running, context.clock.now())
+        colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
+        return deployment.Observed(owner, sets, colliding_set, running, context.clock.now())
 
     controller = context.controller(
         "deployment",

@@ -24,7 +24,7 @@ from pybernetes.services.controller.core.batch.cronjob import (
     reconcile,
 )
 
-MADE = "2026-01-01T12:00:30Z"
+CREATED = "2026-01-01T12:00:30Z"
 OWNED = {"apiVersion": "batch/v1", "kind": "CronJob", "name": "tick", "uid": "cj"}
 
 
@@ -38,22 +38,25 @@ def cronjob(schedule: str = "*/5 * * * *", *, last: str = "", **spec: Any) -> Cr
     status |= spec.pop("status", {})
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"completions": 3}}
     tree = {
-        "metadata": {"name": "tick", "namespace": "ns", "uid": "cj", "creationTimestamp": MADE},
+        "metadata": {"name": "tick", "namespace": "ns", "uid": "cj", "creationTimestamp": CREATED},
         "spec": {"schedule": schedule, "jobTemplate": template, **spec},
         "status": status,
     }
     return msgspec.convert(tree, CronJob)
 
 
-def job(owner: CronJob, moment: str, *, ended: str = "", uid: str = "") -> Job:
+def job(owner: CronJob, moment: str, *, finished: str = "", uid: str = "") -> Job:
     """The Job for a scheduled time; `finished` is Complete or Failed."""
     tree = new_job(owner, at(moment))
     tree["metadata"]["uid"] = uid or f"of {moment}"
-    ends = f"2026-01-01T{moment}Z"
-    if ended:
-        tree["status"] = {"conditions": [{"type": ended, "status": "True"}], "startTime": ends}
-    if ended == "Complete":
-        tree["status"]["completionTime"] = ends
+    timestamp = f"2026-01-01T{moment}Z"
+    if finished:
+        tree["status"] = {
+            "conditions": [{"type": finished, "status": "True"}],
+            "startTime": timestamp,
+        }
+    if finished == "Complete":
+        tree["status"]["completionTime"] = timestamp
     return msgspec.convert(tree, Job)
 
 
@@ -61,9 +64,9 @@ def active(*jobs: Job) -> dict[str, Any]:
     return {"active": [{"uid": each.metadata.uid, "name": each.metadata.name} for each in jobs]}
 
 
-def actions(owner: CronJob, now: str, *jobs: Job, occupant: Job | None = None) -> list[Any]:
+def actions(owner: CronJob, now: str, *jobs: Job, existing_job: Job | None = None) -> list[Any]:
     name = due_name(owner, at(now))
-    found = occupant or next((each for each in jobs if each.metadata.name == name), None)
+    found = existing_job or next((each for each in jobs if each.metadata.name == name), None)
     return list(reconcile(Observed(owner, jobs, found, at(now))))
 
 
@@ -84,15 +87,15 @@ def status(found: list[Any]) -> dict[str, Any]:
     return {key: value for key, value in patch.tree["status"].items() if value is not None}
 
 
-def test_nothing_is_started_before_its_time() -> None:
+def test_no_job_is_created_before_the_scheduled_time() -> None:
     assert actions(cronjob(), "12:04:59") == [RecheckAt(at("12:05:00") + SKEW)]
 
 
-def test_a_clock_may_jump_ahead_of_our_timers() -> None:
+def test_requeue_delay_is_capped_in_case_the_clock_jumps() -> None:
     assert actions(cronjob("@yearly"), "12:04:59") == [RecheckAt(at("12:14:59"))]
 
 
-def test_a_job_is_made_at_its_time_and_named_after_it() -> None:
+def test_job_is_created_on_schedule_and_named_after_its_time() -> None:
     *_, create, recheck = actions(cronjob(), "12:05:00")
     minutes = int(at("12:05:00").timestamp()) // 60
     assert create.tree["metadata"] == {
@@ -106,54 +109,54 @@ def test_a_job_is_made_at_its_time_and_named_after_it() -> None:
     assert recheck == RecheckAt(at("12:10:00") + SKEW)
 
 
-def test_the_time_is_told_in_the_zone_of_the_schedule() -> None:
+def test_scheduled_timestamp_annotation_uses_the_time_zone() -> None:
     owner = cronjob("31 17 * * *", timeZone="Asia/Kolkata")
     (create,) = [act for act in actions(owner, "12:02:00") if isinstance(act, Create)]
     assert create.tree["metadata"]["annotations"][SCHEDULED] == "2026-01-01T17:31:00+05:30"
 
 
-def test_what_was_made_is_remembered_even_if_it_could_not_be_noted_then() -> None:
+def test_created_job_missing_from_the_status_is_recorded() -> None:
     owner = cronjob()
-    made = job(owner, "12:05:00")
-    found = actions(owner, "12:06:00", made)
+    created_job = job(owner, "12:05:00")
+    found = actions(owner, "12:06:00", created_job)
     assert created(found) == []
     assert status(found)["lastScheduleTime"] == "2026-01-01T12:05:00Z"
     assert [ref["uid"] for ref in status(found)["active"]] == ["of 12:05:00"]
 
 
-def test_of_many_missed_starts_only_the_last_is_made() -> None:
+def test_only_the_most_recent_missed_schedule_starts_a_job() -> None:
     assert created(actions(cronjob(last="12:05:00"), "13:07:00")) == ["13:05:00"]
 
 
-def test_a_hundred_missed_starts_are_include() -> None:
+def test_over_100_missed_schedules_record_a_warning() -> None:
     assert reasons(actions(cronjob("* * * * *"), "13:40:00")) == []
     found = actions(cronjob("* * * * *"), "13:41:00")
     assert (reasons(found), created(found)) == (["TooManyMissedTimes"], ["13:41:00"])
 
 
-def test_a_start_that_is_too_late_is_passed_over() -> None:
+def test_schedule_past_the_starting_deadline_is_skipped() -> None:
     owner = cronjob("0 * * * *", startingDeadlineSeconds=60)
     assert created(actions(owner, "13:01:00")) == []
     assert created(actions(owner, "13:00:59")) == ["13:00:00"]
 
 
-def test_a_new_schedule_does_not_start_what_it_names_in_the_past() -> None:
+def test_changed_schedule_ignores_times_before_the_change() -> None:
     owner = cronjob("15 * * * *", last="13:00:00")
-    seen = Observed(owner, (), None, at("13:30:00"), schedule_changed_at=at("13:29:00"))
-    assert created(list(reconcile(seen))) == []
+    observed = Observed(owner, (), None, at("13:30:00"), schedule_changed_at=at("13:29:00"))
+    assert created(list(reconcile(observed))) == []
     assert created(actions(owner, "13:30:00")) == ["13:15:00"]
 
 
-def test_forbid_waits_for_the_job_before() -> None:
+def test_forbid_policy_waits_for_the_active_job() -> None:
     before = job(cronjob(), "12:05:00")
     owner = cronjob(last="12:05:00", concurrencyPolicy="Forbid", status=active(before))
     found = actions(owner, "12:10:00", before)
     assert (created(found), reasons(found)) == ([], ["JobAlreadyActive"])
-    done = job(cronjob(), "12:05:00", ended="Complete")
+    done = job(cronjob(), "12:05:00", finished="Complete")
     assert created(actions(owner, "12:12:00", done)) == ["12:10:00"]
 
 
-def test_replace_removes_the_job_before() -> None:
+def test_replace_policy_deletes_the_active_job() -> None:
     before = job(cronjob(), "12:05:00")
     owner = cronjob(last="12:05:00", concurrencyPolicy="Replace", status=active(before))
     found = actions(owner, "12:10:00", before)
@@ -162,14 +165,14 @@ def test_replace_removes_the_job_before() -> None:
     assert "active" not in status(found)
 
 
-def test_allow_runs_them_side_by_side() -> None:
+def test_allow_policy_runs_jobs_concurrently() -> None:
     before = job(cronjob(), "12:05:00")
     owner = cronjob(last="12:05:00", concurrencyPolicy="Allow", status=active(before))
     assert created(actions(owner, "12:10:00", before)) == ["12:10:00"]
 
 
-def test_what_has_ended_is_told_once() -> None:
-    done = job(cronjob(), "12:05:00", ended="Complete")
+def test_completed_job_event_is_recorded_once() -> None:
+    done = job(cronjob(), "12:05:00", finished="Complete")
     owner = cronjob(last="12:05:00", status=active(done))
     found = actions(owner, "12:06:00", done)
     assert reasons(found) == ["SawCompletedJob"]
@@ -177,43 +180,43 @@ def test_what_has_ended_is_told_once() -> None:
         "lastScheduleTime": "2026-01-01T12:05:00Z",
         "lastSuccessfulTime": "2026-01-01T12:05:00Z",
     }
-    told = {"lastSuccessfulTime": "2026-01-01T12:05:00Z"}
-    assert reasons(actions(cronjob(last="12:05:00", status=told), "12:06:00", done)) == []
+    recorded = {"lastSuccessfulTime": "2026-01-01T12:05:00Z"}
+    assert reasons(actions(cronjob(last="12:05:00", status=recorded), "12:06:00", done)) == []
 
 
-def test_a_job_that_is_gone_is_active_no_more() -> None:
+def test_deleted_job_is_removed_from_status_active() -> None:
     owner = cronjob(last="12:05:00", status=active(job(cronjob(), "12:05:00")))
     found = actions(owner, "12:06:00")
     assert reasons(found) == ["MissingJob"]
     assert "active" not in status(found)
 
 
-def test_a_job_made_by_hand_does_not_count() -> None:
-    made = msgspec.convert({"metadata": {"name": "by-hand", "uid": "h"}}, Job)
+def test_manually_created_job_does_not_block_forbid() -> None:
+    created_job = msgspec.convert({"metadata": {"name": "by-hand", "uid": "h"}}, Job)
     owner = cronjob(concurrencyPolicy="Forbid")
-    found = actions(owner, "12:05:00", made)
+    found = actions(owner, "12:05:00", created_job)
     assert (reasons(found), created(found)) == (["UnexpectedJob"], ["12:05:00"])
 
 
-def test_a_name_that_somebody_else_has_is_left_to_them() -> None:
+def test_foreign_job_with_the_same_name_is_left_alone() -> None:
     other = msgspec.convert({"metadata": {"name": "tick", "uid": "x"}}, Job)
-    assert actions(cronjob(), "12:05:00", occupant=other) == [RecheckAt(at("12:10:00") + SKEW)]
+    assert actions(cronjob(), "12:05:00", existing_job=other) == [RecheckAt(at("12:10:00") + SKEW)]
 
 
-def test_only_some_history_is_kept() -> None:
+def test_finished_jobs_beyond_the_history_limits_are_deleted() -> None:
     owner = cronjob(last="12:40:00", successfulJobsHistoryLimit=1, failedJobsHistoryLimit=0)
     jobs = [
-        job(owner, "12:20:00", ended="Complete"),
-        job(owner, "12:05:00", ended="Complete"),
-        job(owner, "12:10:00", ended="Failed"),
+        job(owner, "12:20:00", finished="Complete"),
+        job(owner, "12:05:00", finished="Complete"),
+        job(owner, "12:10:00", finished="Failed"),
         job(owner, "12:15:00"),
     ]
     found = actions(owner, "12:41:00", *jobs)
-    gone = [act.obj.metadata.uid for act in found if isinstance(act, Delete)]
-    assert gone == ["of 12:05:00", "of 12:10:00"]
+    deleted = [act.obj.metadata.uid for act in found if isinstance(act, Delete)]
+    assert deleted == ["of 12:05:00", "of 12:10:00"]
 
 
-def test_a_suspended_cronjob_rests() -> None:
+def test_suspfinished_cronjob_creates_no_jobs() -> None:
     assert actions(cronjob(suspend=True), "12:05:00") == []
 
 
@@ -225,7 +228,7 @@ def test_a_suspended_cronjob_rests() -> None:
         (cronjob(timeZone="Mars/Olympus"), "UnknownTimeZone"),
     ],
 )
-def test_what_makes_no_sense_is_include(owner: CronJob, reason: str) -> None:
+def test_invalid_schedule_or_time_zone_records_a_warning(owner: CronJob, reason: str) -> None:
     assert reasons(actions(owner, "12:05:00")) == [reason]
 
 
@@ -238,7 +241,7 @@ def test_what_makes_no_sense_is_include(owner: CronJob, reason: str) -> None:
         ("@every 7m", "2026-01-01T12:20:00", "2026-01-01T12:14:30"),
     ],
 )
-def test_the_last_start_is_found_whatever_lies_between(
+def test_most_recent_schedule_is_found_across_irregular_gaps(
     schedule: str, now: str, expected: str
 ) -> None:
     found = schedules.due(cronjob(schedule), datetime.fromisoformat(now).replace(tzinfo=UTC))

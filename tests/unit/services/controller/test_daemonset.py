@@ -88,24 +88,30 @@ def pod(
 
 def actions(
     owner: DaemonSet,
-    places: Sequence[Node],
+    cluster_nodes: Sequence[Node],
     *pods: Pod,
     revisions: Sequence[ControllerRevision] = (revision(),),
-    occupant: ControllerRevision | None = None,
+    colliding_revision: ControllerRevision | None = None,
     replaceable: dict[str, datetime] | None = None,
 ) -> list[Any]:
-    seen = daemonset.Observed(
-        owner, tuple(places), pods, tuple(revisions), occupant, replaceable or {}, NOW
+    observed = daemonset.Observed(
+        owner,
+        tuple(cluster_nodes),
+        pods,
+        tuple(revisions),
+        colliding_revision,
+        replaceable or {},
+        NOW,
     )
-    return list(daemonset.reconcile(seen))
+    return list(daemonset.reconcile(observed))
 
 
 def changes(found: list[Any]) -> tuple[list[str], list[str]]:
     """Return the deleted pods, and the nodes on which a pod is created."""
     batched = [act for batch in found if isinstance(batch, Batch) for act in batch.actions]
-    gone = [act.obj.metadata.name for act in batched if isinstance(act, Delete)]
-    made = [msgspec.convert(act.tree, Pod) for act in batched if isinstance(act, Create)]
-    return gone, [daemonset.target_node(each) or "" for each in made]
+    deleted = [act.obj.metadata.name for act in batched if isinstance(act, Delete)]
+    created = [msgspec.convert(act.tree, Pod) for act in batched if isinstance(act, Create)]
+    return deleted, [daemonset.target_node(each) or "" for each in created]
 
 
 def status(found: list[Any]) -> dict[str, Any]:
@@ -114,17 +120,17 @@ def status(found: list[Any]) -> dict[str, Any]:
     return counts
 
 
-def test_a_new_daemonset_keeps_its_template_and_fills_the_nodes() -> None:
+def test_new_daemonset_creates_a_revision_and_a_pod_per_node() -> None:
     found = actions(agent(), nodes(2), revisions=())
     assert found[0] == history.create_revision(agent(), 1)
     assert changes(found) == ([], ["n0", "n1"])
 
 
-def test_every_count_is_reported() -> None:
-    places = (*nodes(4), *(nodes(5, key="full", effect="NoSchedule")[4:]))
+def test_status_reports_all_counts() -> None:
+    cluster_nodes = (*nodes(4), *(nodes(5, key="full", effect="NoSchedule")[4:]))
     found = actions(
         agent("v2", minReadySeconds=30, updateStrategy={"type": "OnDelete"}),
-        places,
+        cluster_nodes,
         pod("a", "n0", "v2"),
         pod("b", "n1", "v1", ready_s=10),
         pod("c", "n2", "v1", ready_s=None),
@@ -145,20 +151,20 @@ def test_every_count_is_reported() -> None:
     assert changes(found) == ([], ["n3"])
 
 
-def test_a_node_that_excludes_the_pod_loses_it() -> None:
-    ill = nodes(1, key="ill", effect="NoExecute")
-    assert changes(actions(agent(), ill, pod("a", "n0"))) == (["a"], [])
-    full = nodes(1, key="full", effect="NoSchedule")
-    assert changes(actions(agent(), full, pod("a", "n0"))) == ([], [])
+def test_noexecute_taint_deletes_the_pod_but_noschedule_does_not() -> None:
+    no_execute = nodes(1, key="ill", effect="NoExecute")
+    assert changes(actions(agent(), no_execute, pod("a", "n0"))) == (["a"], [])
+    no_schedule = nodes(1, key="full", effect="NoSchedule")
+    assert changes(actions(agent(), no_schedule, pod("a", "n0"))) == ([], [])
 
 
-def test_of_two_pods_on_a_node_the_younger_goes() -> None:
+def test_newer_duplicate_pod_on_a_node_is_deleted() -> None:
     old = pod("old", "n0", creationTimestamp="2026-01-01T10:00:00Z")
     young = pod("a-young", "n0", creationTimestamp="2026-01-01T11:00:00Z")
     assert changes(actions(agent(), nodes(1), young, old)) == (["a-young"], [])
 
 
-def test_what_waits_for_a_node_that_is_gone_goes_too() -> None:
+def test_unscheduled_pod_for_a_deleted_node_is_deleted() -> None:
     waiting = msgspec.convert(
         daemonset.PodFactory(agent(), history.hash_of(agent())).pod("gone"), Pod
     )
@@ -169,14 +175,14 @@ def test_what_waits_for_a_node_that_is_gone_goes_too() -> None:
 @pytest.mark.parametrize(
     ("phase", "reason"), [("Failed", "FailedDaemonPod"), ("Succeeded", "SucceededDaemonPod")]
 )
-def test_a_pod_that_has_ended_goes_before_the_next_one_comes(phase: str, reason: str) -> None:
-    ended = pod("a", "n0", phase=phase, ready_s=None)
-    found = actions(agent(), nodes(1), ended)
+def test_terminal_pod_is_deleted_before_it_is_replaced(phase: str, reason: str) -> None:
+    terminal = pod("a", "n0", phase=phase, ready_s=None)
+    found = actions(agent(), nodes(1), terminal)
     assert changes(found) == (["a"], [])
     assert [act.reason for act in found if isinstance(act, RecordEvent)] == [reason]
 
 
-def test_a_failed_pod_waits_for_its_turn() -> None:
+def test_failed_pod_is_not_replaced_during_its_backoff() -> None:
     later = NOW + timedelta(seconds=4)
     for strategy in (ROLLING, SURGE):
         found = actions(
@@ -189,7 +195,7 @@ def test_a_failed_pod_waits_for_its_turn() -> None:
         assert RecheckAt(later) in found
 
 
-def test_pods_that_fail_again_are_replaced_more_slowly() -> None:
+def test_failed_pod_backoff_doubles_per_node() -> None:
     failures = Failures()
     waits = []
     now = NOW
@@ -209,7 +215,7 @@ def test_pods_that_fail_again_are_replaced_more_slowly() -> None:
 
 
 @pytest.mark.parametrize(
-    ("bounds", "gone"),
+    ("bounds", "deleted"),
     [
         ({"maxUnavailable": 1}, ["broken"]),
         ({"maxUnavailable": 2}, ["broken", "a"]),
@@ -217,71 +223,74 @@ def test_pods_that_fail_again_are_replaced_more_slowly() -> None:
         ({"maxUnavailable": 0, "maxSurge": 0}, ["broken"]),
     ],
 )
-def test_old_pods_make_room_the_broken_ones_first(bounds: Any, gone: list[str]) -> None:
+def test_rolling_update_deletes_unavailable_old_pods_first(bounds: Any, deleted: list[str]) -> None:
     owner = agent("v2", updateStrategy={"type": "RollingUpdate", "rollingUpdate": bounds})
     old = [pod("a", "n0"), pod("b", "n1"), pod("broken", "n2", ready_s=None), pod("c", "n3")]
-    kept = [revision(), revision("v2", 2)]
-    assert changes(actions(owner, nodes(4), *old, revisions=kept)) == (gone, [])
+    revisions = [revision(), revision("v2", 2)]
+    assert changes(actions(owner, nodes(4), *old, revisions=revisions)) == (deleted, [])
 
 
-def test_with_surge_the_successor_comes_first() -> None:
+def test_max_surge_creates_the_new_pod_before_deleting_the_old() -> None:
     owner = agent("v2", updateStrategy=SURGE)
-    kept = [revision(), revision("v2", 2)]
+    revisions = [revision(), revision("v2", 2)]
     first, second = pod("a", "n0"), pod("b", "n1")
-    assert changes(actions(owner, nodes(2), first, second, revisions=kept)) == ([], ["n0"])
-    coming = pod("c", "n0", "v2", ready_s=None)
-    found = actions(owner, nodes(2), first, second, coming, revisions=kept)
+    assert changes(actions(owner, nodes(2), first, second, revisions=revisions)) == ([], ["n0"])
+    starting = pod("c", "n0", "v2", ready_s=None)
+    found = actions(owner, nodes(2), first, second, starting, revisions=revisions)
     assert changes(found) == ([], [])
-    come = pod("c", "n0", "v2")
-    assert changes(actions(owner, nodes(2), first, second, come, revisions=kept)) == (["a"], [])
+    started = pod("c", "n0", "v2")
+    assert changes(actions(owner, nodes(2), first, second, started, revisions=revisions)) == (
+        ["a"],
+        [],
+    )
 
 
-def test_a_successor_is_awaited_until_it_is_available() -> None:
+def test_surge_waits_for_min_ready_seconds_of_the_new_pod() -> None:
     owner = agent("v2", updateStrategy=SURGE, minReadySeconds=30)
-    kept = [revision(), revision("v2", 2)]
-    coming = pod("b", "n0", "v2", ready_s=10)
-    found = actions(owner, nodes(1), pod("a", "n0"), coming, revisions=kept)
+    revisions = [revision(), revision("v2", 2)]
+    starting = pod("b", "n0", "v2", ready_s=10)
+    found = actions(owner, nodes(1), pod("a", "n0"), starting, revisions=revisions)
     assert changes(found) == ([], [])
     assert RecheckAt(NOW + timedelta(seconds=20)) in found
 
 
-def test_on_delete_nothing_is_replaced_unasked() -> None:
+def test_on_delete_strategy_replaces_no_pods() -> None:
     owner = agent("v2", updateStrategy={"type": "OnDelete"})
-    kept = [revision(), revision("v2", 2)]
-    assert changes(actions(owner, nodes(1), pod("a", "n0"), revisions=kept)) == ([], [])
+    revisions = [revision(), revision("v2", 2)]
+    assert changes(actions(owner, nodes(1), pod("a", "n0"), revisions=revisions)) == ([], [])
 
 
-def test_a_template_that_comes_back_is_the_newest_revision_again() -> None:
-    kept = [revision("v1", 1), revision("v2", 2)]
-    found = actions(agent(), nodes(0), revisions=kept)
-    assert found[0] == Patch(kept[0], {"revision": 3})
+def test_rollback_makes_the_old_revision_the_newest() -> None:
+    revisions = [revision("v1", 1), revision("v2", 2)]
+    found = actions(agent(), nodes(0), revisions=revisions)
+    assert found[0] == Patch(revisions[0], {"revision": 3})
 
 
-def test_a_name_that_is_taken_counts_as_a_collision() -> None:
-    found = actions(agent(), nodes(2), revisions=(), occupant=revision("v9"))
+def test_revision_name_collision_increments_collision_count() -> None:
+    found = actions(agent(), nodes(2), revisions=(), colliding_revision=revision("v9"))
     assert found == [Patch(agent(), {"status": {"collisionCount": 1}}, subresource="status")]
 
 
-def test_of_two_revisions_of_one_template_the_newer_takes_the_pods() -> None:
-    twin = revision("v1", 2)
-    renamed = {**twin.metadata.labels, history.POD_HASH: "other"}
-    metadata = msgspec.structs.replace(twin.metadata, name="agent-other", labels=renamed)
-    twin = msgspec.structs.replace(twin, metadata=metadata)
-    mine = pod("a", "n0")
-    found = actions(agent(), nodes(1), mine, revisions=[revision(), twin])
+def test_duplicate_revisions_are_merged_into_the_newer_one() -> None:
+    duplicate = revision("v1", 2)
+    renamed = {**duplicate.metadata.labels, history.POD_HASH: "other"}
+    metadata = msgspec.structs.replace(duplicate.metadata, name="agent-other", labels=renamed)
+    duplicate = msgspec.structs.replace(duplicate, metadata=metadata)
+    owned = pod("a", "n0")
+    found = actions(agent(), nodes(1), owned, revisions=[revision(), duplicate])
     labels = {"metadata": {"labels": {history.POD_HASH: "other"}}}
-    assert found[:2] == [Patch(mine, labels, is_versioned=False), Delete(revision())]
+    assert found[:2] == [Patch(owned, labels, is_versioned=False), Delete(revision())]
 
 
-def test_history_is_limited_but_keeps_what_has_pods() -> None:
-    kept = [revision(f"v{number}", number) for number in range(1, 6)]
+def test_history_limit_keeps_revisions_that_have_pods() -> None:
+    revisions = [revision(f"v{number}", number) for number in range(1, 6)]
     owner = agent("v5", revisionHistoryLimit=2, updateStrategy={"type": "OnDelete"})
-    found = actions(owner, nodes(1), pod("a", "n0", "v1"), revisions=kept)
-    assert [act.obj for act in found if isinstance(act, Delete)] == kept[1:3]
+    found = actions(owner, nodes(1), pod("a", "n0", "v1"), revisions=revisions)
+    assert [act.obj for act in found if isinstance(act, Delete)] == revisions[1:3]
 
 
-def test_a_daemonset_that_goes_or_selects_everything_does_nothing() -> None:
-    (told,) = actions(agent(selector={}), nodes(2))
-    assert told.reason == "SelectingAll"
+def test_terminating_or_select_all_daemonset_creates_no_pods() -> None:
+    (event,) = actions(agent(selector={}), nodes(2))
+    assert event.reason == "SelectingAll"
     metadata = msgspec.structs.replace(agent().metadata, deletion_timestamp=NOW)
     assert actions(msgspec.structs.replace(agent(), metadata=metadata), nodes(2)) == []

@@ -59,20 +59,22 @@ def affinity(**required: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_a_node_suits_by_name_labels_and_taints(spec: Any, found: Node, fit: Fit) -> None:
+def test_eligibility_depends_on_node_name_labels_and_taints(
+    spec: Any, found: Node, fit: Fit
+) -> None:
     assert NodeRequirements(agent(**spec)).of(found) is fit
 
 
-def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
+def test_pod_is_pinned_to_its_node_and_gets_default_tolerations() -> None:
     preferred = [{"weight": 1, "preference": {"matchExpressions": ON_SSD}}]
-    given = affinity(matchExpressions=ON_SSD)
-    given["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = preferred
-    mine = [
+    configured = affinity(matchExpressions=ON_SSD)
+    configured["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = preferred
+    tolerations = [
         {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"},
         {"key": "gpu", "operator": "Exists"},
     ]
-    limited = [{**mine[0], "tolerationSeconds": 5}, mine[1]]
-    tree = PodFactory(agent(affinity=given, tolerations=limited), "hash").pod("n1")
+    limited = [{**tolerations[0], "tolerationSeconds": 5}, tolerations[1]]
+    tree = PodFactory(agent(affinity=configured, tolerations=limited), "hash").pod("n1")
     pod = msgspec.convert(tree, Pod)
     assert target_node(pod) == "n1"
     assert pod.metadata.labels == {
@@ -81,8 +83,8 @@ def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
         "pod-template-generation": "7",
     }
     assert pod.metadata.generate_name == "agent-"
-    to_nodes = tree["spec"]["affinity"]["nodeAffinity"]
-    assert to_nodes["preferredDuringSchedulingIgnoredDuringExecution"] == preferred
+    node_affinity = tree["spec"]["affinity"]["nodeAffinity"]
+    assert node_affinity["preferredDuringSchedulingIgnoredDuringExecution"] == preferred
     tolerated = {(t.key, t.effect, t.toleration_seconds) for t in pod.spec.tolerations}
     assert tolerated == {
         ("gpu", "", None),
@@ -95,6 +97,6 @@ def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
     }
 
 
-def test_pods_of_others_are_meant_for_no_node_or_the_one_they_are_on() -> None:
+def test_target_node_without_affinity_is_node_name_or_none() -> None:
     assert target_node(msgspec.convert({"spec": {}}, Pod)) is None
     assert target_node(msgspec.convert({"spec": {"nodeName": "n4"}}, Pod)) == "n4"

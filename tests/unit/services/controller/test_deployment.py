@@ -71,8 +71,10 @@ def owned(owner: Deployment, image: str, replicas: int, revision: int, **more: A
     return msgspec.convert(tree, ReplicaSet)
 
 
-def actions(owner: Deployment, *sets: ReplicaSet, occupant: ReplicaSet | None = None) -> list[Any]:
-    return list(reconcile(Observed(owner, sets, occupant, (), NOW)))
+def actions(
+    owner: Deployment, *sets: ReplicaSet, colliding_set: ReplicaSet | None = None
+) -> list[Any]:
+    return list(reconcile(Observed(owner, sets, colliding_set, (), NOW)))
 
 
 def sizes(found: list[Any]) -> dict[str, int]:
@@ -113,50 +115,57 @@ def test_a_new_deployment_gets_a_replicaset_of_full_size() -> None:
     }
 
 
-def test_what_keeps_pods_away_is_repeated_until_it_is_over() -> None:
-    told = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "no"}
-    refused = msgspec.convert({"conditions": [told]}, ReplicaSetStatus)
+def test_replica_failure_condition_is_copied_until_it_clears() -> None:
+    failure = {
+        "type": "ReplicaFailure",
+        "status": "True",
+        "reason": "FailedCreate",
+        "message": "no",
+    }
+    failing_status = msgspec.convert({"conditions": [failure]}, ReplicaSetStatus)
     owner = deployment()
-    failing = msgspec.structs.replace(owned(owner, "v1", 3, 1, available=0), status=refused)
+    failing = msgspec.structs.replace(owned(owner, "v1", 3, 1, available=0), status=failing_status)
     assert conditions(actions(owner, failing))["ReplicaFailure"] == "FailedCreate"
-    said = deployment(status={"conditions": [told]})
-    assert "ReplicaFailure" not in conditions(actions(said, owned(said, "v1", 3, 1)))
+    with_failure = deployment(status={"conditions": [failure]})
+    assert "ReplicaFailure" not in conditions(
+        actions(with_failure, owned(with_failure, "v1", 3, 1))
+    )
 
 
-def test_a_revision_is_noted_where_it_makes_no_new_generation() -> None:
+def test_revision_annotation_is_written_through_the_status_subresource() -> None:
     owner = deployment()
     found = actions(owner, owned(owner, "v1", 3, 1))
-    (noted,) = [act for act in found if isinstance(act, Patch) and "metadata" in act.tree]
-    assert noted.tree == {"metadata": {"annotations": {REVISION: "1"}}}
-    assert noted.subresource == "status"
+    (patch,) = [act for act in found if isinstance(act, Patch) and "metadata" in act.tree]
+    assert patch.tree == {"metadata": {"annotations": {REVISION: "1"}}}
+    assert patch.subresource == "status"
 
 
-def test_a_new_template_starts_within_the_surge() -> None:
+def test_new_replicaset_starts_within_max_surge() -> None:
     owner = deployment(image="v2")
     create = actions(owner, owned(owner, "v1", 3, 1))[0]
     assert create.tree["spec"]["replicas"] == 1
     assert create.tree["metadata"]["annotations"][REVISION] == "2"
 
 
-def test_a_taken_name_makes_another_hash() -> None:
+def test_replicaset_name_collision_changes_the_hash() -> None:
     owner = deployment()
-    (patch,) = actions(owner, occupant=owned(owner, "foreign", 1, 1))
+    (patch,) = actions(owner, colliding_set=owned(owner, "foreign", 1, 1))
     assert patch.tree == {"status": {"collisionCount": 1}}
     later = deployment(status={"collisionCount": 1})
     assert new_name(later) != new_name(owner)
 
 
-def test_unhealthy_old_pods_go_first() -> None:
+def test_unhealthy_old_replicas_are_scaled_down_first() -> None:
     owner = deployment(4, "v2", strategy=rolling(0, 1))
     old = owned(owner, "v1", 4, 1, available=3)
     new = owned(owner, "v2", 0, 2)
     assert sizes(actions(owner, old, new)) == {"web-v1": 3}
 
 
-def test_an_old_revision_that_returns_gets_the_next_number() -> None:
+def test_rollback_gives_the_old_replicaset_the_next_revision() -> None:
     owner = deployment(3, "v1")
-    back = owned(owner, "v1", 0, 1)
-    (patch,) = actions(owner, back, owned(owner, "v2", 3, 2))
+    rolled_back = owned(owner, "v1", 0, 1)
+    (patch,) = actions(owner, rolled_back, owned(owner, "v2", 3, 2))
     assert patch.obj.metadata.name == "web-v1"
     assert patch.tree["metadata"]["annotations"] == {
         REVISION: "3",
@@ -172,7 +181,7 @@ def test_a_paused_deployment_still_scales_in_proportion() -> None:
     assert sizes(actions(owner, old, new)) == {"web-v1": 15, "web-v2": 10}
 
 
-def test_a_paused_deployment_makes_no_replicaset() -> None:
+def test_paused_deployment_creates_no_replicaset() -> None:
     found = actions(deployment(image="v2", paused=True))
     assert not [act for act in found if isinstance(act, Create)]
     assert conditions(found)["Progressing"] == "DeploymentPaused"
@@ -185,11 +194,11 @@ def test_recreate_waits_for_the_last_old_pod() -> None:
         owned(owner, "v1", 0, 1), status=owned(owner, "v1", 1, 1).status
     )
     assert not [act for act in actions(owner, draining) if isinstance(act, Create)]
-    gone = owned(owner, "v1", 0, 1)
-    assert isinstance(actions(owner, gone)[0], Create)
+    scaled_down = owned(owner, "v1", 0, 1)
+    assert isinstance(actions(owner, scaled_down)[0], Create)
 
 
-def test_history_beyond_the_limit_is_forgotten() -> None:
+def test_replicasets_beyond_the_history_limit_are_deleted() -> None:
     done = {
         "observedGeneration": 1,
         "replicas": 1,
@@ -206,7 +215,7 @@ def test_history_beyond_the_limit_is_forgotten() -> None:
     ]
 
 
-def test_a_rollout_that_does_not_move_misses_its_deadline() -> None:
+def test_stalled_rollout_exceeds_its_progress_deadline() -> None:
     stuck = {
         "type": "Progressing",
         "status": "True",
@@ -239,7 +248,7 @@ def test_percentages_round_as_in_kubernetes(
     assert rollout.fenceposts(owner) == expected
 
 
-def test_hashes_spell_no_words() -> None:
+def test_safe_encode_produces_no_vowels() -> None:
     assert safe_encode("0123456789") == "456789bcdf"
 
 

@@ -31,8 +31,8 @@ def pod(node: str = "n", phase: str = "Running", **meta: Any) -> Pod:
 
 
 def claim(*tolerations: dict[str, Any], device: str = "gpu-0") -> ResourceClaim:
-    given = {"driver": "gpus", "pool": "n", "device": device, "tolerations": tolerations}
-    status = {"allocation": {"devices": {"results": [given]}}}
+    result = {"driver": "gpus", "pool": "n", "device": device, "tolerations": tolerations}
+    status = {"allocation": {"devices": {"results": [result]}}}
     return msgspec.convert({"metadata": {"name": "c"}, "status": status}, ResourceClaim)
 
 
@@ -42,18 +42,23 @@ def pool(*taints: dict[str, Any]) -> ResourceSlice:
     return msgspec.convert({"metadata": {"name": "s"}, "spec": spec}, ResourceSlice)
 
 
-def after(
-    found: Pod, *claims: ResourceClaim, taint: dict[str, Any] = BROKEN, is_awaited: bool = False
+def actions_for(
+    found: Pod,
+    *claims: ResourceClaim,
+    taint: dict[str, Any] = BROKEN,
+    is_eviction_pending: bool = False,
 ) -> list[Any]:
-    return list(reconcile(Observed(found, claims, no_execute_taints(pool(taint)), is_awaited, NOW)))
+    return list(
+        reconcile(Observed(found, claims, no_execute_taints(pool(taint)), is_eviction_pending, NOW))
+    )
 
 
-def test_a_pod_leaves_and_says_why() -> None:
+def test_pod_is_evicted_with_a_disruption_target_condition() -> None:
     found = pod()
-    announced, explained, deleted = after(found, claim())
-    assert announced == RecordEvent(found, *EVENT, "Marking for deletion")
-    assert isinstance(explained, Patch)
-    assert explained.tree["status"]["conditions"] == [
+    event, patch, deleted = actions_for(found, claim())
+    assert event == RecordEvent(found, *EVENT, "Marking for deletion")
+    assert isinstance(patch, Patch)
+    assert patch.tree["status"]["conditions"] == [
         {"type": "Ready", "status": "True"},
         {
             "type": "DisruptionTarget",
@@ -75,10 +80,12 @@ def test_a_pod_leaves_and_says_why() -> None:
         (pod(phase="Succeeded"), claim(), BROKEN),
         (pod(deletionTimestamp=NOW), claim(), BROKEN),
     ],
-    ids=["another device", "only for new claims", "not placed", "ended", "going"],
+    ids=["another device", "only for new claims", "unscheduled", "terminal", "terminating"],
 )
-def test_a_pod_stays(found: Pod, used: ResourceClaim, taint: dict[str, Any]) -> None:
-    assert after(found, used, taint=taint) == []
+def test_unaffected_or_inactive_pod_is_not_evicted(
+    found: Pod, used: ResourceClaim, taint: dict[str, Any]
+) -> None:
+    assert actions_for(found, used, taint=taint) == []
 
 
 def tolerating(**fields: Any) -> dict[str, Any]:
@@ -102,22 +109,24 @@ def tolerating(**fields: Any) -> dict[str, Any]:
         ([tolerating(effect="NoSchedule")], 0),
     ],
 )
-def test_tolerations_let_a_pod_stay(tolerations: list[dict[str, Any]], stays_s: int | None) -> None:
-    actions = after(pod(), claim(*tolerations))
+def test_tolerations_delay_or_prevent_eviction(
+    tolerations: list[dict[str, Any]], stays_s: int | None
+) -> None:
+    result = actions_for(pod(), claim(*tolerations))
     if stays_s is None:
-        assert actions == []
+        assert result == []
     elif stays_s:
-        assert actions == [RecheckAt(NOW + timedelta(seconds=stays_s))]
+        assert result == [RecheckAt(NOW + timedelta(seconds=stays_s))]
     else:
-        assert isinstance(actions[-1], Delete)
+        assert isinstance(result[-1], Delete)
 
 
-def test_the_first_claim_to_end_counts() -> None:
-    patient, short = (claim(tolerating(tolerationSeconds=s)) for s in (100, 80))
-    assert after(pod(), patient, short) == [RecheckAt(NOW + timedelta(seconds=20))]
+def test_earliest_deadline_among_resource_claims_wins() -> None:
+    long, short = (claim(tolerating(tolerationSeconds=s)) for s in (100, 80))
+    assert actions_for(pod(), long, short) == [RecheckAt(NOW + timedelta(seconds=20))]
 
 
-def test_a_deletion_that_was_awaited_is_called_off() -> None:
+def test_pending_eviction_is_cancelled_when_the_taint_no_longer_applies() -> None:
     found = pod()
-    called_off = RecordEvent(found, *EVENT, "Cancelling deletion")
-    assert after(found, claim(device="gpu-1"), is_awaited=True) == [called_off]
+    cancelled = RecordEvent(found, *EVENT, "Cancelling deletion")
+    assert actions_for(found, claim(device="gpu-1"), is_eviction_pending=True) == [cancelled]

@@ -22,10 +22,10 @@ def service(**spec: Any) -> Service:
     return msgspec.convert(tree, Service)
 
 
-def pod(number: int, *, ready: bool = True, going: bool = False, port: int = 8080) -> Pod:
+def pod(number: int, *, ready: bool = True, terminating: bool = False, port: int = 8080) -> Pod:
     meta: dict[str, Any] = {"name": f"p{number}", "namespace": "ns", "uid": f"u{number}"}
     meta["labels"] = {"app": "web"}
-    if going:
+    if terminating:
         meta["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     container = {"name": "c", "ports": [{"name": "web", "containerPort": port}]}
     status = {
@@ -41,9 +41,9 @@ def pod(number: int, *, ready: bool = True, going: bool = False, port: int = 808
     return msgspec.convert(tree, Pod)
 
 
-def slices_of(svc: Service, pods: list[Pod], present: list[EndpointSlice]) -> list[Any]:
-    seen = endpointslice.Observed(svc, tuple(pods), tuple(present), {"n1": "z1"})
-    return list(endpointslice.reconcile(seen))
+def slices_of(svc: Service, pods: list[Pod], existing: list[EndpointSlice]) -> list[Any]:
+    observed = endpointslice.Observed(svc, tuple(pods), tuple(existing), {"n1": "z1"})
+    return list(endpointslice.reconcile(observed))
 
 
 def stored(actions: list[Any]) -> list[EndpointSlice]:
@@ -55,8 +55,8 @@ def stored(actions: list[Any]) -> list[EndpointSlice]:
     ]
 
 
-def test_a_slice_says_address_port_and_state_of_each_pod() -> None:
-    (create,) = slices_of(service(), [pod(1), pod(2, ready=False), pod(3, going=True)], [])
+def test_slice_lists_the_address_port_and_conditions_of_each_pod() -> None:
+    (create,) = slices_of(service(), [pod(1), pod(2, ready=False), pod(3, terminating=True)], [])
     assert create.tree["ports"] == [{"name": "http", "protocol": "TCP", "port": 8080}]
     assert create.tree["endpoints"][0] == {
         "addresses": ["10.244.1.1"],
@@ -74,7 +74,7 @@ def test_a_slice_says_address_port_and_state_of_each_pod() -> None:
     }
 
 
-def test_once_written_all_is_quiet() -> None:
+def test_up_to_date_slices_are_not_written() -> None:
     for pods in ([], [pod(1)], [pod(1), pod(2, port=9)], [pod(i) for i in range(250)]):
         assert slices_of(service(), pods, stored(slices_of(service(), pods, []))) == []
 
@@ -85,23 +85,23 @@ def test_pods_with_other_ports_get_another_slice() -> None:
 
 
 def test_a_change_touches_one_slice() -> None:
-    everyone = [pod(i) for i in range(250)]
-    present = stored(slices_of(service(), everyone, []))
-    assert [len(each.endpoints) for each in present] == [100, 100, 50]
-    (patch,) = slices_of(service(), [*everyone[:-1], pod(249, ready=False)], present)
+    all_pods = [pod(i) for i in range(250)]
+    existing = stored(slices_of(service(), all_pods, []))
+    assert [len(each.endpoints) for each in existing] == [100, 100, 50]
+    (patch,) = slices_of(service(), [*all_pods[:-1], pod(249, ready=False)], existing)
     assert isinstance(patch, Patch)
     assert len(patch.tree["endpoints"]) < 101
-    (patch,) = slices_of(service(), [*everyone, pod(250)], present)
+    (patch,) = slices_of(service(), [*all_pods, pod(250)], existing)
     assert len(patch.tree["endpoints"]) == 51
 
 
-def test_the_last_pod_leaves_an_empty_slice() -> None:
-    present = stored(slices_of(service(), [pod(1)], []))
-    found = slices_of(service(), [], present)
+def test_removing_the_last_pod_leaves_a_placeholder_slice() -> None:
+    existing = stored(slices_of(service(), [pod(1)], []))
+    found = slices_of(service(), [], existing)
     assert sorted(type(act).__name__ for act in found) == ["Create", "Delete"]
 
 
-def test_pods_not_ready_can_be_published() -> None:
+def test_publish_not_ready_addresses_marks_endpoints_ready() -> None:
     (create,) = slices_of(service(publishNotReadyAddresses=True), [pod(1, ready=False)], [])
     assert create.tree["endpoints"][0]["conditions"]["ready"] is True
 
@@ -110,36 +110,39 @@ def test_a_service_without_selector_is_left_alone() -> None:
     assert slices_of(service(selector={}), [pod(1)], []) == []
 
 
-def test_endpoints_tell_ready_from_not_ready() -> None:
-    pods = (pod(2), pod(1), pod(3, ready=False), pod(4, going=True))
+def test_endpoints_separate_ready_and_not_ready_addresses() -> None:
+    pods = (pod(2), pod(1), pod(3, ready=False), pod(4, terminating=True))
     (create,) = endpoints.reconcile(endpoints.Observed(service(), None, pods))
     assert isinstance(create, Create)
     (subset,) = create.tree["subsets"]
     assert [each["ip"] for each in subset["addresses"]] == ["10.244.1.1", "10.244.1.2"]
     assert [each["ip"] for each in subset["notReadyAddresses"]] == ["10.244.1.3"]
     assert subset["ports"] == [{"name": "http", "port": 8080, "protocol": "TCP"}]
-    present = msgspec.convert(create.tree, Endpoints)
-    assert list(endpoints.reconcile(endpoints.Observed(service(), present, pods))) == []
-    (delete,) = endpoints.reconcile(endpoints.Observed(None, present, ()))
+    existing = msgspec.convert(create.tree, Endpoints)
+    assert list(endpoints.reconcile(endpoints.Observed(service(), existing, pods))) == []
+    (delete,) = endpoints.reconcile(endpoints.Observed(None, existing, ()))
     assert isinstance(delete, Delete)
 
 
-def since(number: int, moment: str, *, ready: bool = True) -> Pod:
+def pod_changed_at(number: int, moment: str, *, ready: bool = True) -> Pod:
     """A pod whose Ready condition last changed at `moment`."""
     (condition,) = pod(number, ready=ready).status.conditions
-    turned = replace(condition, last_transition_time=datetime.fromisoformat(moment))
+    changed = replace(condition, last_transition_time=datetime.fromisoformat(moment))
     found = pod(number, ready=ready)
-    return replace(found, status=replace(found.status, conditions=(turned,)))
+    return replace(found, status=replace(found.status, conditions=(changed,)))
 
 
-def test_a_slice_says_when_the_first_of_its_changes_happened() -> None:
-    old = since(1, "2026-01-01T01:00:00Z")
-    present = stored(slices_of(service(), [old], []))
+def test_last_change_trigger_time_is_the_earliest_pod_transition() -> None:
+    old = pod_changed_at(1, "2026-01-01T01:00:00Z")
+    existing = stored(slices_of(service(), [old], []))
     key = TRIGGERED
-    assert present[0].metadata.annotations == {key: "2026-01-01T01:00:00Z"}
-    new = [since(2, "2026-01-01T07:00:00Z"), since(3, "2026-01-01T05:00:00Z", ready=False)]
-    (change,) = slices_of(service(), [old, *new], present)
+    assert existing[0].metadata.annotations == {key: "2026-01-01T01:00:00Z"}
+    new = [
+        pod_changed_at(2, "2026-01-01T07:00:00Z"),
+        pod_changed_at(3, "2026-01-01T05:00:00Z", ready=False),
+    ]
+    (change,) = slices_of(service(), [old, *new], existing)
     assert change.tree["metadata"]["annotations"] == {key: "2026-01-01T05:00:00Z"}
-    going = replace(old, metadata=pod(1, going=True).metadata)
-    (change,) = slices_of(service(), [going], present)
+    terminating = replace(old, metadata=pod(1, terminating=True).metadata)
+    (change,) = slices_of(service(), [terminating], existing)
     assert change.tree["metadata"]["annotations"] == {key: None}

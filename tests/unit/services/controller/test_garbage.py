@@ -9,11 +9,11 @@ from pybernetes.services.controller.core.actions import Delete, Patch
 from pybernetes.services.controller.core.garbage.garbage import Observed, Owner, reconcile
 from pybernetes.services.controller.core.garbage.graph import Graph
 
-GOING = "2026-01-01T00:00:00Z"
+DELETED_AT = "2026-01-01T00:00:00Z"
 
 
-def thing(
-    uid: str, *owners: str, going: bool = False, finalizers: tuple[str, ...] = ()
+def config_map(
+    uid: str, *owners: str, terminating: bool = False, finalizers: tuple[str, ...] = ()
 ) -> ConfigMap:
     refs = [
         {"apiVersion": "v1", "kind": "ConfigMap", "name": o, "uid": o, "blockOwnerDeletion": True}
@@ -21,8 +21,8 @@ def thing(
     ]
     meta: dict[str, Any] = {"name": uid, "uid": uid, "ownerReferences": refs}
     meta["finalizers"] = list(finalizers)
-    if going:
-        meta["deletionTimestamp"] = GOING
+    if terminating:
+        meta["deletionTimestamp"] = DELETED_AT
     return msgspec.convert({"metadata": meta}, ConfigMap)
 
 
@@ -30,48 +30,48 @@ def actions(item: ConfigMap, *owners: Owner, dependents: tuple[ConfigMap, ...] =
     return list(reconcile(Observed(item, owners, dependents)))
 
 
-def test_what_nobody_owns_any_more_is_deleted() -> None:
-    item = thing("a", "gone")
+def test_object_whose_owners_are_all_absent_is_deleted() -> None:
+    item = config_map("a", "gone")
     assert actions(item, Owner.ABSENT) == [Delete(item, "Background", is_versioned=True)]
 
 
-def test_what_somebody_still_owns_forgets_the_absent_owner() -> None:
-    (patch,) = actions(thing("a", "gone", "here"), Owner.ABSENT, Owner.SOLID)
+def test_absent_owner_reference_is_removed_if_another_owner_exists() -> None:
+    (patch,) = actions(config_map("a", "gone", "here"), Owner.ABSENT, Owner.SOLID)
     assert [ref["uid"] for ref in patch.tree["metadata"]["ownerReferences"]] == ["here"]
-    assert actions(thing("a", "here"), Owner.SOLID) == []
+    assert actions(config_map("a", "here"), Owner.SOLID) == []
 
 
-def test_an_owner_in_the_foreground_goes_after_what_blocks_it() -> None:
-    owner = thing("o", going=True, finalizers=("foregroundDeletion", "x"))
-    assert actions(owner, dependents=(thing("d", "o"),)) == []
+def test_foreground_deletion_waits_for_blocking_dependents() -> None:
+    owner = config_map("o", terminating=True, finalizers=("foregroundDeletion", "x"))
+    assert actions(owner, dependents=(config_map("d", "o"),)) == []
     (patch,) = actions(owner)
     assert patch.tree == {"metadata": {"finalizers": ["x"]}}
 
 
 def test_foreground_deletion_reaches_the_dependents_of_dependents() -> None:
-    middle = thing("m", "o")
-    assert actions(middle, Owner.WAITING, dependents=(thing("d", "m"),)) == [
+    middle = config_map("m", "o")
+    assert actions(middle, Owner.WAITING, dependents=(config_map("d", "m"),)) == [
         Delete(middle, "Foreground")
     ]
-    leaf = thing("d", "m")
+    leaf = config_map("d", "m")
     assert actions(leaf, Owner.WAITING) == [Delete(leaf, "Background", is_versioned=True)]
 
 
-def test_an_orphaning_owner_lets_its_dependents_go_first() -> None:
-    owner = thing("o", going=True, finalizers=("orphan",))
-    found = actions(owner, dependents=(thing("d", "o", "other"),))
+def test_orphan_finalizer_is_removed_after_orphaning_dependents() -> None:
+    owner = config_map("o", terminating=True, finalizers=("orphan",))
+    found = actions(owner, dependents=(config_map("d", "o", "other"),))
     assert [type(act) for act in found] == [Patch, Patch]
     assert [r["uid"] for r in found[0].tree["metadata"]["ownerReferences"]] == ["other"]
     assert found[1].tree == {"metadata": {"finalizers": None}}
 
 
-def test_a_deletion_concerns_the_dependents_and_the_owners_that_wait() -> None:
+def test_deletion_enqueues_dependents_and_waiting_owners() -> None:
     graph = Graph()
-    top, middle, leaf = thing("t"), thing("m", "t"), thing("l", "m")
+    top, middle, leaf = config_map("t"), config_map("m", "t"), config_map("l", "m")
     assert graph.change(None, leaf) == ["l"]
     assert graph.change(None, top) == []
     assert graph.change(None, middle) == ["m"]
-    waiting = thing("t", going=True, finalizers=("foregroundDeletion",))
+    waiting = config_map("t", terminating=True, finalizers=("foregroundDeletion",))
     assert graph.change(top, waiting) == ["t", "m"]
     assert graph.change(middle, None) == ["l", "t"]
     assert graph.dependents("m") == (leaf,)
@@ -79,8 +79,8 @@ def test_a_deletion_concerns_the_dependents_and_the_owners_that_wait() -> None:
     assert graph.uids() == ("t",)
 
 
-def test_a_change_of_contents_concerns_nobody() -> None:
+def test_data_change_enqueues_nothing() -> None:
     graph = Graph()
-    graph.change(None, thing("a", "o"))
-    changed = msgspec.structs.replace(thing("a", "o"), data={"k": "v"})
-    assert graph.change(thing("a", "o"), changed) == []
+    graph.change(None, config_map("a", "o"))
+    changed = msgspec.structs.replace(config_map("a", "o"), data={"k": "v"})
+    assert graph.change(config_map("a", "o"), changed) == []

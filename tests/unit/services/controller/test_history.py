@@ -23,15 +23,15 @@ def owner(kind: Any, image: str = "v1", collisions: int | None = None) -> Any:
     return msgspec.convert(tree, kind)
 
 
-def kept(kind: Any, number: int, image: str = "v1") -> ControllerRevision:
+def revision(kind: Any, number: int, image: str = "v1") -> ControllerRevision:
     return msgspec.convert(
         history.create_revision(owner(kind, image), number).tree, ControllerRevision
     )
 
 
 @pytest.mark.parametrize("kind", [StatefulSet, DaemonSet])
-def test_a_revision_keeps_its_template_and_is_found_by_it(kind: Any) -> None:
-    first, second = kept(kind, 1), kept(kind, 2, "v2")
+def test_revision_stores_its_template_and_is_found_by_it(kind: Any) -> None:
+    first, second = revision(kind, 1), revision(kind, 2, "v2")
     assert history.template_of(first) == owner(kind).spec.template
     assert history.find([first, second], owner(kind).spec.template) == first
     assert history.find([second], owner(kind).spec.template) is None
@@ -42,32 +42,32 @@ def test_a_revision_keeps_its_template_and_is_found_by_it(kind: Any) -> None:
     assert first.metadata.annotations == {"a": "b"}
 
 
-def test_a_revision_is_written_as_kubectl_compares_it() -> None:
-    kept = history.create_revision(owner(StatefulSet), 1).tree
-    assert json.dumps(kept["data"]) == (
+def test_revision_data_has_sorted_keys_for_kubectl() -> None:
+    tree = history.create_revision(owner(StatefulSet), 1).tree
+    assert json.dumps(tree["data"]) == (
         '{"spec": {"template": {"$patch": "replace", "metadata": {"labels": {"app": "db"}}, '
         '"spec": {"containers": [{"image": "v1", "name": "c"}]}}}}'
     )
     hashed = history.hash_of(owner(StatefulSet))
-    assert kept["metadata"]["labels"] == {"app": "db", "controller.kubernetes.io/hash": hashed}
-    of_daemons = history.create_revision(owner(DaemonSet), 1).tree["metadata"]["labels"]
-    assert of_daemons == {"app": "db", "controller-revision-hash": hashed}
+    assert tree["metadata"]["labels"] == {"app": "db", "controller.kubernetes.io/hash": hashed}
+    daemonset_labels = history.create_revision(owner(DaemonSet), 1).tree["metadata"]["labels"]
+    assert daemonset_labels == {"app": "db", "controller-revision-hash": hashed}
 
 
-def test_a_collision_gives_another_name() -> None:
+def test_collision_count_changes_the_revision_name() -> None:
     names = {history.name_of(owner(StatefulSet, collisions=count)) for count in (None, 1, 2)}
     assert len(names) == 3
 
 
-def test_the_oldest_revisions_go_that_are_not_in_use() -> None:
-    revisions = [kept(StatefulSet, number, f"v{number}") for number in (3, 1, 2, 4)]
+def test_oldest_unused_revisions_are_surplus() -> None:
+    revisions = [revision(StatefulSet, number, f"v{number}") for number in (3, 1, 2, 4)]
     names = [found.metadata.name for found in history.in_order(revisions)]
 
-    def gone(*in_use: str, limit: int | None) -> list[str]:
+    def surplus_names(*in_use: str, limit: int | None) -> list[str]:
         return [found.metadata.name for found in history.surplus(revisions, in_use, limit)]
 
-    assert gone(limit=2) == names[:2]
-    assert gone(names[0], limit=2) == [names[1]]
-    assert gone(limit=0) == names
-    assert gone(limit=4) == []
-    assert gone(limit=None) == []
+    assert surplus_names(limit=2) == names[:2]
+    assert surplus_names(names[0], limit=2) == [names[1]]
+    assert surplus_names(limit=0) == names
+    assert surplus_names(limit=4) == []
+    assert surplus_names(limit=None) == []

@@ -25,7 +25,7 @@ from pybernetes.services.controller.core.autoscaling.targets import TargetScale,
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-RULES = Settings(15, 300, 0.1, ReadinessDelays(300, 30))
+SETTINGS = Settings(15, 300, 0.1, ReadinessDelays(300, 30))
 DEPLOYMENTS = Resource("apps", "v1", "Deployment", "deployments", True)
 CPU = {
     "type": "Resource",
@@ -54,10 +54,10 @@ LENGTH = {
 
 def hpa(*metrics: Any, status: Any = None, **spec: Any) -> HorizontalPodAutoscaler:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
-    wanted = {"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 10, "metrics": metrics}
+    defaults = {"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 10, "metrics": metrics}
     tree = {
         "metadata": {"name": "web", "namespace": "ns", "uid": "h"},
-        "spec": wanted | spec,
+        "spec": defaults | spec,
         "status": status or {},
     }
     return msgspec.convert(tree, HorizontalPodAutoscaler)
@@ -85,23 +85,23 @@ def used(*milli: int) -> Reading:
 
 
 def observed(
-    of: HorizontalPodAutoscaler, target: TargetScale | None, *readings: Reading, **more: Any
+    autoscaler: HorizontalPodAutoscaler, target: TargetScale | None, *readings: Reading, **more: Any
 ) -> Observed:
     found = {
         "error": "",
         "pods": pods(target.spec.replicas if target else 0),
         "selecting_hpas": ["ns/web"],
     }
-    rest: dict[str, Any] = {"history": History(), "rules": RULES, "now": NOW}
-    return Observed(of, target, readings=readings, **(found | rest | more))
+    rest: dict[str, Any] = {"history": History(), "settings": SETTINGS, "now": NOW}
+    return Observed(autoscaler, target, readings=readings, **(found | rest | more))
 
 
-def actions(seen: Observed, refusal: str = "") -> list[Any]:
+def actions(inputs: Observed, error_message: str = "") -> list[Any]:
     found = []
-    for action in reconcile(seen):
+    for action in reconcile(inputs):
         found.append(action)
         if isinstance(action, TryPatch):
-            action.outcome.error = refusal
+            action.outcome.error = error_message
     assert found[-1] == RecheckAt(NOW + timedelta(seconds=15))
     return found[:-1]
 
@@ -117,19 +117,19 @@ def status(found: list[Any]) -> dict[str, Any]:
 
 
 def conditions(found: list[Any]) -> dict[str, str]:
-    said = status(found)["conditions"]
-    return {each["type"]: f"{each['status']} {each['reason']}" for each in said}
+    written = status(found)["conditions"]
+    return {each["type"]: f"{each['status']} {each['reason']}" for each in written}
 
 
 def events(found: list[Any]) -> list[str]:
     return [f"{act.reason}: {act.message}" for act in found if isinstance(act, RecordEvent)]
 
 
-def test_a_busy_target_grows() -> None:
+def test_high_cpu_utilization_scales_the_target_up() -> None:
     found = actions(observed(hpa(CPU), scale(3), used(900, 900, 900)))
     assert replicas(found) == 6
-    why = "cpu resource utilization (percentage of request) above target"
-    assert events(found) == [f"SuccessfulRescale: New size: 6; reason: {why}"]
+    reason = "cpu resource utilization (percentage of request) above target"
+    assert events(found) == [f"SuccessfulRescale: New size: 6; reason: {reason}"]
     assert conditions(found) == {
         "AbleToScale": "True SucceededRescale",
         "ScalingActive": "True ValidMetricFound",
@@ -144,32 +144,34 @@ def test_a_busy_target_grows() -> None:
     }
 
 
-@pytest.mark.parametrize(("there", "wanted", "word"), [(1, 2, "below"), (12, 10, "above")])
-def test_bounds_hold_whatever_is_measured(there: int, wanted: int, word: str) -> None:
-    found = actions(observed(hpa(CPU), scale(there)))
+@pytest.mark.parametrize(("current", "expected", "word"), [(1, 2, "below"), (12, 10, "above")])
+def test_min_and_max_replicas_apply_regardless_of_metrics(
+    current: int, expected: int, word: str
+) -> None:
+    found = actions(observed(hpa(CPU), scale(current)))
     bound = "Min" if word == "below" else "Max"
-    assert replicas(found) == wanted
+    assert replicas(found) == expected
     assert events(found) == [
-        f"SuccessfulRescale: New size: {wanted}; "
+        f"SuccessfulRescale: New size: {expected}; "
         f"reason: Current number of replicas {word} Spec.{bound}Replicas"
     ]
 
 
-def test_a_target_without_replicas_is_left_alone() -> None:
+def test_target_with_zero_replicas_disables_scaling() -> None:
     found = actions(observed(hpa(CPU), scale(0)))
     assert replicas(found) is None
     assert conditions(found)["ScalingActive"] == "False ScalingDisabled"
 
 
-def test_an_idle_target_shrinks_when_nobody_asked_for_more_lately() -> None:
+def test_scale_down_waits_for_the_stabilization_window() -> None:
     idle = observed(hpa(CPU), scale(8), used(*[100] * 8))
     assert conditions(actions(idle))["AbleToScale"] == "True ScaleDownStabilized"
-    calm = History(recommendations=((NOW - timedelta(seconds=200), 3),))
-    assert replicas(actions(replace(idle, history=calm))) == 3
+    history = History(recommendations=((NOW - timedelta(seconds=200), 3),))
+    assert replicas(actions(replace(idle, history=history))) == 3
 
 
-def test_the_metric_that_asks_for_most_decides() -> None:
-    seen = observed(
+def test_metric_with_the_highest_proposal_wins() -> None:
+    inputs = observed(
         hpa(CPU, QPS, JOBS, LENGTH),
         scale(4),
         used(500, 500, 500, 500),
@@ -177,7 +179,7 @@ def test_the_metric_that_asks_for_most_decides() -> None:
         Reading(values_milli=(15_000,)),
         Reading(values_milli=(20_000, 50_000)),
     )
-    found = actions(seen)
+    found = actions(inputs)
     assert replicas(found) == 7
     name = (
         "external metric length(&LabelSelector{MatchLabels:map[string]string{queue: a,},"
@@ -192,10 +194,10 @@ def test_the_metric_that_asks_for_most_decides() -> None:
     ]
 
 
-def test_when_nothing_can_be_measured_it_says_so_and_waits() -> None:
-    nobody = "unable to fetch metrics from custom metrics API: no custom metrics API registered"
-    found = actions(observed(hpa(QPS), scale(3), Reading(error=nobody)))
-    text = f"unable to get metric qps: {nobody}"
+def test_missing_metrics_are_reported_and_prevent_scaling() -> None:
+    error = "unable to fetch metrics from custom metrics API: no custom metrics API registered"
+    found = actions(observed(hpa(QPS), scale(3), Reading(error=error)))
+    text = f"unable to get metric qps: {error}"
     assert replicas(found) is None
     assert conditions(found)["ScalingActive"] == "False FailedGetPodsMetric"
     assert status(found)["currentMetrics"] == [{"type": ""}]
@@ -206,13 +208,11 @@ def test_when_nothing_can_be_measured_it_says_so_and_waits() -> None:
     ]
 
 
-@pytest.mark.parametrize(("milli", "wanted"), [(900, 6), (100, None)])
-def test_one_metric_that_fails_keeps_the_target_from_shrinking(
-    milli: int, wanted: int | None
-) -> None:
-    calm = History(recommendations=((NOW, 1),))
-    seen = observed(hpa(CPU, QPS), scale(3), used(milli, milli, milli), Reading(error="no"))
-    assert replicas(actions(replace(seen, history=calm))) == wanted
+@pytest.mark.parametrize(("milli", "expected"), [(900, 6), (100, None)])
+def test_one_failed_metric_prevents_scale_down(milli: int, expected: int | None) -> None:
+    history = History(recommendations=((NOW, 1),))
+    inputs = observed(hpa(CPU, QPS), scale(3), used(milli, milli, milli), Reading(error="no"))
+    assert replicas(actions(replace(inputs, history=history))) == expected
 
 
 @pytest.mark.parametrize(
@@ -223,30 +223,30 @@ def test_one_metric_that_fails_keeps_the_target_from_shrinking(
         ("app=web", ["ns/other", "ns/web"], "False AmbiguousSelector"),
     ],
 )
-def test_whose_pods_are_unclear_is_not_scaled(
+def test_invalid_or_ambiguous_selector_prevents_scaling(
     selector: str, selecting_hpas: list[str], condition: str
 ) -> None:
-    seen = observed(
+    inputs = observed(
         hpa(CPU), scale(3, selector), used(900, 900, 900), selecting_hpas=selecting_hpas
     )
-    found = actions(seen)
+    found = actions(inputs)
     assert replicas(found) is None
     assert conditions(found)["ScalingActive"] == condition
     assert len(events(found)) == 2
 
 
-def test_a_target_that_cannot_be_read_or_written_is_reported() -> None:
-    lost = actions(observed(hpa(CPU), None, error='deployments.apps "web" not found'))
-    assert conditions(lost) == {"AbleToScale": "False FailedGetScale"}
-    assert events(lost) == ['FailedGetScale: deployments.apps "web" not found']
-    refused = actions(observed(hpa(CPU), scale(1)), refusal="no right")
-    assert conditions(refused) == {"AbleToScale": "False FailedUpdateScale"}
-    why = "Current number of replicas below Spec.MinReplicas"
-    assert events(refused) == [f"FailedRescale: New size: 2; reason: {why}; error: no right"]
+def test_failed_get_or_update_of_the_scale_is_reported() -> None:
+    not_found = actions(observed(hpa(CPU), None, error='deployments.apps "web" not found'))
+    assert conditions(not_found) == {"AbleToScale": "False FailedGetScale"}
+    assert events(not_found) == ['FailedGetScale: deployments.apps "web" not found']
+    rejected = actions(observed(hpa(CPU), scale(1)), error_message="no right")
+    assert conditions(rejected) == {"AbleToScale": "False FailedUpdateScale"}
+    reason = "Current number of replicas below Spec.MinReplicas"
+    assert events(rejected) == [f"FailedRescale: New size: 2; reason: {reason}; error: no right"]
 
 
 def test_nothing_is_written_when_nothing_changes() -> None:
-    seen = observed(hpa(CPU), scale(3), used(500, 500, 500))
-    told = status(actions(seen))
-    again = replace(seen, hpa=hpa(CPU, status=told), now=NOW)
+    inputs = observed(hpa(CPU), scale(3), used(500, 500, 500))
+    written = status(actions(inputs))
+    again = replace(inputs, hpa=hpa(CPU, status=written), now=NOW)
     assert actions(again) == []

@@ -26,18 +26,23 @@ NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 OWNED = [{"apiVersion": "batch/v1", "kind": "Job", "name": "sum", "uid": "j", "controller": True}]
 
 
-def stamp(seconds: int) -> str:
+def timestamp(seconds: int) -> str:
     return (NOW + timedelta(seconds=seconds)).isoformat()
 
 
 def job(*, status: dict[str, Any] | None = None, template: Any = None, **spec: Any) -> Job:
     found = {"metadata": {"labels": {"job": "sum"}}, "spec": {"containers": [{"name": "c"}]}}
-    chosen = {"completions": 1, "parallelism": 1, "backoffLimit": 6} | spec
-    before = {"startTime": stamp(-60), "ready": 0, "terminating": 0, "uncountedTerminatedPods": {}}
+    job_spec = {"completions": 1, "parallelism": 1, "backoffLimit": 6} | spec
+    before = {
+        "startTime": timestamp(-60),
+        "ready": 0,
+        "terminating": 0,
+        "uncountedTerminatedPods": {},
+    }
     tree = {
         "metadata": {"name": "sum", "namespace": "ns", "uid": "j"},
         "spec": {"selector": {"matchLabels": {"job": "sum"}}, "template": template or found}
-        | chosen,
+        | job_spec,
         "status": before | (status or {}),
     }
     return msgspec.convert(tree, Job)
@@ -49,8 +54,8 @@ def pod(name: str, phase: str = "Running", **more: Any) -> Pod:
     meta |= {"ownerReferences": OWNED, "finalizers": [TRACKING], "annotations": {}}
     if "index" in more:
         meta["annotations"] = {INDEX: str(more.pop("index")), FAILURES: str(more.pop("before", 0))}
-    ended = {"exitCode": more.pop("code", 0), "finishedAt": stamp(more.pop("ended_s", -1))}
-    statuses = [{"name": "c", "state": {"terminated": ended}}]
+    terminated = {"exitCode": more.pop("code", 0), "finishedAt": timestamp(more.pop("ended_s", -1))}
+    statuses = [{"name": "c", "state": {"terminated": terminated}}]
     status = {"phase": phase} | ({"containerStatuses": statuses} if phase != "Running" else {})
     meta |= more.pop("metadata", {})
     return msgspec.convert({"metadata": meta, "status": status | more}, Pod)
@@ -77,19 +82,19 @@ def released(found: list[Any]) -> list[str]:
     return [act.obj.metadata.name for act in each(found, Patch) if not act.subresource]
 
 
-def reached(found: list[Any]) -> tuple[str, str]:
+def last_condition(found: list[Any]) -> tuple[str, str]:
     last = status(found)["conditions"][-1]
     return last["type"], last["reason"]
 
 
-def test_as_many_pods_run_as_may_and_are_needed() -> None:
+def test_pod_count_is_limited_by_parallelism_and_remaining_completions() -> None:
     assert len(each(actions(job(completions=5, parallelism=3)), Create)) == 3
     assert len(each(actions(job(completions=5, parallelism=9), pod("a")), Create)) == 4
     done = job(completions=5, parallelism=3, status={"succeeded": 4})
     assert len(each(actions(done), Create)) == 1
 
 
-def test_a_pod_knows_its_job_and_waits_to_be_counted() -> None:
+def test_new_pod_has_an_owner_reference_and_the_tracking_finalizer() -> None:
     assert new_pod(job()) == {
         "metadata": {
             "generateName": "sum-",
@@ -102,18 +107,18 @@ def test_a_pod_knows_its_job_and_waits_to_be_counted() -> None:
     }
 
 
-def test_a_pod_knows_its_index() -> None:
-    made = new_pod(job(completionMode="Indexed", backoffLimitPerIndex=1), 7)
-    assert made["metadata"]["generateName"] == "sum-7-"
-    assert made["metadata"]["annotations"] == {INDEX: "7", FAILURES: "0"}
-    assert made["metadata"]["labels"][INDEX] == "7"
-    assert made["spec"]["hostname"] == "sum-7"
+def test_indexed_pod_has_its_index_in_name_hostname_and_env() -> None:
+    created = new_pod(job(completionMode="Indexed", backoffLimitPerIndex=1), 7)
+    assert created["metadata"]["generateName"] == "sum-7-"
+    assert created["metadata"]["annotations"] == {INDEX: "7", FAILURES: "0"}
+    assert created["metadata"]["labels"][INDEX] == "7"
+    assert created["spec"]["hostname"] == "sum-7"
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{INDEX}']"}}
     variable = {"name": "JOB_COMPLETION_INDEX", "valueFrom": source}
-    assert made["spec"]["containers"] == [{"name": "c", "env": [variable]}]
+    assert created["spec"]["containers"] == [{"name": "c", "env": [variable]}]
 
 
-def test_a_pod_that_ended_is_recorded_then_released_then_counted() -> None:
+def test_finished_pod_is_recorded_then_released_then_counted() -> None:
     done = pod("a", "Succeeded")
     found = actions(job(completions=2), done)
     assert (released(found), status(found)["uncountedTerminatedPods"]) == (
@@ -123,22 +128,22 @@ def test_a_pod_that_ended_is_recorded_then_released_then_counted() -> None:
     recorded = job(completions=2, status={"uncountedTerminatedPods": {"succeeded": ["a"]}})
     found = actions(recorded, done)
     assert (released(found), status(found)["succeeded"]) == (["a"], 1)
-    gone = actions(recorded)  # a crash after the finalizer was removed
-    assert (released(gone), status(gone)["succeeded"]) == ([], 1)
+    after_crash = actions(recorded)  # a crash after the finalizer was removed
+    assert (released(after_crash), status(after_crash)["succeeded"]) == ([], 1)
 
 
 def test_the_final_condition_waits_for_the_last_pod() -> None:
     condition = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded"}
-    going = pod("a", metadata={"finalizers": [], "deletionTimestamp": stamp(0)})
+    terminating = pod("a", metadata={"finalizers": [], "deletionTimestamp": timestamp(0)})
     target = job(status={"conditions": [condition], "terminating": 1})
-    assert actions(target, going) == []
-    assert reached(actions(target)) == ("Failed", "DeadlineExceeded")
+    assert actions(target, terminating) == []
+    assert last_condition(actions(target)) == ("Failed", "DeadlineExceeded")
 
 
-def test_pods_of_a_job_that_failed_are_failures_and_go() -> None:
+def test_active_pods_of_a_failed_job_count_as_failed_and_are_deleted() -> None:
     owner = job(activeDeadlineSeconds=60)
     first = actions(owner, pod("a"))
-    assert reached(first) == ("FailureTarget", "DeadlineExceeded")
+    assert last_condition(first) == ("FailureTarget", "DeadlineExceeded")
     assert status(first)["uncountedTerminatedPods"]["failed"] == ["a"]
     assert each(first, Delete) == []
     tree = {"conditions": status(first)["conditions"], "uncountedTerminatedPods": {"failed": ["a"]}}
@@ -150,13 +155,15 @@ def test_pods_of_a_job_that_failed_are_failures_and_go() -> None:
 @pytest.mark.parametrize(
     ("failures", "wait_s"), [(1, 10), (2, 20), (3, 40), (6, 320), (7, 600), (9, 600)]
 )
-def test_each_failure_in_a_row_doubles_the_wait(failures: int, wait_s: int) -> None:
-    ended = [pod(f"p{n}", "Failed", code=1, ended_s=n - failures) for n in range(failures)]
-    found = actions(job(backoffLimit=99), *ended)
+def test_backoff_doubles_with_each_consecutive_failure(failures: int, wait_s: int) -> None:
+    terminated = [pod(f"p{n}", "Failed", code=1, ended_s=n - failures) for n in range(failures)]
+    found = actions(job(backoffLimit=99), *terminated)
     assert each(found, Create) == []
     assert found[-1] == RecheckAt(NOW + timedelta(seconds=wait_s - 1))
     success = pod("good", "Succeeded", ended_s=0)
-    assert len(each(actions(job(backoffLimit=99, completions=2), *ended, success), Create)) == 1
+    assert (
+        len(each(actions(job(backoffLimit=99, completions=2), *terminated, success), Create)) == 1
+    )
 
 
 @pytest.mark.parametrize(
@@ -205,11 +212,11 @@ def test_each_failure_in_a_row_doubles_the_wait(failures: int, wait_s: int) -> N
         ),
     ],
 )
-def test_what_ends_a_job(
+def test_interim_condition_for_each_success_and_failure_criterion(
     spec: dict[str, Any], pods: list[Pod], expected: tuple[str, str] | None
 ) -> None:
     found = actions(job(**spec), *pods)
-    assert (reached(found) if "conditions" in status(found) else None) == expected
+    assert (last_condition(found) if "conditions" in status(found) else None) == expected
 
 
 def policy(action: str, **rule: Any) -> dict[str, Any]:
@@ -235,27 +242,27 @@ DISRUPTED = {"onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]
         ),
     ],
 )
-def test_a_failure_means_what_the_policy_says(
+def test_pod_failure_policy_action_is_applied(
     spec: dict[str, Any], failed: Pod, reason: str
 ) -> None:
     found = actions(job(**spec), failed)
     if reason:
-        assert reached(found)[1] == reason
+        assert last_condition(found)[1] == reason
     else:
         assert released(found) == ["a"]
         assert each(found, RecordEvent) == []
 
 
-def test_a_deleted_pod_is_replaced_at_once_or_once_it_has_ended() -> None:
-    going = pod("a", metadata={"deletionTimestamp": stamp(-11)})
-    assert len(each(actions(job(), going), Create)) == 1
-    patient = job(podReplacementPolicy="Failed")
-    found = actions(patient, going)
+def test_pod_replacement_policy_decides_when_a_deleted_pod_is_replaced() -> None:
+    terminating = pod("a", metadata={"deletionTimestamp": timestamp(-11)})
+    assert len(each(actions(job(), terminating), Create)) == 1
+    replaces_failed = job(podReplacementPolicy="Failed")
+    found = actions(replaces_failed, terminating)
     assert each(found, Create) == []
     assert (status(found)["terminating"], "failed" in status(found)) == (1, False)
 
 
-def test_the_next_pod_of_an_index_counts_on() -> None:
+def test_replacement_pod_inherits_the_index_failure_count() -> None:
     spec = {"completionMode": "Indexed", "backoffLimitPerIndex": 3}
     failed = pod("a", "Failed", index=0, before=1, ended_s=-21)
     found = actions(job(**spec), failed)
@@ -265,18 +272,18 @@ def test_the_next_pod_of_an_index_counts_on() -> None:
     assert each(actions(job(**spec), pod("b", "Failed", index=0, before=1)), Create) == []
 
 
-def test_pods_without_a_place_of_their_own_are_removed() -> None:
+def test_pods_with_duplicate_or_invalid_indexes_are_deleted() -> None:
     owner = job(completionMode="Indexed", completions=2, parallelism=2)
-    young = pod("young", index=0, metadata={"creationTimestamp": stamp(-1)})
-    old = pod("old", index=0, metadata={"creationTimestamp": stamp(-9)})
+    young = pod("young", index=0, metadata={"creationTimestamp": timestamp(-1)})
+    old = pod("old", index=0, metadata={"creationTimestamp": timestamp(-9)})
     found = actions(owner, young, old, pod("outside", index=2))
     assert {act.obj.metadata.name for act in each(found, Delete)} == {"young", "outside"}
     assert set(released(found)) == {"young", "outside"}
 
 
-def test_a_suspended_job_removes_its_pods_and_forgets_when_it_began() -> None:
+def test_suspended_job_deletes_its_pods_and_clears_start_time() -> None:
     found = actions(job(suspend=True), pod("a"))
-    assert reached(found) == ("Suspended", "JobSuspended")
+    assert last_condition(found) == ("Suspended", "JobSuspended")
     assert "startTime" not in status(found)
     assert released(found) == ["a"]
     assert [act.reason for act in each(found, RecordEvent)] == ["Suspended"]
@@ -294,26 +301,26 @@ def test_orphans_are_adopted_with_the_finalizer() -> None:
         job(status={"conditions": [{"type": "Complete", "status": "True"}]}),
     ],
 )
-def test_jobs_of_others_and_finished_ones_are_left_alone(found: Job) -> None:
+def test_externally_managed_and_finished_jobs_are_ignored(found: Job) -> None:
     assert actions(found, pod("a", "Succeeded")) == []
 
 
-def test_pods_that_no_job_counts_lose_the_finalizer() -> None:
-    left = pod("a")
+def test_orphaned_pods_lose_the_tracking_finalizer() -> None:
+    orphaned = pod("a")
     done = job(status={"conditions": [{"type": "Complete", "status": "True"}]})
-    assert list(orphan.reconcile(orphan.Observed(left, job()))) == []
+    assert list(orphan.reconcile(orphan.Observed(orphaned, job()))) == []
     for owner in (None, done):
-        (patch,) = orphan.reconcile(orphan.Observed(left, owner))
-        assert patch == Patch(left, {"metadata": {"finalizers": []}})
+        (patch,) = orphan.reconcile(orphan.Observed(orphaned, owner))
+        assert patch == Patch(orphaned, {"metadata": {"finalizers": []}})
 
 
-def test_a_job_is_removed_when_its_time_is_over() -> None:
-    ended = {"type": "Failed", "status": "True", "lastTransitionTime": stamp(-30)}
-    later = job(ttlSecondsAfterFinished=31, status={"conditions": [ended]})
+def test_finished_job_is_deleted_when_its_ttl_expires() -> None:
+    terminated = {"type": "Failed", "status": "True", "lastTransitionTime": timestamp(-30)}
+    later = job(ttlSecondsAfterFinished=31, status={"conditions": [terminated]})
     assert list(ttl.reconcile(ttl.Observed(later, NOW))) == [RecheckAt(NOW + timedelta(seconds=1))]
-    over = job(ttlSecondsAfterFinished=30, status={"conditions": [ended]})
-    delete = Delete(over, propagation="Foreground", is_versioned=True)
-    assert list(ttl.reconcile(ttl.Observed(over, NOW))) == [delete]
+    expired = job(ttlSecondsAfterFinished=30, status={"conditions": [terminated]})
+    delete = Delete(expired, propagation="Foreground", is_versioned=True)
+    assert list(ttl.reconcile(ttl.Observed(expired, NOW))) == [delete]
     assert list(ttl.reconcile(ttl.Observed(job(ttlSecondsAfterFinished=0), NOW))) == []
 
 
@@ -326,11 +333,13 @@ def test_a_job_is_removed_when_its_time_is_over() -> None:
         ("8-12,20", ((8, 9),)),
     ],
 )
-def test_indexes_are_read_as_far_as_they_go(text: str, found: indexes.Ranges) -> None:
+def test_index_parsing_skips_malformed_and_out_of_range_parts(
+    text: str, found: indexes.Ranges
+) -> None:
     assert indexes.parse(text, 10) == found
 
 
-def test_indexes_are_spelt_as_ranges() -> None:
+def test_indexes_are_formatted_as_ranges() -> None:
     found = indexes.of([7, 0, 1, 3, 4, 5])
     assert indexes.format(found) == "0,1,3-5,7"
     assert [index for index in range(9) if indexes.has(found, index)] == [0, 1, 3, 4, 5, 7]

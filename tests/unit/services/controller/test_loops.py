@@ -111,7 +111,7 @@ def available(fake: FakeObjects, image: str, count: int) -> bool:
     return images == [image] * count and status.available_replicas == count == status.replicas
 
 
-async def test_a_deployment_becomes_available_behind_its_service_and_rolls_over(
+async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
     fake: FakeObjects,
 ) -> None:
     ports = [{"port": 80, "targetPort": 8080}]
@@ -143,7 +143,7 @@ async def test_a_deployment_becomes_available_behind_its_service_and_rolls_over(
     assert sets == {"1": 0, "2": 3}
 
 
-async def test_what_a_deleted_deployment_owned_is_collected(fake: FakeObjects) -> None:
+async def test_dependents_of_a_deleted_deployment_are_garbage_collected(fake: FakeObjects) -> None:
     fake.put(Deployment, web() | {"metadata": {"name": "web", "uid": "d"}})
     async with running(fake):
         await until(lambda: available(fake, "v1", 3))
@@ -159,7 +159,7 @@ async def test_what_a_deleted_deployment_owned_is_collected(fake: FakeObjects) -
     ]
 
 
-async def test_refusals_and_restarts_of_the_server_cost_only_time(fake: FakeObjects) -> None:
+async def test_controllers_recover_from_api_errors_and_a_server_restart(fake: FakeObjects) -> None:
     async with running(fake, leader_elect=False):
         fake.fail("Create", errors.Internal("disk full"), errors.Conflict("somebody was quicker"))
         fake.put(Deployment, web() | {"metadata": {"name": "web", "uid": "d"}})
@@ -170,27 +170,27 @@ async def test_refusals_and_restarts_of_the_server_cost_only_time(fake: FakeObje
         await until(lambda: available(fake, "v1", 5))
 
 
-async def test_a_namespace_gets_its_account_and_goes_with_its_contents(
+async def test_namespace_gets_its_service_account_and_is_deleted_with_content(
     fake: FakeObjects, tmp_path: Any
 ) -> None:
-    authority = tmp_path / "ca.crt"
-    authority.write_text("PEM")
+    ca_file = tmp_path / "ca.crt"
+    ca_file.write_text("PEM")
     shop: dict[str, Any] = {
         "metadata": {"name": "shop", "uid": "n"},
         "spec": {"finalizers": ["kubernetes"]},
     }
     fake.put(Namespace, shop)
-    async with running(fake, leader_elect=False, cluster_ca=authority):
+    async with running(fake, leader_elect=False, cluster_ca=ca_file):
         await until(lambda: len(fake.list(ServiceAccount, "shop")) == 1)
         await until(lambda: len(fake.list(ConfigMap, "shop")) == 1)
         fake.put(ConfigMap, {"metadata": {"name": "more", "uid": "m"}}, "shop")
-        going = {"deletionTimestamp": timestamps.format(datetime.now(UTC))}
-        fake.put(Namespace, shop | {"metadata": shop["metadata"] | going})
+        terminating = {"deletionTimestamp": timestamps.format(datetime.now(UTC))}
+        fake.put(Namespace, shop | {"metadata": shop["metadata"] | terminating})
         await until(lambda: not fake.list(ConfigMap, "shop"))
         await until(lambda: not fake.list(Namespace))
 
 
-async def test_pods_of_a_silent_node_are_replaced(fake: FakeObjects) -> None:
+async def test_pods_of_an_unreachable_node_are_replaced(fake: FakeObjects) -> None:
     ready = [{"type": "Ready", "status": "True"}]
     fake.put(Node, {"metadata": {"name": "n", "uid": "n"}, "status": {"conditions": ready}})
     fake.put(Lease, {"metadata": {"name": "n", "uid": "l"}}, "kube-node-lease")
@@ -226,7 +226,7 @@ async def test_nodes_get_no_noexecute_taint_while_all_are_not_ready(fake: FakeOb
         await until(lambda: effects() == {"NoSchedule"})
 
 
-async def test_a_node_that_dies_after_its_first_lease_is_not_given_a_minute(
+async def test_startup_grace_period_ends_with_the_first_node_lease(
     fake: FakeObjects,
 ) -> None:
     ready = [{"type": "Ready", "status": "True"}]
@@ -237,22 +237,22 @@ async def test_a_node_that_dies_after_its_first_lease_is_not_given_a_minute(
         await until(lambda: bool(fake.get(Node, "n").spec.taints))
 
 
-async def test_pods_that_become_ready_one_by_one_are_reported_together(fake: FakeObjects) -> None:
+async def test_pod_readiness_changes_are_batched_into_few_status_writes(fake: FakeObjects) -> None:
     count, status = 300, {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     fake.put(ReplicaSet, web(count))
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await until(lambda: fake.get(ReplicaSet, "web", "default").status.replicas == count)
         fake.calls.clear()
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         for pod in fake.list(Pod, "default"):
             patch(fake, Pod, pod.metadata.name, {"metadata": {}, "status": status})
             await asyncio.sleep(0)
         await until(lambda: fake.get(ReplicaSet, "web", "default").status.ready_replicas == count)
-        passes = (time.monotonic() - began_s) / (count * COOLDOWN_S_PER_OBJECT)
-    assert fake.calls.count(("Patch", "replicasets", "web")) <= passes + 2
+        reconciles = (time.monotonic() - started_s) / (count * COOLDOWN_S_PER_OBJECT)
+    assert fake.calls.count(("Patch", "replicasets", "web")) <= reconciles + 2
 
 
-async def test_one_refused_pod_is_enough_for_a_pass(fake: FakeObjects) -> None:
+async def test_slow_start_stops_after_one_rejected_pod_create(fake: FakeObjects) -> None:
     fake.put(ReplicaSet, web(300))
     fake.fail("Create", *[errors.Forbidden("exceeded quota")] * 300)
     async with running(fake, leader_elect=False, controllers=("replicaset",)):

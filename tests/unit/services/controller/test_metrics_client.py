@@ -41,14 +41,14 @@ async def read(fake: FakeObjects, *metrics: dict[str, Any]) -> list[Reading]:
     tree = {"metadata": {"name": "web", "namespace": "ns"}, "spec": {"metrics": metrics}}
     async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test")
-        offered = DiscoveredResources(
+        discovery = DiscoveredResources(
             client, lambda resource: pytest.fail(f"{resource} is offered")
         )
-        metrics_client = MetricsClient(client, Scales(client, offered))
+        metrics_client = MetricsClient(client, Scales(client, discovery))
         return await metrics_client.read(msgspec.convert(tree, HorizontalPodAutoscaler), "app=web")
 
 
-async def test_what_users_measure_comes_from_their_servers(fake: FakeObjects) -> None:
+async def test_custom_and_external_metrics_are_read_from_their_apis(fake: FakeObjects) -> None:
     fake.put(APIService, {"metadata": {"name": "v1beta1.custom.metrics.k8s.io", "uid": "a"}})
     sample = {"timestamp": "2026-01-01T00:00:00Z", "value": "1500m"}
     pod = {"describedObject": {"kind": "Pod", "name": "a"}, **sample}
@@ -70,7 +70,7 @@ async def test_what_users_measure_comes_from_their_servers(fake: FakeObjects) ->
     assert (queue.values_milli, length.values_milli) == ([1_500], [1_500, 1_500])
 
 
-async def test_where_nobody_measures_it_says_so(fake: FakeObjects) -> None:
+async def test_unregistered_metrics_api_gives_an_error_reading(fake: FakeObjects) -> None:
     pods, length = await read(
         fake, {"type": "Pods", "pods": QPS}, {"type": "External", "external": LENGTH}
     )

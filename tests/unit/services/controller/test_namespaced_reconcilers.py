@@ -23,53 +23,59 @@ from pybernetes.services.controller.core.nodes import pod_gc
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 
 
-def space(*, going: bool, deleted: datetime = NOW, **status: Any) -> Namespace:
-    gone = {"deletionTimestamp": deleted.isoformat()} if going else {}
+def make_namespace(*, terminating: bool, deleted: datetime = NOW, **status: Any) -> Namespace:
+    deletion = {"deletionTimestamp": deleted.isoformat()} if terminating else {}
     tree = {
-        "metadata": {"name": "shop", "uid": "ns", "creationTimestamp": NOW.isoformat()} | gone,
+        "metadata": {"name": "shop", "uid": "ns", "creationTimestamp": NOW.isoformat()} | deletion,
         "spec": {"finalizers": ["kubernetes"]},
         "status": status,
     }
     return msgspec.convert(tree, Namespace)
 
 
-def closing(
+def deletion_actions(
     *failures: str,
     deleted: datetime = NOW,
     conditions: Any = (),
     **contents: namespace.RemainingObjects,
 ) -> list[Any]:
     resources = {"pods": Pod.resource, "configmaps": ConfigMap.resource}
-    found = {resources[name]: left for name, left in contents.items()}
-    shop = space(going=True, deleted=deleted, phase="Terminating", conditions=conditions)
+    found = {resources[name]: remaining for name, remaining in contents.items()}
+    shop = make_namespace(
+        terminating=True, deleted=deleted, phase="Terminating", conditions=conditions
+    )
     return list(namespace.reconcile(namespace.Observed(shop, found, NOW, failures)))
 
 
-def told(patch: Patch) -> dict[str, str]:
+def true_conditions(patch: Patch) -> dict[str, str]:
     """Return the messages of the True conditions, by type."""
     conditions = patch.tree["status"]["conditions"]
     return {each["type"]: each["message"] for each in conditions if each["status"] == "True"}
 
 
 def test_pods_are_deleted_first_and_then_the_rest() -> None:
-    here, going = (
+    existing, terminating = (
         namespace.RemainingObjects(1),
         namespace.RemainingObjects(1, is_terminating=True, grace_s=30),
     )
-    both = closing(pods=here, configmaps=here)
+    both = deletion_actions(pods=existing, configmaps=existing)
     assert both == [DeleteContents((Pod.resource,), "shop"), RecheckAt(NOW)]
-    waiting = closing(pods=going, configmaps=here)
+    waiting = deletion_actions(pods=terminating, configmaps=existing)
     assert not any(isinstance(action, DeleteContents) for action in waiting)
-    assert closing(configmaps=here) == [
+    assert deletion_actions(configmaps=existing) == [
         DeleteContents((ConfigMap.resource,), "shop"),
         RecheckAt(NOW),
     ]
 
 
-def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
-    held = namespace.RemainingObjects(2, ("x", "y", "x"), is_terminating=True, grace_s=30)
-    status, recheck = closing(pods=held, configmaps=namespace.RemainingObjects(1))
-    assert told(status) == {
+def test_conditions_report_remaining_content_and_finalizers() -> None:
+    with_finalizers = namespace.RemainingObjects(
+        2, ("x", "y", "x"), is_terminating=True, grace_s=30
+    )
+    status, recheck = deletion_actions(
+        pods=with_finalizers, configmaps=namespace.RemainingObjects(1)
+    )
+    assert true_conditions(status) == {
         "NamespaceContentRemaining": (
             "Some resources are remaining: pods. has 2 resource instances"
         ),
@@ -88,73 +94,75 @@ def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
     ]
 
 
-def test_pods_that_outstay_their_grace_are_a_failure() -> None:
+def test_pods_past_their_grace_period_are_a_content_failure() -> None:
     slow = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
-    status, _ = closing(pods=slow, deleted=NOW - timedelta(seconds=31))
-    assert told(status)["NamespaceDeletionContentFailure"] == (
+    status, _ = deletion_actions(pods=slow, deleted=NOW - timedelta(seconds=31))
+    assert true_conditions(status)["NamespaceDeletionContentFailure"] == (
         "Failed to delete all resource types, 1 remaining: "
         "unexpected items still remain in namespace: shop for gvr: /v1, Resource=pods"
     )
 
 
-def test_a_failure_is_told_and_holds_up_neither_the_rest_nor_the_next_attempt() -> None:
-    status, _, delete, _ = closing("disk full", configmaps=namespace.RemainingObjects(1))
-    assert told(status)["NamespaceDeletionContentFailure"] == (
+def test_deletion_failure_is_reported_and_does_not_block_other_content() -> None:
+    status, _, delete, _ = deletion_actions("disk full", configmaps=namespace.RemainingObjects(1))
+    assert true_conditions(status)["NamespaceDeletionContentFailure"] == (
         "Failed to delete all resource types, 1 remaining: disk full"
     )
     assert delete == DeleteContents((ConfigMap.resource,), "shop")
-    assert not any(isinstance(action, Finalize) for action in closing("cannot be listed"))
+    assert not any(isinstance(action, Finalize) for action in deletion_actions("cannot be listed"))
 
 
-def test_an_extension_server_that_is_away_holds_up_the_end_and_is_told() -> None:
-    shop = space(going=True, deleted=NOW, phase="Terminating", conditions=())
-    seen = namespace.Observed(shop, {}, NOW, undiscovered=("toys.example.com/v1",))
-    status, recheck = namespace.reconcile(seen)
-    assert told(status)["NamespaceDeletionDiscoveryFailure"] == (
+def test_unavailable_aggregated_api_blocks_finalization_and_is_reported() -> None:
+    shop = make_namespace(terminating=True, deleted=NOW, phase="Terminating", conditions=())
+    observed = namespace.Observed(shop, {}, NOW, undiscovered=("toys.example.com/v1",))
+    status, recheck = namespace.reconcile(observed)
+    assert true_conditions(status)["NamespaceDeletionDiscoveryFailure"] == (
         "Discovery failed for some groups, 1 failing: unable to retrieve the complete list of "
         "server APIs: toys.example.com/v1: stale GroupVersion discovery: toys.example.com/v1"
     )
     assert recheck == RecheckAt(NOW + timedelta(seconds=1))
 
 
-def test_conditions_of_others_are_kept_and_ours_keep_their_time() -> None:
+def test_foreign_conditions_and_transition_times_are_preserved() -> None:
     before = {
         "type": "NamespaceContentRemaining",
         "status": "True",
         "lastTransitionTime": (NOW - timedelta(minutes=1)).isoformat(),
     }
-    theirs = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "theirs"}
-    going = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
-    status, _ = closing(pods=going, conditions=[before, theirs])
-    assert told(status)["StatusPatch"] == "theirs"
+    foreign = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "theirs"}
+    terminating = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
+    status, _ = deletion_actions(pods=terminating, conditions=[before, foreign])
+    assert true_conditions(status)["StatusPatch"] == "theirs"
     assert status.tree["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-01T11:59:00Z"
 
 
-def test_a_namespace_that_begins_to_go_says_so() -> None:
-    seen = namespace.Observed(space(going=True), {Pod.resource: namespace.RemainingObjects(1)}, NOW)
-    status, *_ = namespace.reconcile(seen)
+def test_deleted_namespace_enters_the_terminating_phase() -> None:
+    observed = namespace.Observed(
+        make_namespace(terminating=True), {Pod.resource: namespace.RemainingObjects(1)}, NOW
+    )
+    status, *_ = namespace.reconcile(observed)
     assert isinstance(status, Patch)
     assert status.tree == {"status": {"phase": "Terminating", "conditions": []}}
 
 
-def test_an_empty_namespace_is_let_go() -> None:
-    (finalize,) = closing()
+def test_empty_namespace_is_finalized() -> None:
+    (finalize,) = deletion_actions()
     assert isinstance(finalize, Finalize)
 
 
-def test_every_namespace_gets_an_account_and_the_authority() -> None:
+def test_namespace_gets_a_default_service_account_and_the_root_ca() -> None:
     """The root CA comes first: pods are admitted once the ServiceAccount exists, and mount both."""
-    new = space(going=False)
+    new = make_namespace(terminating=False)
     (account,) = serviceaccount.reconcile(serviceaccount.Observed(new, None, True, NOW))
     assert isinstance(account, Create)
     assert account.kind is ServiceAccount
-    (authority,) = root_ca.reconcile(root_ca.Observed(new, None, "PEM"))
-    assert isinstance(authority, Create)
-    assert authority.tree["data"] == {"ca.crt": "PEM"}
+    (config_map,) = root_ca.reconcile(root_ca.Observed(new, None, "PEM"))
+    assert isinstance(config_map, Create)
+    assert config_map.tree["data"] == {"ca.crt": "PEM"}
 
 
-def test_an_account_does_not_wait_for_ever_for_an_authority_that_is_refused() -> None:
-    new = space(going=False)
+def test_service_account_is_created_after_the_root_ca_timeout() -> None:
+    new = make_namespace(terminating=False)
     due = NOW + serviceaccount.ROOT_CA_TIMEOUT
     early = serviceaccount.reconcile(serviceaccount.Observed(new, None, False, NOW))
     assert list(early) == [RecheckAt(due)]
@@ -162,68 +170,77 @@ def test_an_account_does_not_wait_for_ever_for_an_authority_that_is_refused() ->
     assert isinstance(account, Create)
 
 
-def test_a_changed_authority_is_restored() -> None:
+def test_modified_root_ca_config_map_is_restored() -> None:
     changed = msgspec.convert({"data": {"ca.crt": "evil", "more": "x"}}, ConfigMap)
-    (patch,) = root_ca.reconcile(root_ca.Observed(space(going=False), changed, "PEM"))
+    (patch,) = root_ca.reconcile(
+        root_ca.Observed(make_namespace(terminating=False), changed, "PEM")
+    )
     assert isinstance(patch, Patch)
     assert patch.tree == {"data": {"more": None, "ca.crt": "PEM"}}
 
 
-def test_a_closing_namespace_gets_nothing() -> None:
-    closed = space(going=True)
-    assert list(serviceaccount.reconcile(serviceaccount.Observed(closed, None, True, NOW))) == []
-    assert list(root_ca.reconcile(root_ca.Observed(closed, None, "PEM"))) == []
+def test_terminating_namespace_gets_no_service_account_or_root_ca() -> None:
+    terminating_namespace = make_namespace(terminating=True)
+    assert (
+        list(
+            serviceaccount.reconcile(
+                serviceaccount.Observed(terminating_namespace, None, True, NOW)
+            )
+        )
+        == []
+    )
+    assert list(root_ca.reconcile(root_ca.Observed(terminating_namespace, None, "PEM"))) == []
 
 
 def pod(**more: Any) -> Pod:
     return msgspec.convert({"metadata": {"name": "p", "uid": "p"}, **more}, Pod)
 
 
-def test_pods_of_a_vanished_node_are_given_up_after_a_quarantine() -> None:
-    lost = pod(spec={"nodeName": "n"}, status={"phase": "Running"})
+def test_pods_of_a_deleted_node_are_deleted_after_the_quarantine() -> None:
+    orphaned = pod(spec={"nodeName": "n"}, status={"phase": "Running"})
     since = NOW - timedelta(seconds=10)
-    assert list(pod_gc.reconcile(pod_gc.Observed(lost, None, since, NOW))) == [
+    assert list(pod_gc.reconcile(pod_gc.Observed(orphaned, None, since, NOW))) == [
         RecheckAt(since + pod_gc.QUARANTINE)
     ]
     since = NOW - timedelta(seconds=41)
-    failed, delete = pod_gc.reconcile(pod_gc.Observed(lost, None, since, NOW))
+    failed, delete = pod_gc.reconcile(pod_gc.Observed(orphaned, None, since, NOW))
     assert isinstance(failed, Patch)
     assert failed.tree["status"]["phase"] == "Failed"
     assert failed.tree["status"]["conditions"][0]["reason"] == "DeletionByPodGC"
-    assert delete == Delete(lost, grace_period_s=0)
+    assert delete == Delete(orphaned, grace_period_s=0)
 
 
-def test_a_pod_that_goes_without_ever_having_had_a_node_is_removed() -> None:
-    unplaced = pod(metadata={"name": "p", "uid": "p", "deletionTimestamp": NOW.isoformat()})
-    assert list(pod_gc.reconcile(pod_gc.Observed(unplaced, None, None, NOW))) == [
-        Patch(unplaced, {"status": {"phase": "Failed"}}, subresource="status"),
-        Delete(unplaced, grace_period_s=0),
+def test_terminating_unscheduled_pod_is_force_deleted() -> None:
+    unscheduled = pod(metadata={"name": "p", "uid": "p", "deletionTimestamp": NOW.isoformat()})
+    assert list(pod_gc.reconcile(pod_gc.Observed(unscheduled, None, None, NOW))) == [
+        Patch(unscheduled, {"status": {"phase": "Failed"}}, subresource="status"),
+        Delete(unscheduled, grace_period_s=0),
     ]
 
 
 @pytest.mark.parametrize(
-    ("ready", "key", "is_ended"),
+    ("ready", "key", "is_deleted"),
     [
         ("Unknown", "node.kubernetes.io/out-of-service", True),
         ("True", "node.kubernetes.io/out-of-service", False),
         ("Unknown", "node.kubernetes.io/unreachable", False),
     ],
 )
-def test_a_pod_that_goes_is_removed_from_a_node_that_is_off(
-    ready: str, key: str, is_ended: bool
+def test_terminating_pod_on_an_out_of_service_node_is_force_deleted(
+    ready: str, key: str, is_deleted: bool
 ) -> None:
     tree = {
         "spec": {"taints": [{"key": key, "effect": "NoExecute"}]},
         "status": {"conditions": [{"type": "Ready", "status": ready}]},
     }
     node = msgspec.convert(tree, Node)
-    going = {"name": "p", "uid": "p", "deletionTimestamp": NOW.isoformat()}
-    stuck = pod(metadata=going, spec={"nodeName": "n"}, status={"phase": "Running"})
+    terminating = {"name": "p", "uid": "p", "deletionTimestamp": NOW.isoformat()}
+    stuck = pod(metadata=terminating, spec={"nodeName": "n"}, status={"phase": "Running"})
     found = list(pod_gc.reconcile(pod_gc.Observed(stuck, node, None, NOW)))
-    assert (Delete(stuck, grace_period_s=0) in found) is is_ended
+    assert (Delete(stuck, grace_period_s=0) in found) is is_deleted
 
 
-def test_the_oldest_of_too_many_finished_pods_go() -> None:
+def test_oldest_terminated_pods_above_the_threshold_are_deleted() -> None:
     finished = tuple(
         pod(metadata={"name": f"p{i}", "creationTimestamp": (NOW - timedelta(days=i)).isoformat()})
         for i in range(5)

@@ -41,7 +41,7 @@ def request(
 
 
 @pytest.mark.parametrize(
-    ("signer", "asked", "fault"),
+    ("signer", "csr", "error"),
     [
         (requests.API_CLIENT, request("anna"), ""),
         (
@@ -89,10 +89,10 @@ def request(
     ],
 )
 def test_signer_validates_names_and_usages(
-    signer: str, asked: CertificateSigningRequest, fault: str
+    signer: str, csr: CertificateSigningRequest, error: str
 ) -> None:
-    names = requests.names_of(requests.parse(asked))
-    assert requests.validation_error(signer, names, asked.spec.usages) == fault
+    names = requests.names_of(requests.parse(csr))
+    assert requests.validation_error(signer, names, csr.spec.usages) == error
 
 
 def test_node_csr_is_approved_with_selfnodeclient_or_nodeclient() -> None:
@@ -153,7 +153,7 @@ def test_certificate_has_the_requested_subject_sans_and_usages(
 
 
 @pytest.mark.parametrize(
-    ("asked_s", "valid"),
+    ("requested_s", "valid"),
     [
         (None, timedelta(days=365)),
         (3600, timedelta(hours=1) + signing.BACKDATE),
@@ -162,9 +162,9 @@ def test_certificate_has_the_requested_subject_sans_and_usages(
     ],
 )
 def test_expiration_seconds_sets_the_validity_up_to_the_maximum(
-    asked_s: int | None, valid: timedelta, signing_ca: signing.SigningCa
+    requested_s: int | None, valid: timedelta, signing_ca: signing.SigningCa
 ) -> None:
-    more = {} if asked_s is None else {"expirationSeconds": asked_s}
+    more = {} if requested_s is None else {"expirationSeconds": requested_s}
     [patch] = sign(request("anna", conditions=(APPROVED,), **more), signing_ca)
     assert isinstance(patch, Patch)
     certificate = x509.load_pem_x509_certificate(
