@@ -13,43 +13,43 @@ from .types import Type
 
 
 class Handling(Protocol):
-    """What a schema says of the objects of one version of a custom resource; nothing here waits."""
+    """The schema operations for one version of a custom resource; all are synchronous."""
 
     @property
     def shape(self) -> Shape:
-        """How server-side apply divides objects among managers."""
+        """The structure that server-side apply uses for field ownership."""
         ...
 
     def normalise(self, tree: Json) -> list[Problem]:
-        """Bring what was sent into the form that is stored, in place; return what is wrong.
+        """Normalise a request's object to its stored form, in place; return the problems.
 
-        Unknown fields are pruned and reported, defaults are filled in. `apiVersion` and `kind` are
-        known to be right.
+        Unknown fields are pruned and reported, and defaults are applied. `apiVersion` and `kind`
+        have already been checked.
         """
         ...
 
     def restore(self, tree: Json) -> None:
-        """Bring what was stored under an elder schema into today's form, in place.
+        """Update an object stored under an older schema to the current one, in place.
 
-        Whatever does not fit any more is dropped.
+        Fields that no longer match the schema are dropped.
         """
         ...
 
     def faults(self, config: Json) -> list[str]:
-        """Return what of an applied configuration cannot be merged, each with its path."""
+        """Return the errors that prevent merging an apply configuration, with their paths."""
         ...
 
     def validate(self, obj: Json) -> Iterator[Cause]:
-        """Yield what is wrong with a new object, its metadata aside."""
+        """Yield the validation errors of a new object, excluding its metadata."""
         ...
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
-        """Yield what is wrong with an update; of the status alone if it is one of that."""
+        """Yield the validation errors of an update; only of the status if `is_status`."""
         ...
 
 
 class CustomType(Type):
-    """The type of one version of a custom resource; its schema is read when somebody needs it."""
+    """The type of one version of a custom resource; its schema is compiled lazily."""
 
     def __init__(self, resource: Resource, make: Callable[[], Handling]) -> None:
         self.short_name = resource.kind
@@ -65,5 +65,5 @@ class CustomType(Type):
 
     @cached_property
     def handling(self) -> Handling:  # type: ignore[override]
-        """What the schema says."""
+        """The compiled schema."""
         return self._make()

@@ -19,20 +19,20 @@ from .fieldsets import Fields
 UPDATE, APPLY = "Update", "Apply"
 ANCIENT: Final = "ancient-changes"
 UPDATERS_MAX: Final = 10
-"""Entries of updates beyond are made one for each version: the oldest first."""
+"""Maximum Update entries; beyond it, the oldest are merged into one per version."""
 
 DEPTH_MAX: Final = 64
-"""Steps of a path."""
+"""Maximum depth of a field path."""
 
 _IDENTITIES_MAX: Final = 1024
-"""More managers than write at the same time."""
+"""Cache size; larger than the number of concurrently active managers."""
 
 _STEPS: Final = frozenset({"f:", "k:", "v:", "i:"})
 
 
 @dataclass(frozen=True, slots=True)
 class Manager:
-    """Who writes, and how."""
+    """A field manager: its name, operation, API version and subresource."""
 
     name: str
     operation: str
@@ -41,7 +41,7 @@ class Manager:
 
     @property
     def identity(self) -> str:
-        """What tells managers apart, and orders them: who applies is one in every version."""
+        """The key that identifies and orders managers; for Apply it excludes the version."""
         return _identity(self)
 
 
@@ -58,22 +58,22 @@ def _identity(manager: Manager) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Owned:
-    """What one manager owns."""
+    """The fields that one manager owns."""
 
     fields: Fields
     time: str
-    """When that last changed."""
+    """When they last changed."""
     is_ordered: bool = field(default=False, compare=False)
-    """The fields come from a stored object, so they are in the order in which they are written."""
+    """The fields come from a stored object, so they are already in serialization order."""
 
 
 Managers = dict[Manager, Owned]
 
 
 def read(entries: Any, *, is_stored: bool = False) -> Managers:
-    """Return the managers of an object; none if one entry is not well-formed.
+    """Parse managedFields entries; return none if any entry is malformed.
 
-    The fields of those that are stored were found well-formed when they were written.
+    With `is_stored`, the field sets are not checked again: they were validated when written.
     """
     found: dict[str, tuple[Manager, Owned]] = {}
     for entry in entries or ():
@@ -93,7 +93,7 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
 
 
 def _is_set(fields: Any, depth: int = 0) -> bool:
-    """Return whether something is a set of fields: objects in objects, each under a step."""
+    """Return whether a value is a valid FieldsV1 set: nested objects keyed by path element."""
     return (
         isinstance(fields, dict)
         and depth < DEPTH_MAX
@@ -105,7 +105,7 @@ def _is_set(fields: Any, depth: int = 0) -> bool:
 
 
 def write(managers: Managers) -> list[Json]:
-    """Return the entries of an object's managedFields, in their order."""
+    """Return the sorted managedFields entries."""
     entries = []
     for key, owned in sorted(managers.items(), key=_order):
         if not owned.fields:
@@ -128,7 +128,7 @@ def _order(item: tuple[Manager, Owned]) -> tuple[str, str, str, str, str]:
 
 
 def capped(managers: Managers) -> Managers:
-    """Let the oldest updates of each version be one entry, until there are few enough."""
+    """Merge the oldest Update entries of each version until at most UPDATERS_MAX remain."""
     updates = [key for key in managers if key.operation == UPDATE]
     if len(updates) <= UPDATERS_MAX:
         return managers

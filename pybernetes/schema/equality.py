@@ -1,8 +1,8 @@
 """Semantic equality: quantities compare by value, and an empty list equals a missing one.
 
-Two trees that were normalised may still differ where Kubernetes sees no difference: `1e9` is `1G`.
-Instead of a comparison of our own for each rule, an update first brings both into one spelling;
-from then on `==` says what Kubernetes would say.
+Two normalised trees may still differ where Kubernetes sees no difference: `1e9` equals `1G`. So
+that validation rules need no special comparison, an update first aligns the representation of both
+trees; after that, `==` matches Kubernetes' semantic equality.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/equality/semantic.go.
 """
@@ -19,11 +19,11 @@ _QUANTITY: Final = "quantity"
 
 
 def alike(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
-    """Return an old object with its amounts spelled as in a new one, where they are the same.
+    """Return the old object with equal quantities written as in the new one.
 
-    Lists and maps that are empty in both become in `new`, in place, what they are in `old`: stored
-    they are the same, while an amount is stored as it is spelled. Only the status is looked at, or
-    only the rest: a write changes one of them. Custom resources say everything in one way.
+    Lists and maps that are empty in both take the form of `old` in `new`, in place, because they
+    are stored identically; a quantity is stored as written. Either the status or the rest is
+    aligned, since a write changes only one. Custom resources need no alignment.
     """
     if type_.handling is not None:
         return old
@@ -62,7 +62,7 @@ def _value(field: Field, type_: Type, was: Any, now: Any) -> Any:
         found = {key: _one(type_, value, now.get(key)) for key, value in was.items()}
         return found if any(found[key] is not value for key, value in was.items()) else was
     if field.repeated:
-        pairs = zip(was, now, strict=False)  # others have been added, or taken away
+        pairs = zip(was, now, strict=False)  # the lengths may differ
         items = [_one(type_, before, after) for before, after in pairs]
         changed = any(item is not before for item, before in zip(items, was, strict=False))
         return items + was[len(items) :] if changed else was
@@ -80,7 +80,7 @@ def _one(type_: Type, was: Any, now: Any) -> Any:
 
 @cache
 def _spelled_in_ways(type_: Type) -> tuple[Field, ...]:
-    """Return the fields of a type in which one meaning may have several forms, at any depth."""
+    """Return the fields that contain, at any depth, values with several equivalent forms."""
     return tuple(field for field in type_.fields.values() if _varies(field, frozenset()))
 
 

@@ -1,8 +1,8 @@
 """Field sets in the FieldsV1 format of managedFields: nested objects keyed by path element.
 
-`f:name` is a member of an object, `k:{…}` an item of a list by its keys, `v:…` one by its value. A
-field belongs to the set if nothing is below it, or if `.` stands there. The same objects are the
-sets and their JSON: nothing is converted. Sets are never changed, so that they may share parts.
+`f:name` is a member of an object, `k:{…}` a list item by its keys, `v:…` a list item by its value.
+A field is in the set if it has no children, or has the child `.`. A set is its own JSON form, so no
+conversion is needed. Sets are immutable and may share parts.
 
 Source: structured-merge-diff fieldpath/{set,serialize}.go.
 """
@@ -28,7 +28,7 @@ Path: TypeAlias = tuple[str, ...]
 
 
 def union(a: Fields, b: Fields) -> Fields:
-    """Return the fields of both."""
+    """Return the fields that are in either set."""
     if not a or not b:
         return a or b
     made = dict(a)
@@ -45,7 +45,7 @@ def _joined(a: Fields, b: Fields) -> Fields:
 
 
 def difference(a: Fields, b: Fields) -> Fields:
-    """Return the fields of `a` that are not in `b`; what is below a field is another matter."""
+    """Return the fields of `a` that are not in `b`; children of a field in `b` are kept."""
     if not a or not b:
         return a
     made: Fields = {}
@@ -91,17 +91,17 @@ def intersection(a: Fields, b: Fields) -> Fields:
 
 
 def is_member(below: Fields) -> bool:
-    """Return whether the field that has this below it is in the set itself."""
+    """Return whether the field with these children is itself in the set."""
     return not below or SELF in below
 
 
 def node(below: Fields) -> Fields:
-    """Return what is below a field in its shortest form."""
+    """Return a field's children in canonical form: a lone `.` becomes a leaf."""
     return LEAF if len(below) == 1 and SELF in below else below
 
 
 def ordered(fields: Fields) -> Fields:
-    """Return the same set as Kubernetes writes it: itself, then its members by name."""
+    """Return the set in Kubernetes' serialization order: `.` first, then children by name."""
     steps = sorted(fields)
     if len(steps) > 1 and steps[-2][0] in "kv":  # keys and values are not ordered as text
         steps.sort(key=_rank)
@@ -113,7 +113,7 @@ def ordered(fields: Fields) -> Fields:
 
 
 def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
-    """Yield every field of a set: at each step those that are in it, then those below."""
+    """Yield the path of every field; at each level, members come before their children."""
     steps = sorted((step for step in fields if step != SELF), key=_rank)
     for step in steps:
         if is_member(fields[step]):
@@ -122,15 +122,15 @@ def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
         yield from paths(fields[step], (*above, step))
 
 
-@lru_cache(maxsize=1_000)  # most objects have the same
+@lru_cache(maxsize=1_000)  # most objects share the same path elements
 def _rank(step: str) -> tuple[int, Any]:
-    """Return what steps are ordered by: keys and values as what they are, not as text."""
+    """Return a path element's sort key; keys and values compare by type, not as text."""
     kind = _KINDS.find(step[0])
     if step[0] not in "kv":
         return kind, step
     try:
         found = json.loads(step[2:])
-    except ValueError:  # somebody else's account
+    except ValueError:  # malformed by another writer
         return kind, (len(_ORDER), step)
     if isinstance(found, dict):
         return kind, tuple((key, _value_rank(found[key])) for key in sorted(found))
@@ -145,7 +145,7 @@ def _value_rank(value: Any) -> tuple[int, Any]:
 
 
 def path_text(path: Path) -> str:
-    """Return a path as messages spell it: `.spec.containers[name="a"].image`."""
+    """Format a path for messages: `.spec.containers[name="a"].image`."""
     return "".join([_step_text(step) for step in path])
 
 
@@ -155,7 +155,7 @@ def _step_text(step: str) -> str:
         return f".{rest}"
     try:
         found = json.loads(rest)
-    except ValueError:  # somebody else's account
+    except ValueError:  # malformed by another writer
         return f"[{rest}]"
     if kind == "k" and isinstance(found, dict):
         shown = ",".join(f"{key}={_value_text(found[key])}" for key in sorted(found))
@@ -168,15 +168,15 @@ def _value_text(value: Any) -> str:
 
 
 def member_step(name: str) -> str:
-    """Return the step to a member of an object."""
+    """Return the path element for a member of an object."""
     return f"f:{name}"
 
 
 def key_step(keys: dict[str, Any]) -> str:
-    """Return the step to an item of a list that is known by its keys."""
+    """Return the path element for a list item identified by its keys."""
     return "k:" + orjson.dumps(keys, option=orjson.OPT_SORT_KEYS).decode()
 
 
 def value_step(value: Any) -> str:
-    """Return the step to an item of a list that is known by its value."""
+    """Return the path element for a list item identified by its value."""
     return "v:" + orjson.dumps(value).decode()

@@ -23,12 +23,12 @@ def text(value: Any) -> str:
 
 
 def pointer(value: Any) -> str:
-    """Return what `%v` prints for a pointer to what holds a value."""
+    """Return a pointer to a value as `%v` prints it."""
     return f"&{{{text(value)}}}"
 
 
 def string(value: Any) -> str:
-    """Return a value as `%s` prints it, which is meant for strings."""
+    """Return a value as `%s` prints it, including the `%!s(...)` form for non-strings."""
     match value:
         case str() | dict() | list():
             return text(value)
@@ -39,7 +39,7 @@ def string(value: Any) -> str:
 
 
 def type_of(value: Any) -> str:
-    """Return the type that a value is decoded to."""
+    """Return the Go type that a JSON value decodes to."""
     match value:
         case None:
             return "%!s(<nil>)"
@@ -58,7 +58,7 @@ def type_of(value: Any) -> str:
 
 
 def syntax(value: Any) -> str:
-    """Return a value as `%#v` prints it: as one would write it in Go."""
+    """Return a value in Go syntax, as `%#v` prints it."""
     match value:
         case dict():
             members = ", ".join(f"{json.dumps(key)}:{syntax(value[key])}" for key in sorted(value))

@@ -21,13 +21,13 @@ from .shapes import empty, of_type
 from .types import Type
 
 BEFORE_APPLY: Final = "before-first-apply"
-"""Who owns what nobody kept account of."""
+"""The manager assigned to the fields of an object that has no managedFields."""
 
 SPECS_MAX: Final = 512
-"""Specs whose fields are remembered; the oldest is forgotten for one more."""
+"""Size of each field set cache; the oldest entry is evicted when it is full."""
 
 BYTES_MAX: Final = 16 << 10
-"""A larger one is not remembered."""
+"""Larger inputs are not cached."""
 
 _SPEC: Final = "spec"
 _KNOWN: Final[dict[tuple[Type, bytes], Fields]] = {}
@@ -47,23 +47,23 @@ _SYSTEM: Final[Fields] = {
         },
     },
 }
-"""What only the server decides is nobody's."""
+"""Server-managed fields, which have no manager."""
 
 
 Convert = Callable[[Json, str], tuple[Type, Json] | None]
-"""An object in another version, with its type there; None if there is no such version."""
+"""Converts an object to another version and returns it with its type; None if unserved."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conflict:
-    """A field that somebody else owns."""
+    """A field that another manager owns."""
 
     manager: Manager
     path: Path
 
 
 class Conflicts(Exception):
-    """Fields that an apply would take from others."""
+    """An apply would change fields that other managers own."""
 
     def __init__(self, found: list[Conflict]) -> None:
         super().__init__(f"{len(found)} conflicts")
@@ -71,7 +71,7 @@ class Conflicts(Exception):
 
 
 def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields) -> Managers:
-    """Return who owns what of a new object: whoever makes it owns what was set."""
+    """Return the managers of a new object: its creator owns every field that is set."""
     spec = _spec_fields(type_, new)
     rest = {key: value for key, value in _without_managers(new).items() if key != _SPEC}
     outline, size = _outline(type_, rest)
@@ -86,7 +86,7 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
 
 
 def inherited(given: Managers, made: Managers) -> Managers:
-    """Return the managers of a new object that came with some: who made it owns what it has."""
+    """Merge the managers sent with a new object; the creator's ownership takes precedence."""
     kept = dict(made)
     for key, owned in given.items():
         fields = owned.fields
@@ -100,10 +100,10 @@ def inherited(given: Managers, made: Managers) -> Managers:
 
 
 def _outline(type_: Type, rest: Json) -> tuple[tuple[Any, ...], int]:
-    """Return all of an object but its spec that its fields depend on, and how many bytes that is.
+    """Return the cache key for the field set of an object without its spec, and its size.
 
-    That is the names in its metadata and in maps such as data, and not their values, but for lists:
-    those who are made by one controller are all alike.
+    The key has the names in metadata and in maps such as `data`, but no values except lists.
+    Objects created by one controller therefore share a key.
     """
     parts: list[Any] = []
     size = 0
@@ -133,13 +133,13 @@ def _outline(type_: Type, rest: Json) -> tuple[tuple[Any, ...], int]:
 
 
 def _is_flat(type_: Type, name: str) -> bool:
-    """Return whether a member is a map of values that have no fields themselves."""
+    """Return whether a member is a map of scalars."""
     field = type_.fields.get(name)
     return field is not None and field.map and field.type is None
 
 
 def _remember(memory: dict[Any, Fields], key: Any, fields: Fields, size: int) -> None:
-    """Keep what was found out, unless it is about too many bytes."""
+    """Cache a field set, unless its input is too large."""
     if size > BYTES_MAX:
         return
     if len(memory) >= SPECS_MAX:
@@ -148,7 +148,7 @@ def _remember(memory: dict[Any, Fields], key: Any, fields: Fields, size: int) ->
 
 
 def _spec_fields(type_: Type, new: Json) -> Fields:
-    """Return the fields of a new object's spec; those of one workload's pods are all the same."""
+    """Return the field set of a new object's spec; cached, as a workload's pods share it."""
     if _SPEC not in new:
         return {}
     raw = orjson.dumps(new[_SPEC])
@@ -171,7 +171,7 @@ def updated(
     *,
     convert: Convert | None = None,
 ) -> Managers:
-    """Return who owns what after an update: its manager owns what it changed, nobody what went."""
+    """Return the managers after an update, which owns changed fields and drops removed ones."""
     versions = _Versions(type_, manager.api_version, convert)
     managers = _as_divided(versions, old, managers)
     found = versions.compare(old, new, manager.api_version)
@@ -202,7 +202,7 @@ def applied(
     force: bool,
     convert: Convert | None = None,
 ) -> tuple[Json, Managers]:
-    """Return an object as a manager applies its part of it, and who owns what then.
+    """Apply a manager's configuration; return the merged object and its managers.
 
     Raises Conflicts unless `force`, ValueError for a list that cannot be merged.
     """
@@ -229,26 +229,26 @@ def applied(
 
 
 class _Versions:
-    """The objects of one write, as managers of other versions see them."""
+    """Converts the objects of one write to the API versions of other managers."""
 
     def __init__(
         self, type_: Type, version: str, convert: Convert | None, ignored: Fields = LEAF
     ) -> None:
         self.version = version
         self.are_custom = type_.handling is not None
-        """Whether their schemas may have changed since managers were noted."""
+        """Whether the schemas may have changed since managedFields were recorded."""
         self._type = type_
         self._convert = convert
         self._ignored = ignored
 
     def seen(self, obj: Json, version: str) -> tuple[Type, Json] | None:
-        """Return an object in a version, with its type; None if there is none."""
+        """Return an object and its type in a version; None if the version is not served."""
         if self._convert is None or version == self.version == obj.get("apiVersion", version):
             return self._type, obj
         return self._convert(obj, version)
 
     def compare(self, old: Json, new: Json, version: str) -> Differences | None:
-        """Return what a write changes for the managers of a version."""
+        """Return the differences between two objects in a version."""
         before, after = self.seen(old, version), self.seen(new, version)
         if before is None or after is None:
             return None
@@ -263,7 +263,7 @@ class _Versions:
 
 
 def _as_divided(versions: _Versions, live: Json, managers: Managers) -> Managers:
-    """Return managers with their fields as today's schemas divide them."""
+    """Return the managers with their field sets reconciled with the current schemas."""
     if not versions.are_custom or not live:
         return managers
     kept = dict(managers)
@@ -291,10 +291,10 @@ def _left(
     managers: Managers,
     known: dict[str, Differences | None],
 ) -> tuple[Managers, list[Conflict]]:
-    """Return what a write leaves to managers, and what it takes from them by changing it.
+    """Return the fields that managers keep after a write, and the conflicts that it causes.
 
-    `known` is what it changes in the versions looked at so far; others are added. Managers of
-    versions that are served no more are forgotten.
+    `differences` caches the changes by version and is extended in place. Managers of versions that
+    are no longer served are dropped.
     """
     kept: Managers = {}
     taken: list[Conflict] = []
@@ -313,10 +313,10 @@ def _left(
 
 
 def _pruned(versions: _Versions, merged: Json, version: str, last: Fields, held: Managers) -> Json:
-    """Return an object without what a manager owned in a version, and nobody owns any more.
+    """Remove the fields that a manager previously applied and no manager owns any more.
 
-    All of it is taken away, what is owned is given back, and only what was the manager's and is
-    still missing goes: so what nobody ever owned stays.
+    All its previous fields are removed, then the still-owned ones are added back. Only its previous
+    fields that are still missing are pruned, so fields that were never owned remain.
     """
     seen = versions.seen(merged, version)
     if seen is None:
@@ -343,7 +343,7 @@ def _pruned(versions: _Versions, merged: Json, version: str, last: Fields, held:
 def _given_back(
     versions: _Versions, merged: Json, pruned: Json, version: str, fields: Fields
 ) -> Json:
-    """Return a pruned object with what managers of a version own of it."""
+    """Add back to a pruned object the fields that the managers of a version own."""
     full, rest = versions.seen(merged, version), versions.seen(pruned, version)
     if full is None or rest is None:
         return pruned
@@ -367,7 +367,7 @@ def _without_managers(obj: Json) -> Json:
 
 
 def message(found: list[Conflict]) -> str:
-    """Return what a caller is told of conflicts."""
+    """Return the error message for apply conflicts."""
     if len(found) == 1:
         only = found[0]
         path = fieldsets.path_text(only.path)
@@ -383,7 +383,7 @@ def message(found: list[Conflict]) -> str:
 
 
 def described(manager: Manager) -> str:
-    """Return a manager as messages name it."""
+    """Format a manager for error messages."""
     text = f'"{manager.name}"'
     if manager.subresource:
         text += f' with subresource "{manager.subresource}"'

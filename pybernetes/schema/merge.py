@@ -1,14 +1,12 @@
 """Strategic merge patch: a patch that merges lists by their merge keys.
 
-    {"spec": {"containers": [{"name": "web", "image": "web:2"}]}}
+`{"spec": {"containers": [{"name": "web", "image": "web:2"}]}}` changes one container and leaves the
+others alone, because `containers` merges by `name`. A patch may also contain directives: `$patch:
+delete | replace`, `$retainKeys`, `$deleteFromPrimitiveList/<field>` and `$setElementOrder/<field>`.
 
-changes one container and leaves the others alone, because `containers` merges by `name`. Directives
-in the patch say more: `$patch: delete | replace`, `$retainKeys`, `$deleteFromPrimitiveList/<field>`
-and `$setElementOrder/<field>`.
-
-The result shares every part that the patch did not touch with the current tree: neither may be
-changed afterwards. It may still hold nulls and directives, where Kubernetes leaves them too: the
-schema, which does not know them, has the last word.
+The result shares its untouched parts with the current tree, so neither may be modified afterwards.
+It may still contain nulls and directives where Kubernetes leaves them too; schema normalisation
+handles those later.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
@@ -33,11 +31,11 @@ _MISSING: Final = object()
 
 
 class MalformedPatchError(ValueError):
-    """A directive does not have the form that it must have."""
+    """A patch directive is malformed."""
 
 
 def strategic_merge(type_: Type, current: Json, patch: Json) -> Json:
-    """Return `current` with `patch` merged in. Raises ValueError if the patch makes no sense."""
+    """Return `current` with `patch` merged in. Raises ValueError for an invalid patch."""
     return _merge_object(type_, current, patch)
 
 
@@ -73,7 +71,7 @@ def _delete_from(merged: Json, name: str, items: Any) -> None:
 
 
 def _named(key: str, directive: str, what: str) -> str:
-    """Return the field that a directive is about."""
+    """Return the name of the field that a directive applies to."""
     given, slash, name = key.partition("/")
     if given != directive or not slash:
         raise MalformedPatchError(f"invalid patch format of {what}")
@@ -106,7 +104,7 @@ def _field(type_: Type | None, key: str) -> Field:
 
 
 def _merge_member(field: Field, old: Any, value: Any) -> Any:
-    """Return what becomes of an object or a list of which a patch has something, too."""
+    """Merge an object or list that is present in both the current tree and the patch."""
     if value.__class__ is list:
         return _merge_list(field, old, value)[0] if _MERGE in field.patch else value
     if _REPLACE in field.patch:
@@ -115,7 +113,7 @@ def _merge_member(field: Field, old: Any, value: Any) -> Any:
 
 
 def _retained(current: Json, patch: Json) -> Json:
-    """Return a shallow copy of the current object, without what $retainKeys does not name."""
+    """Return a shallow copy of the current object with only the keys in $retainKeys."""
     if _RETAIN_KEYS not in patch:
         return dict(current)
     retain = patch[_RETAIN_KEYS]
@@ -129,7 +127,7 @@ def _retained(current: Json, patch: Json) -> Json:
 
 
 def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
-    """Merge the list that an order is given for, and bring it into that order; return its name.
+    """Merge and reorder the list of a $setElementOrder directive; return its field name.
 
     Returns "" if there is no such list.
     """
@@ -163,9 +161,9 @@ def _list(value: Any) -> list[Any]:
 
 
 def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[list[Any], list[Any]]:
-    """Return a list with a patch merged in, and the current one as an order sees it then.
+    """Return the merged list, and the current list as $setElementOrder sees it.
 
-    The second has the place of an item that was deleted taken by one that is new.
+    In the second, new items take the positions of deleted ones.
     """
     if not current and not patch:
         return current, current
@@ -190,7 +188,7 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
 
 
 def _plain_items(by: Named, patch: list[Json]) -> list[Json]:
-    """Return the items of a patch that are no directives. Raises ValueError for unknown ones."""
+    """Return a patch's items without directives. Raises ValueError for an unknown directive."""
     for item in patch:
         directive = item.get(_PATCH, _REPLACE)
         if directive == _MERGE:
@@ -203,7 +201,7 @@ def _plain_items(by: Named, patch: list[Json]) -> list[Json]:
 
 
 def _put(merged: Json, name: str, value: Any) -> None:
-    """Put a part of the patch where nothing like it stands."""
+    """Set a member from the patch that has no counterpart to merge with."""
     value = _without_directives(value)
     if value is _MISSING:
         merged.pop(name, None)
@@ -220,7 +218,7 @@ def _without_nulls(value: Any) -> Any:
 
 
 def _without_directives(value: Any) -> Any:
-    """Return a value without the objects in it that say `$patch`; _MISSING if it is one."""
+    """Return a value without its nested `$patch` objects; _MISSING if it is one itself."""
     if value.__class__ is dict:
         if _PATCH in value:
             return _MISSING

@@ -15,17 +15,17 @@ _DELETE: Final = "delete"
 
 
 class ListsOfListsError(ValueError):
-    """A list of lists is to be merged."""
+    """The patch would merge a list of lists, which is unsupported."""
 
 
 class Named:
-    """Tells items apart: by a member of theirs, or by themselves if that has no name."""
+    """Identifies list items by their merge key, or by their value if there is none."""
 
     def __init__(self, member: str) -> None:
         self._member = member
 
     def key(self, item: Any) -> Hashable:
-        """Return what an item is known by. Raises ValueError if it does not say."""
+        """Return an item's identity. Raises ValueError if it lacks the merge key."""
         if not self._member:
             return _comparable(item)
         if self._member not in _object(item):
@@ -35,7 +35,7 @@ class Named:
         return _comparable(item[self._member])
 
     def places(self, items: Iterable[Any]) -> dict[Hashable, int]:
-        """Return where the first item of each key stands; those that do not say are left out."""
+        """Return the index of the first item with each key, skipping items without one."""
         found: dict[Hashable, int] = {}
         for at, item in enumerate(items):
             if not self._member or self._member in _object(item):
@@ -43,7 +43,7 @@ class Named:
         return found
 
     def split(self, items: list[Any], named: list[Any]) -> tuple[list[Any], list[Any]]:
-        """Return the items that another list names, and the others."""
+        """Partition items into those whose key is in `named`, and the rest."""
         places = self.places(named)
         inside: list[Any] = []
         outside: list[Any] = []
@@ -52,13 +52,13 @@ class Named:
         return inside, outside
 
     def without(self, items: list[Any], keys: set[Hashable]) -> list[Any]:
-        """Return the items but those of some keys."""
+        """Return the items whose key is not in `keys`."""
         if not keys:
             return items
         return [item for item in items if self._member not in item or self.key(item) not in keys]
 
     def is_deletion(self, item: Any) -> bool:
-        """Return whether an item says that the one of its key is to go."""
+        """Return whether an item is a `$patch: delete` directive."""
         return bool(self._member) and _object(item).get(_PATCH) == _DELETE
 
 
@@ -77,7 +77,7 @@ def _comparable(value: Any) -> Hashable:
 
 
 def kind_of(*lists: list[Any]) -> Any:
-    """Return the type of all items. Raises ValueError if they have several, or if there is none."""
+    """Return the common type of all items. Raises ValueError if it is mixed or there are none."""
     kinds = {item.__class__: None for items in lists for item in items}
     if not kinds:
         raise ValueError("no elements in any of the given slices")
@@ -90,7 +90,7 @@ def kind_of(*lists: list[Any]) -> Any:
 
 
 def check_order(by: Named, patch: list[Any], order: list[Any]) -> None:
-    """Raise ValueError unless the items of a patch stand in the order that it gives."""
+    """Raise ValueError unless a patch's items follow its $setElementOrder."""
     if not patch or not order:
         return
     rest = [item for item in patch if not by.is_deletion(item)]
@@ -112,9 +112,9 @@ def check_order(by: Named, patch: list[Any], order: list[Any]) -> None:
 def woven(
     by: Named, named: list[Any], others: list[Any], order: list[Any], current: list[Any]
 ) -> list[Any]:
-    """Return named items in their order, and the others, in the current order, among them.
+    """Interleave the patch's items, in `order`, with the others, in their current order.
 
-    One of the others comes first only if it stood before the next that is named.
+    One of the others comes first only if it currently precedes the next patch item.
     """
     for item in (*order, *current):
         by.key(item)
@@ -134,7 +134,7 @@ def woven(
 
 
 def _sorted(by: Named, items: list[Any], places: dict[Hashable, int]) -> list[Any]:
-    """Return items in an order, those last that say that an item is to go."""
+    """Sort items by position, with delete directives last."""
     return sorted(
         items, key=lambda item: (by.is_deletion(item), places.get(by.key(item), len(places)))
     )

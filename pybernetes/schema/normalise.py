@@ -1,13 +1,12 @@
 """Normalises a JSON tree into the form that the API server stores, in one pass and in place.
 
-What Go's decoder and encoder do on the way through a typed object, we do on the tree: nulls and
-empty values vanish unless the field keeps them, values get their canonical spelling, plain defaults
-are filled in, unknown fields are pruned. What is wrong is reported, not raised: the caller decides
-by its fieldValidation whether an unknown field matters.
+This mirrors a round trip through Go's typed objects: nulls and empty values are dropped unless the
+field keeps them, values are canonicalised, static defaults are applied, and unknown fields are
+pruned. Problems are returned, not raised: the caller's fieldValidation decides whether an unknown
+field is an error.
 
-One closure per type, built when the type is first seen; a closure walks a dict once and calls the
-closures of the fields in it. Defaults that depend on other fields are not here: they are rules of
-kinds, not of types.
+Each type gets one closure, built on first use, which walks a dict once and calls the closures of
+its fields. Defaults that depend on other fields belong to the kinds' strategies instead.
 """
 
 import copy
@@ -25,7 +24,7 @@ from .types import ABSENT, ZERO, Field, Scalar, Type
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing in a tree that the schema does not allow."""
+    """One schema violation in a tree."""
 
     path: str
     """In JSON names, with list positions: `spec.containers[0].image`."""
@@ -35,7 +34,7 @@ class Problem:
 
 
 def normalise(type_: Type, tree: Json) -> list[Problem]:
-    """Normalise `tree` in place; return what is wrong with it: first what Go would report."""
+    """Normalise `tree` in place; return its problems, starting with the one Go would report."""
     if type_.handling is not None:
         return type_.handling.normalise(tree)
     found: list[_Found] = []
@@ -59,7 +58,7 @@ _SPECS: Final = SpecCache()
 
 
 class _Found:
-    """A problem on its way up: each level puts its part in front of the path."""
+    """A problem under construction: each enclosing level prepends to its path."""
 
     __slots__ = ("code", "detail", "ends", "fields", "path", "struct")
 
@@ -71,10 +70,10 @@ class _Found:
         self.fields: list[str] = []
         """The path as Go gives it: without positions and keys, innermost first."""
         self.ends = False
-        """Whether Go reads no further, and reports this rather than what it has noted so far."""
+        """Whether Go's decoder aborts here, and reports this instead of earlier errors."""
 
     def finish(self, root: str) -> Problem:
-        """Word it as Kubernetes does."""
+        """Return the Problem, with Kubernetes' wording."""
         if self.code == "unknown":
             return Problem(self.path, "unknown", f'unknown field "{self.path}"')
         if self.code == "format":
@@ -86,7 +85,7 @@ class _Found:
 
 
 SCHEMA_OR: Final = "schema_or_"
-"""How the special forms begin in which something may stand for a JSON schema."""
+"""The prefix of the JSON forms that are either a schema or something else."""
 
 _Handler = Callable[[Any, list[_Found]], Any]
 """(value, problems so far) → the value to store, or _DROP."""
@@ -247,12 +246,12 @@ def _fill_tables(
 
 
 def _drops_zero(field: Field) -> bool:
-    """Whether an empty value is no value."""
+    """Whether the field's zero value is omitted."""
     return not field.presence and (not field.keep or _default(field) != ZERO.get(field.scalar))
 
 
 def _default(field: Field) -> Any:
-    """What an absent field becomes, or ABSENT."""
+    """The default of an absent field, or ABSENT."""
     zero = ZERO.get(field.scalar)
     if field.default is not ABSENT and (field.presence or field.keep or field.default != zero):
         return field.default
@@ -273,7 +272,7 @@ def _empty(type_: Type) -> Callable[[], Any]:
 
 
 def _copies(field: Field, default: Any) -> Callable[[], Any]:
-    """A maker of fresh, normalised copies of a default that is an object or a list."""
+    """A factory of fresh, normalised copies of an object or list default."""
 
     def make() -> Any:
         value = copy.deepcopy(default)
@@ -304,7 +303,7 @@ def _field_handler(field: Field) -> _Handler:
 
 
 def _go_name(field: Field) -> str:
-    """What Go calls the values of a list or a map."""
+    """The Go type name of the values of a list or a map."""
     type_ = field.type
     if type_ is None:
         return _GO[field.scalar]
@@ -373,7 +372,7 @@ def _special(canonical: Callable[[Any], Any], *, ends: bool = False) -> _Handler
 
 
 def _zero_maker(field: Field) -> Callable[[], Any]:
-    """What a null inside a list or a map stands for."""
+    """A factory of the zero value that replaces a null in a list or a map."""
     if field.type is None:
         return lambda: ZERO[field.scalar]
     type_ = field.type

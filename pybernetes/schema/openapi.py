@@ -1,7 +1,7 @@
 """OpenAPI v3: one document per group and version, as kubectl reads them.
 
-`kubectl explain` walks the schemas; `kubectl apply` asks whether the patch operation of a kind
-takes `fieldValidation`, and finds merge keys in the schemas' extensions.
+`kubectl explain` walks the schemas; `kubectl apply` checks whether the patch operation of a kind
+accepts `fieldValidation`, and finds merge keys in the schemas' extensions.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -26,7 +26,7 @@ MEDIA_TYPES: Final = (
     "application/yaml",
 )
 READABLE_TYPES: Final = ("application/json", "application/yaml")
-"""What there is without a message."""
+"""Media types of kinds without a protobuf message."""
 STREAMED_TYPES: Final = (
     "application/json;stream=watch",
     "application/vnd.kubernetes.protobuf;stream=watch",
@@ -38,10 +38,10 @@ _ALWAYS: Final = ("meta.v1.Status", "meta.v1.DeleteOptions", "meta.v1.WatchEvent
 
 
 def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> Json:
-    """Return the document at /openapi/v3: where each part of the API is described, by its root.
+    """Return the /openapi/v3 index: the URL of each document, by its root path.
 
-    The hash changes with the document, so that clients may keep what they have for ever. `others`
-    are the places of documents that other servers have.
+    The URL has a content hash, so clients may cache the document forever. `others` are the URLs of
+    extension API servers' documents.
     """
     places = {path: f"/openapi/v3/{path}?hash={digest}" for path, digest in hashes.items()}
     places = {**others, **places}
@@ -49,7 +49,7 @@ def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> 
 
 
 def documents(scheme: Scheme) -> Mapping[str, Callable[[], Json]]:
-    """Return what makes each document, by the root that it describes: `apis/apps/v1`."""
+    """Return a builder for each document, by its root path, such as `apis/apps/v1`."""
     found: dict[str, Callable[[], Json]] = {}
     for path in overview(scheme):
         found[path.path.strip("/")] = partial(_written, scheme, [path], [])
@@ -76,7 +76,7 @@ def kinds(scheme: Scheme, group: str, version: str) -> list[Type]:
 
 
 def bodies(described: Sequence[Path]) -> Iterator[Type]:
-    """Yield the types that operations take and answer."""
+    """Yield the request and response types of the operations."""
     for path in described:
         for operation in path.operations:
             for type_ in (operation.body, operation.answer):
@@ -98,7 +98,7 @@ def _written(scheme: Scheme, described: Sequence[Path], extra: Sequence[Type]) -
 
 
 def untyped_of(described: Sequence[Path]) -> set[str]:
-    """Return the names of what operations take and answer that is no message."""
+    """Return the names of request and response schemas that are not protobuf messages."""
     operations = [operation for path in described for operation in path.operations]
     found = {operation.untyped for operation in operations if operation.untyped}
     return found | {PATCH for operation in operations if operation.action == "patch"}
@@ -149,7 +149,7 @@ def _operation(operation: Operation) -> Json:
 
 
 def extensions(operation: Operation) -> Json:
-    """Return what Kubernetes adds to an operation: what it does, and to which kind."""
+    """Return an operation's x-kubernetes extensions: its action and its kind."""
     found: Json = {}
     if operation.action:
         found["x-kubernetes-action"] = operation.action
@@ -162,7 +162,7 @@ def extensions(operation: Operation) -> Json:
 
 
 def answer_types(operation: Operation) -> Sequence[str]:
-    """Return the media types in which an operation answers."""
+    """Return the media types of an operation's response."""
     if operation.action == "connect":
         return (ANY_TYPE,)
     if operation.untyped:
@@ -180,7 +180,7 @@ def patch_types(operation: Operation) -> Sequence[str]:
 
 
 def answer_schema(operation: Operation) -> Json:
-    """Return the schema of an answer."""
+    """Return the schema of an operation's response."""
     if operation.untyped:
         return {"$ref": REFERENCE + operation.untyped}
     return reference(operation.answer) if operation.answer is not None else {"type": "string"}

@@ -1,7 +1,7 @@
 """Every path and operation of the API, for OpenAPI v2 and v3.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/installer.go and openapi/openapi.go
-(names of operations, tags, which verb answers what).
+(operation IDs, tags and response types).
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,12 +28,12 @@ _RETURNED: Final = frozenset(
         "volumeattributesclasses",
     )
 )
-"""Resources whose deletion is documented to answer with the object itself."""
+"""Resources whose delete is documented to return the object itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
-    """What one method does on one path."""
+    """One HTTP method on one path."""
 
     method: str
     id: str
@@ -44,9 +44,9 @@ class Operation:
     body: Type | None = None
     is_body_required: bool = True
     answer: Type | None = None
-    """None: text, or whatever the far end says."""
+    """None for plain text or a proxied response."""
     untyped: str = ""
-    """The schema of an answer that is no message, by its name in UNTYPED."""
+    """The name in UNTYPED of a response schema that is not a protobuf message."""
     codes: tuple[int, ...] = (200,)
     parameters: tuple[Parameter, ...] = ()
     can_watch: bool = False
@@ -55,7 +55,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Path:
-    """A path, what its operations have in common, and the operations."""
+    """A path, its common parameters and its operations."""
 
     path: str
     parameters: tuple[Parameter, ...]
@@ -76,7 +76,7 @@ def identifier(text: str, *, is_upper: bool) -> str:
 
 
 def names(group: str, version: str = "") -> tuple[str, str]:
-    """Return what a group and version add to operations' names, and their tag."""
+    """Return a group version's part of operation IDs, and its tag."""
     short = (group or "core").removesuffix(".k8s.io")
     tag = identifier(short, is_upper=False)
     return (

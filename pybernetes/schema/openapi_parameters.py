@@ -86,7 +86,7 @@ _QUERY_TYPES: Final = {
 
 
 def of_options(options: Type) -> Iterator[Parameter]:
-    """Yield the fields of a kind that travels in URLs, such as PodExecOptions."""
+    """Yield the query parameters of an options kind, such as PodExecOptions."""
     comments = options.field_comments
     for name, field in sorted(options.fields.items()):
         if name not in ("apiVersion", "kind") and field.scalar in _QUERY_TYPES:

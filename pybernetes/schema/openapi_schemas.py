@@ -88,7 +88,7 @@ UNTYPED: Final[Mapping[str, Json]] = {
         "required": [name for name in _VERSION_KEYS if not name.startswith(_OPTIONAL_VERSION_KEYS)],
     },
 }
-"""Schemas of what is no message in protos/kube."""
+"""Schemas that have no message in protos/kube."""
 _IN_EVERY_GROUP: Final = frozenset(("meta.v1.DeleteOptions", "meta.v1.WatchEvent"))
 
 
@@ -161,7 +161,7 @@ def _property(field: Field, comment: str) -> Json:
     elif field.type.json == _STRINGS:
         found |= {"type": "array", "items": {"type": "string", "default": ""}}
     elif found or field.value or field.list or field.patch or field.default is not ABSENT:
-        found["allOf"] = [reference(field.type)]  # a bare $ref takes no neighbours
+        found["allOf"] = [reference(field.type)]  # a $ref cannot have sibling keys
     else:
         found = reference(field.type)
     default = _shown_default(field)
@@ -213,7 +213,7 @@ def _extensions(field: Field) -> Iterator[tuple[str, Any]]:
 
 
 def reference(type_: Type) -> Json:
-    """Return what stands where a type is used."""
+    """Return a `$ref` to a type."""
     return {"$ref": REFERENCE + schema_name(type_)}
 
 

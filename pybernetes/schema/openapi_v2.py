@@ -1,7 +1,7 @@
 """OpenAPI v2 (Swagger): the whole API in one document, for older clients and generators.
 
-What v2 cannot say is left out or said more simply, as Kubernetes does: no defaults, no
-alternatives, and a reference that stands among its neighbours.
+Features that v2 lacks are dropped or simplified, as in Kubernetes: no defaults, no `oneOf`, and
+`$ref` is inlined next to its sibling keys.
 """
 
 from collections.abc import Mapping, Sequence
@@ -45,7 +45,7 @@ _SECURITY: Final = {
 
 
 def document(scheme: Scheme) -> Json:
-    """Return the document."""
+    """Return the OpenAPI v2 document."""
     described = list(overview(scheme))
     types: list[Type] = []
     for group, version in scheme.group_versions():
@@ -76,7 +76,7 @@ def _path(path: Path, shared: dict[str, Json]) -> Json:
 
 
 def _shared(parameter: Parameter, shared: dict[str, Json]) -> Json:
-    """Return a reference to a parameter that is described once."""
+    """Return a reference to a shared parameter definition."""
     name = f"{parameter.name}-{parameter.type}" if parameter.type != "string" else parameter.name
     written = _parameter(parameter)
     if shared.setdefault(name, written) != written:
@@ -137,7 +137,7 @@ def _taken(operation: Operation) -> tuple[Sequence[str], Json | None]:
 
 
 def _simple(schema: Mapping[str, Any]) -> Json:
-    """Return a schema as v2 has it."""
+    """Convert a v3 schema to v2."""
     found = dict(schema)
     found.pop("default", None)
     if "oneOf" in found:
