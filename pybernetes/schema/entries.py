@@ -132,7 +132,7 @@ def capped(managers: Managers) -> Managers:
     updates = [key for key in managers if key.operation == UPDATE]
     if len(updates) <= UPDATERS_MAX:
         return managers
-    kept = dict(managers)
+    result = dict(managers)
     first: dict[str, Manager] = {}
     count = len(updates)
     for key in _oldest_first(updates, managers):
@@ -143,15 +143,15 @@ def capped(managers: Managers) -> Managers:
             first[version] = key
             continue
         bucket = Manager(ANCIENT, UPDATE, version)
-        if bucket not in kept:
-            kept[bucket] = kept.pop(first[version])
-        owned = kept[key]
-        merged = fieldsets.union(owned.fields, kept[bucket].fields)
+        if bucket not in result:
+            result[bucket] = result.pop(first[version])
+        owned = result[key]
+        merged = fieldsets.union(owned.fields, result[bucket].fields)
         if key != bucket:
-            del kept[key]
-        kept[bucket] = Owned(merged, owned.time)
+            del result[key]
+        result[bucket] = Owned(merged, owned.time)
         count -= 1
-    return kept
+    return result
 
 
 def _oldest_first(updates: Iterable[Manager], managers: Managers) -> list[Manager]:

@@ -18,7 +18,7 @@ from .types import Field, Type
 _QUANTITY: Final = "quantity"
 
 
-def alike(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
+def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
     """Return the old object with equal quantities written as in the new one.
 
     Lists and maps that are empty in both take the form of `old` in `new`, in place, because they
@@ -27,69 +27,71 @@ def alike(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json
     """
     if type_.handling is not None:
         return old
-    return _members(_of_write(type_, is_status), old, new)
+    return _members(_written_fields(type_, is_status), old, new)
 
 
 @cache
-def _of_write(type_: Type, is_status: bool) -> tuple[Field, ...]:
-    return tuple(f for f in _spelled_in_ways(type_) if (f.json == "status") is is_status)
+def _written_fields(type_: Type, is_status: bool) -> tuple[Field, ...]:
+    return tuple(f for f in _ambiguous_fields(type_) if (f.json == "status") is is_status)
 
 
 def _members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
-    made: Json | None = None
+    result: Json | None = None
     for field in fields:
         name = field.json
-        was, now = old.get(name), new.get(name)
-        if was == now and (name in old) == (name in new):
+        old_value, new_value = old.get(name), new.get(name)
+        if old_value == new_value and (name in old) == (name in new):
             continue
-        if not field.single and not was and not now:
+        if not field.single and not old_value and not new_value:
             if name in old:
-                new[name] = was
+                new[name] = old_value
             else:
                 del new[name]
             continue
-        if was is None or now is None or field.type is None:
+        if old_value is None or new_value is None or field.type is None:
             continue
-        seen = _value(field, field.type, was, now)
-        if seen is not was:
-            made = dict(old) if made is None else made
-            made[name] = seen
-    return old if made is None else made
+        aligned = _value(field, field.type, old_value, new_value)
+        if aligned is not old_value:
+            result = dict(old) if result is None else result
+            result[name] = aligned
+    return old if result is None else result
 
 
-def _value(field: Field, type_: Type, was: Any, now: Any) -> Any:
+def _value(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
     if field.map:
-        found = {key: _one(type_, value, now.get(key)) for key, value in was.items()}
-        return found if any(found[key] is not value for key, value in was.items()) else was
+        found = {key: _one(type_, value, new_value.get(key)) for key, value in old_value.items()}
+        return (
+            found if any(found[key] is not value for key, value in old_value.items()) else old_value
+        )
     if field.repeated:
-        pairs = zip(was, now, strict=False)  # the lengths may differ
+        pairs = zip(old_value, new_value, strict=False)  # the lengths may differ
         items = [_one(type_, before, after) for before, after in pairs]
-        changed = any(item is not before for item, before in zip(items, was, strict=False))
-        return items + was[len(items) :] if changed else was
-    return _one(type_, was, now)
+        changed = any(item is not before for item, before in zip(items, old_value, strict=False))
+        return items + old_value[len(items) :] if changed else old_value
+    return _one(type_, old_value, new_value)
 
 
-def _one(type_: Type, was: Any, now: Any) -> Any:
+def _one(type_: Type, old_value: Any, new_value: Any) -> Any:
     if type_.json == _QUANTITY:
-        is_same = now is not None and quantity.parse(was) == quantity.parse(now)
-        return now if is_same else was
-    if was.__class__ is not dict or now.__class__ is not dict:
-        return was
-    return _members(_spelled_in_ways(type_), was, now)
+        is_same = new_value is not None and quantity.parse(old_value) == quantity.parse(new_value)
+        return new_value if is_same else old_value
+    if old_value.__class__ is not dict or new_value.__class__ is not dict:
+        return old_value
+    return _members(_ambiguous_fields(type_), old_value, new_value)
 
 
 @cache
-def _spelled_in_ways(type_: Type) -> tuple[Field, ...]:
+def _ambiguous_fields(type_: Type) -> tuple[Field, ...]:
     """Return the fields that contain, at any depth, values with several equivalent forms."""
     return tuple(field for field in type_.fields.values() if _varies(field, frozenset()))
 
 
-def _varies(field: Field, above: frozenset[Type]) -> bool:
+def _varies(field: Field, ancestors: frozenset[Type]) -> bool:
     if field.keep and not field.single:
         return True
     type_ = field.type
-    if type_ is None or type_ in above:
+    if type_ is None or type_ in ancestors:
         return False
     if type_.json:
         return type_.json == _QUANTITY
-    return any(_varies(each, above | {type_}) for each in type_.fields.values())
+    return any(_varies(each, ancestors | {type_}) for each in type_.fields.values())

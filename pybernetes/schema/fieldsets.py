@@ -31,11 +31,11 @@ def union(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in either set."""
     if not a or not b:
         return a or b
-    made = dict(a)
+    result = dict(a)
     for step, below in b.items():
-        found = made.get(step)
-        made[step] = below if found is None else _joined(found, below)
-    return made
+        found = result.get(step)
+        result[step] = below if found is None else _joined(found, below)
+    return result
 
 
 def _joined(a: Fields, b: Fields) -> Fields:
@@ -48,46 +48,46 @@ def difference(a: Fields, b: Fields) -> Fields:
     """Return the fields of `a` that are not in `b`; children of a field in `b` are kept."""
     if not a or not b:
         return a
-    made: Fields = {}
+    result: Fields = {}
     for step, below in a.items():
         other = b.get(step)
         if other is None:
-            made[step] = below
+            result[step] = below
         elif step != SELF:
-            left = difference(below or _MEMBER, other or _MEMBER)
-            if left:
-                made[step] = node(left)
-    return made
+            remaining = difference(below or _MEMBER, other or _MEMBER)
+            if remaining:
+                result[step] = node(remaining)
+    return result
 
 
 def without(a: Fields, b: Fields) -> Fields:
     """Return the fields of `a` that are neither in `b` nor below one of them."""
-    made: Fields = {}
+    result: Fields = {}
     for step, below in a.items():
         other = b.get(step)
         if other is None or step == SELF:
-            made[step] = below
+            result[step] = below
         elif not is_member(other):
-            left = without(below, other) if below else _MEMBER
-            if left:
-                made[step] = node(left)
-    return made
+            remaining = without(below, other) if below else _MEMBER
+            if remaining:
+                result[step] = node(remaining)
+    return result
 
 
 def intersection(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in both."""
-    made: Fields = {}
+    result: Fields = {}
     for step, below in a.items():
         other = b.get(step)
         if other is None:
             continue
         if step == SELF:
-            made[SELF] = LEAF
+            result[SELF] = LEAF
             continue
         shared = intersection(below or _MEMBER, other or _MEMBER)
         if shared:
-            made[step] = node(shared)
-    return made
+            result[step] = node(shared)
+    return result
 
 
 def is_member(below: Fields) -> bool:
@@ -105,11 +105,11 @@ def ordered(fields: Fields) -> Fields:
     steps = sorted(fields)
     if len(steps) > 1 and steps[-2][0] in "kv":  # keys and values are not ordered as text
         steps.sort(key=_rank)
-    made: Fields = {}
+    result: Fields = {}
     for step in steps:
         below = fields[step]
-        made[step] = ordered(below) if below else LEAF
-    return made
+        result[step] = ordered(below) if below else LEAF
+    return result
 
 
 def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
@@ -158,8 +158,8 @@ def _step_text(step: str) -> str:
     except ValueError:  # malformed by another writer
         return f"[{rest}]"
     if kind == "k" and isinstance(found, dict):
-        shown = ",".join(f"{key}={_value_text(found[key])}" for key in sorted(found))
-        return f"[{shown}]"
+        keys = ",".join(f"{key}={_value_text(found[key])}" for key in sorted(found))
+        return f"[{keys}]"
     return f"[={_value_text(found)}]" if kind == "v" else f"[{rest}]"
 
 

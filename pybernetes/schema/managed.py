@@ -30,7 +30,7 @@ BYTES_MAX: Final = 16 << 10
 """Larger inputs are not cached."""
 
 _SPEC: Final = "spec"
-_KNOWN: Final[dict[tuple[Type, bytes], Fields]] = {}
+_SPEC_FIELDS: Final[dict[tuple[Type, bytes], Fields]] = {}
 _OUTLINES: Final[dict[tuple[Type, tuple[Any, ...]], Fields]] = {}
 
 _SYSTEM: Final[Fields] = {
@@ -80,23 +80,23 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
         before = {key: value for key, value in empty(type_).items() if key != _SPEC}
         found = apply.compare(of_type(type_), before, rest).changed
         found = fieldsets.difference(found, _SYSTEM)
-        _remember(_OUTLINES, (type_, outline), found, size)
+        _cache_fields(_OUTLINES, (type_, outline), found, size)
     fields = fieldsets.without({**found, **spec}, ignored)
     return {manager: Owned(fields, now)} if fields else {}
 
 
-def inherited(given: Managers, made: Managers) -> Managers:
+def inherited(given: Managers, creators: Managers) -> Managers:
     """Merge the managers sent with a new object; the creator's ownership takes precedence."""
-    kept = dict(made)
+    result = dict(creators)
     for key, owned in given.items():
         fields = owned.fields
-        for mine in made.values():
-            fields = fieldsets.difference(fields, mine.fields)
-        if key in made:
-            kept[key] = Owned(fieldsets.union(made[key].fields, fields), made[key].time)
+        for own in creators.values():
+            fields = fieldsets.difference(fields, own.fields)
+        if key in creators:
+            result[key] = Owned(fieldsets.union(creators[key].fields, fields), creators[key].time)
         elif fields:
-            kept[key] = Owned(fields, owned.time)
-    return capped(kept)
+            result[key] = Owned(fields, owned.time)
+    return capped(result)
 
 
 def _outline(type_: Type, rest: Json) -> tuple[tuple[Any, ...], int]:
@@ -138,13 +138,13 @@ def _is_flat(type_: Type, name: str) -> bool:
     return field is not None and field.map and field.type is None
 
 
-def _remember(memory: dict[Any, Fields], key: Any, fields: Fields, size: int) -> None:
+def _cache_fields(cache: dict[Any, Fields], key: Any, fields: Fields, size: int) -> None:
     """Cache a field set, unless its input is too large."""
     if size > BYTES_MAX:
         return
-    if len(memory) >= SPECS_MAX:
-        del memory[next(iter(memory))]
-    memory[key] = fields
+    if len(cache) >= SPECS_MAX:
+        del cache[next(iter(cache))]
+    cache[key] = fields
 
 
 def _spec_fields(type_: Type, new: Json) -> Fields:
@@ -153,12 +153,12 @@ def _spec_fields(type_: Type, new: Json) -> Fields:
         return {}
     raw = orjson.dumps(new[_SPEC])
     key = (type_, raw)
-    known = _KNOWN.get(key)
-    if known is None:
+    cached = _SPEC_FIELDS.get(key)
+    if cached is None:
         before = {_SPEC: empty(type_)[_SPEC]} if _SPEC in empty(type_) else {}
-        known = apply.compare(of_type(type_), before, {_SPEC: new[_SPEC]}).changed
-        _remember(_KNOWN, (type_, trimmed(raw)), known, len(raw))
-    return known
+        cached = apply.compare(of_type(type_), before, {_SPEC: new[_SPEC]}).changed
+        _cache_fields(_SPEC_FIELDS, (type_, trimmed(raw)), cached, len(raw))
+    return cached
 
 
 def updated(
@@ -173,21 +173,21 @@ def updated(
 ) -> Managers:
     """Return the managers after an update, which owns changed fields and drops removed ones."""
     versions = _Versions(type_, manager.api_version, convert)
-    managers = _as_divided(versions, old, managers)
+    managers = _reconciled(versions, old, managers)
     found = versions.compare(old, new, manager.api_version)
     assert found is not None
     changed = fieldsets.difference(found.changed, _SYSTEM)
     if not changed and not found.removed:
         return managers
     others = {key: owned for key, owned in managers.items() if key != manager}
-    kept, _ = _left(versions, old, new, others, {manager.api_version: found})
+    result, _ = _after_write(versions, old, new, others, {manager.api_version: found})
     before = managers.get(manager)
-    mine = fieldsets.difference(before.fields, found.removed) if before else {}
+    own = fieldsets.difference(before.fields, found.removed) if before else {}
     if changed:
-        kept[manager] = Owned(fieldsets.union(mine, changed), now)
-    elif before and mine:
-        kept[manager] = Owned(mine, before.time)
-    return capped(kept)
+        result[manager] = Owned(fieldsets.union(own, changed), now)
+    elif before and own:
+        result[manager] = Owned(own, before.time)
+    return capped(result)
 
 
 def applied(
@@ -208,24 +208,24 @@ def applied(
     """
     shape = of_type(type_)
     versions = _Versions(type_, manager.api_version, convert, ignored)
-    managers = _as_divided(versions, live, managers)
+    managers = _reconciled(versions, live, managers)
     live, config = _without_managers(live), _without_managers(config)
-    said = fieldsets.without(apply.fields_of(shape, config), ignored)
+    applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
     merged = apply.merge(shape, live, config)
     others = dict(managers)
     last = next((key for key in managers if key.identity == manager.identity), None)
     before = others.pop(last) if last is not None else None
     if last is not None and before is not None and before.fields:
-        held = {**others, manager: Owned(said, now)}
-        merged = _pruned(versions, merged, last.api_version, before.fields, held)
-    kept, conflicts = _left(versions, live, merged, others, {})
+        owners = {**others, manager: Owned(applied_fields, now)}
+        merged = _pruned(versions, merged, last.api_version, before.fields, owners)
+    result, conflicts = _after_write(versions, live, merged, others, {})
     if conflicts and not force:
         raise Conflicts(conflicts)
-    mine = fieldsets.difference(said, _SYSTEM)
-    if mine:
+    own = fieldsets.difference(applied_fields, _SYSTEM)
+    if own:
         time = before.time if before and before.time and merged == live else now
-        kept[manager] = Owned(mine, time)
-    return merged, kept
+        result[manager] = Owned(own, time)
+    return merged, result
 
 
 class _Versions:
@@ -241,7 +241,7 @@ class _Versions:
         self._convert = convert
         self._ignored = ignored
 
-    def seen(self, obj: Json, version: str) -> tuple[Type, Json] | None:
+    def in_version(self, obj: Json, version: str) -> tuple[Type, Json] | None:
         """Return an object and its type in a version; None if the version is not served."""
         if self._convert is None or version == self.version == obj.get("apiVersion", version):
             return self._type, obj
@@ -249,7 +249,7 @@ class _Versions:
 
     def compare(self, old: Json, new: Json, version: str) -> Differences | None:
         """Return the differences between two objects in a version."""
-        before, after = self.seen(old, version), self.seen(new, version)
+        before, after = self.in_version(old, version), self.in_version(new, version)
         if before is None or after is None:
             return None
         shape = of_type(after[0])
@@ -262,17 +262,17 @@ class _Versions:
         )
 
 
-def _as_divided(versions: _Versions, live: Json, managers: Managers) -> Managers:
+def _reconciled(versions: _Versions, live: Json, managers: Managers) -> Managers:
     """Return the managers with their field sets reconciled with the current schemas."""
     if not versions.are_custom or not live:
         return managers
-    kept = dict(managers)
+    result = dict(managers)
     types: dict[str, Type | None] = {}
     for key, owned in managers.items():
         version = key.api_version
         if version not in types:
-            seen = versions.seen(live, version)
-            types[version] = None if seen is None else seen[0]
+            view = versions.in_version(live, version)
+            types[version] = None if view is None else view[0]
         type_ = types[version]
         fields = (
             owned.fields
@@ -280,77 +280,81 @@ def _as_divided(versions: _Versions, live: Json, managers: Managers) -> Managers
             else apply.reconciled_with_schema(of_type(type_), owned.fields)
         )
         if fields is not owned.fields:
-            kept[key] = Owned(fields, owned.time)
-    return kept
+            result[key] = Owned(fields, owned.time)
+    return result
 
 
-def _left(
+def _after_write(
     versions: _Versions,
     old: Json,
     new: Json,
     managers: Managers,
-    known: dict[str, Differences | None],
+    differences: dict[str, Differences | None],
 ) -> tuple[Managers, list[Conflict]]:
     """Return the fields that managers keep after a write, and the conflicts that it causes.
 
     `differences` caches the changes by version and is extended in place. Managers of versions that
     are no longer served are dropped.
     """
-    kept: Managers = {}
-    taken: list[Conflict] = []
+    result: Managers = {}
+    conflicts: list[Conflict] = []
     for key, owned in managers.items():
-        if key.api_version not in known:
-            known[key.api_version] = versions.compare(old, new, key.api_version)
-        found = known[key.api_version]
+        if key.api_version not in differences:
+            differences[key.api_version] = versions.compare(old, new, key.api_version)
+        found = differences[key.api_version]
         if found is None:
             continue
         lost = fieldsets.intersection(owned.fields, found.changed)
-        taken += [Conflict(key, path) for path in fieldsets.paths(lost)]
+        conflicts += [Conflict(key, path) for path in fieldsets.paths(lost)]
         fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), found.removed)
         if fields:
-            kept[key] = owned if fields == owned.fields else Owned(fields, owned.time)
-    return kept, taken
+            result[key] = owned if fields == owned.fields else Owned(fields, owned.time)
+    return result, conflicts
 
 
-def _pruned(versions: _Versions, merged: Json, version: str, last: Fields, held: Managers) -> Json:
+def _pruned(
+    versions: _Versions, merged: Json, version: str, last: Fields, owners: Managers
+) -> Json:
     """Remove the fields that a manager previously applied and no manager owns any more.
 
     All its previous fields are removed, then the still-owned ones are added back. Only its previous
     fields that are still missing are pruned, so fields that were never owned remain.
     """
-    seen = versions.seen(merged, version)
-    if seen is None:
+    view = versions.in_version(merged, version)
+    if view is None:
         return merged
-    known: dict[str, Fields] = {version: {}}
-    for key, owned in held.items():
-        known[key.api_version] = fieldsets.union(known.get(key.api_version, {}), owned.fields)
-    if not fieldsets.difference(last, known[version]):
+    by_version: dict[str, Fields] = {version: {}}
+    for key, owned in owners.items():
+        by_version[key.api_version] = fieldsets.union(
+            by_version.get(key.api_version, {}), owned.fields
+        )
+    if not fieldsets.difference(last, by_version[version]):
         return merged
-    type_, tree = seen
+    type_, tree = view
     shape = of_type(type_)
     last = apply.with_parents(shape, last)
     pruned = apply.remove(shape, tree, last) or {}
-    for other, fields in known.items():
-        pruned = _given_back(versions, merged, pruned, other, fields)
-    left = versions.seen(pruned, version)
-    assert left is not None
-    gone = fieldsets.difference(_members(type_, tree), _members(type_, left[1]))
-    pruned = apply.remove(shape, tree, fieldsets.intersection(gone, last)) or {}
-    back = versions.seen(pruned, versions.version)
-    return merged if back is None else back[1]
+    for other, fields in by_version.items():
+        pruned = _add_back_owned(versions, merged, pruned, other, fields)
+    remaining = versions.in_version(pruned, version)
+    assert remaining is not None
+    removed = fieldsets.difference(_members(type_, tree), _members(type_, remaining[1]))
+    pruned = apply.remove(shape, tree, fieldsets.intersection(removed, last)) or {}
+    converted = versions.in_version(pruned, versions.version)
+    return merged if converted is None else converted[1]
 
 
-def _given_back(
+def _add_back_owned(
     versions: _Versions, merged: Json, pruned: Json, version: str, fields: Fields
 ) -> Json:
     """Add back to a pruned object the fields that the managers of a version own."""
-    full, rest = versions.seen(merged, version), versions.seen(pruned, version)
+    full, rest = versions.in_version(merged, version), versions.in_version(pruned, version)
     if full is None or rest is None:
         return pruned
     type_, tree = full
     shape = of_type(type_)
-    kept = fieldsets.union(_members(type_, rest[1]), apply.with_parents(shape, fields))
-    return apply.remove(shape, tree, fieldsets.difference(_members(type_, tree), kept)) or {}
+    result = fieldsets.union(_members(type_, rest[1]), apply.with_parents(shape, fields))
+    return apply.remove(shape, tree, fieldsets.difference(_members(type_, tree), result)) or {}
 
 
 def _members(type_: Type, tree: Json) -> Fields:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from pybernetes.machinery.resource import Json
 
 from . import golang
-from .merge_lists import Named, check_order, kind_of, woven
+from .merge_lists import MergeKey, check_order, interleaved, kind_of
 from .types import Field, Type
 
 _PATCH: Final = "$patch"
@@ -41,13 +41,13 @@ def strategic_merge(type_: Type, current: Json, patch: Json) -> Json:
 
 def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
     if _PATCH in patch:
-        return _directed(patch)
+        return _apply_directive(patch)
     merged = _retained(current, patch)
     orders = [key for key in patch if key.startswith(_SET_ORDER)]
     done = {_order(type_, merged, patch, key) for key in orders}
     for key, value in patch.items():
         if key.startswith(_DELETE_FROM):
-            _delete_from(merged, _named(key, _DELETE_FROM, "primitive list"), value)
+            _delete_from(merged, _directive_field(key, _DELETE_FROM, "primitive list"), value)
     for key, value in patch.items():
         if key in done or key.startswith(_DIRECTIVES):
             continue
@@ -67,18 +67,18 @@ def _delete_from(merged: Json, name: str, items: Any) -> None:
         merged.pop(name, None)
     elif isinstance(old, list) and isinstance(items, list) and (old or items):
         kind_of(old, items)
-        merged[name] = Named("").split(old, items)[1]
+        merged[name] = MergeKey("").split(old, items)[1]
 
 
-def _named(key: str, directive: str, what: str) -> str:
+def _directive_field(key: str, directive: str, what: str) -> str:
     """Return the name of the field that a directive applies to."""
-    given, slash, name = key.partition("/")
-    if given != directive or not slash:
+    actual, slash, name = key.partition("/")
+    if actual != directive or not slash:
         raise MalformedPatchError(f"invalid patch format of {what}")
     return name
 
 
-def _directed(patch: Json) -> Json:
+def _apply_directive(patch: Json) -> Json:
     directive = patch[_PATCH]
     if directive == _REPLACE:
         return {key: value for key, value in patch.items() if key != _PATCH}
@@ -88,8 +88,8 @@ def _directed(patch: Json) -> Json:
 
 
 def _unknown_directive(patch: Json) -> ValueError:
-    given = golang.string(patch[_PATCH])
-    return ValueError(f"unknown patch type: {given} in map: {golang.text(patch)}")
+    actual = golang.string(patch[_PATCH])
+    return ValueError(f"unknown patch type: {actual} in map: {golang.text(patch)}")
 
 
 def _field(type_: Type | None, key: str) -> Field:
@@ -132,12 +132,12 @@ def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
     Returns "" if there is no such list.
     """
     order = _list(patch[key])
-    name = _named(key, _SET_ORDER, "setElementOrder list")
+    name = _directive_field(key, _SET_ORDER, "setElementOrder list")
     current = _list(merged[name]) if name in merged else None
     items = _list(patch[name]) if name in patch else None
     field = _field(type_, name)
-    by = Named(field.merge_key)
-    check_order(by, items or [], order)
+    merge_key = MergeKey(field.merge_key)
+    check_order(merge_key, items or [], order)
     if current is None and items is None:
         return ""
     if items is None:
@@ -148,9 +148,9 @@ def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
         both, before = _merge_list(field, current, items)
     else:
         both, before = items, current
-    named, others = by.split(both, order)
+    named, others = merge_key.split(both, order)
     kind_of(current or [], items or [])
-    merged[name] = woven(by, named, others, order, before)
+    merged[name] = interleaved(merge_key, named, others, order, before)
     return name
 
 
@@ -167,27 +167,29 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     """
     if not current and not patch:
         return current, current
-    by = Named(field.merge_key)
+    merge_key = MergeKey(field.merge_key)
     if kind_of(current, patch) is not dict:
-        both = [*current, *by.split(patch, current)[1]]
-        both = [both[at] for at in by.places(both).values()]
-        return woven(by, *by.split(both, patch), patch, current), current
-    items = _plain_items(by, patch)
-    left = by.without(current, {by.key(item) for item in patch if by.is_deletion(item)})
+        both = [*current, *merge_key.split(patch, current)[1]]
+        both = [both[at] for at in merge_key.places(both).values()]
+        return interleaved(merge_key, *merge_key.split(both, patch), patch, current), current
+    items = _plain_items(merge_key, patch)
+    remaining = merge_key.without(
+        current, {merge_key.key(item) for item in patch if merge_key.is_deletion(item)}
+    )
     if any(item.get(_PATCH) == _REPLACE for item in patch):
-        return woven(by, [], items, [], items), left
-    merged, places = list(left), by.places(left)
+        return interleaved(merge_key, [], items, [], items), remaining
+    merged, positions = list(remaining), merge_key.places(remaining)
     for item in items:
-        at = places.setdefault(by.key(item), len(merged))
+        at = positions.setdefault(merge_key.key(item), len(merged))
         if at == len(merged):
             merged.append(item)
         else:
             merged[at] = _merge_object(field.type, merged[at], item)
-    seen = [*merged[: len(current)], *current[len(merged) :]]
-    return woven(by, *by.split(merged, items), items, left), seen
+    order_view = [*merged[: len(current)], *current[len(merged) :]]
+    return interleaved(merge_key, *merge_key.split(merged, items), items, remaining), order_view
 
 
-def _plain_items(by: Named, patch: list[Json]) -> list[Json]:
+def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
     """Return a patch's items without directives. Raises ValueError for an unknown directive."""
     for item in patch:
         directive = item.get(_PATCH, _REPLACE)
@@ -196,7 +198,7 @@ def _plain_items(by: Named, patch: list[Json]) -> list[Json]:
         if directive not in (_REPLACE, _DELETE):
             raise _unknown_directive(item)
         if directive == _DELETE:
-            by.key(item)
+            merge_key.key(item)
     return [item for item in patch if _PATCH not in item]
 
 

@@ -18,7 +18,7 @@ class ListsOfListsError(ValueError):
     """The patch would merge a list of lists, which is unsupported."""
 
 
-class Named:
+class MergeKey:
     """Identifies list items by their merge key, or by their value if there is none."""
 
     def __init__(self, member: str) -> None:
@@ -44,11 +44,11 @@ class Named:
 
     def split(self, items: list[Any], named: list[Any]) -> tuple[list[Any], list[Any]]:
         """Partition items into those whose key is in `named`, and the rest."""
-        places = self.places(named)
+        positions = self.places(named)
         inside: list[Any] = []
         outside: list[Any] = []
         for item in items:
-            (inside if self.key(item) in places else outside).append(item)
+            (inside if self.key(item) in positions else outside).append(item)
         return inside, outside
 
     def without(self, items: list[Any], keys: set[Hashable]) -> list[Any]:
@@ -64,8 +64,8 @@ class Named:
 
 def _object(item: Any) -> Json:
     if not isinstance(item, dict):
-        given = golang.type_of(item)
-        raise ValueError(f"expected a map[string]interface {{}}, but received a {given}")
+        actual = golang.type_of(item)
+        raise ValueError(f"expected a map[string]interface {{}}, but received a {actual}")
     return item
 
 
@@ -89,18 +89,18 @@ def kind_of(*lists: list[Any]) -> Any:
     return first
 
 
-def check_order(by: Named, patch: list[Any], order: list[Any]) -> None:
+def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None:
     """Raise ValueError unless a patch's items follow its $setElementOrder."""
     if not patch or not order:
         return
-    rest = [item for item in patch if not by.is_deletion(item)]
+    rest = [item for item in patch if not merge_key.is_deletion(item)]
     at = 0
-    for wanted in order:
+    for expected in order:
         while at < len(rest) and rest[at].__class__ is dict and _PATCH in rest[at]:
             at += 1
         if at == len(rest):
             return
-        if by.key(rest[at]) == by.key(wanted):
+        if merge_key.key(rest[at]) == merge_key.key(expected):
             at += 1
     if at < len(rest):
         raise ValueError(
@@ -109,32 +109,42 @@ def check_order(by: Named, patch: list[Any], order: list[Any]) -> None:
         )
 
 
-def woven(
-    by: Named, named: list[Any], others: list[Any], order: list[Any], current: list[Any]
+def interleaved(
+    merge_key: MergeKey, named: list[Any], others: list[Any], order: list[Any], current: list[Any]
 ) -> list[Any]:
     """Interleave the patch's items, in `order`, with the others, in their current order.
 
     One of the others comes first only if it currently precedes the next patch item.
     """
     for item in (*order, *current):
-        by.key(item)
-    places = by.places(current)
-    named, others = _sorted(by, named, by.places(order)), _sorted(by, others, places)
-    made: list[Any] = []
+        merge_key.key(item)
+    positions = merge_key.places(current)
+    named, others = (
+        _sorted(merge_key, named, merge_key.places(order)),
+        _sorted(merge_key, others, positions),
+    )
+    result: list[Any] = []
     left = right = 0
     while left < len(others) and right < len(named):
-        here, there = places.get(by.key(others[left])), places.get(by.key(named[right]))
-        if here is not None and there is not None and here < there:
-            made.append(others[left])
+        other_index, named_index = (
+            positions.get(merge_key.key(others[left])),
+            positions.get(merge_key.key(named[right])),
+        )
+        if other_index is not None and named_index is not None and other_index < named_index:
+            result.append(others[left])
             left += 1
         else:
-            made.append(named[right])
+            result.append(named[right])
             right += 1
-    return [*made, *others[left:], *named[right:]]
+    return [*result, *others[left:], *named[right:]]
 
 
-def _sorted(by: Named, items: list[Any], places: dict[Hashable, int]) -> list[Any]:
+def _sorted(merge_key: MergeKey, items: list[Any], positions: dict[Hashable, int]) -> list[Any]:
     """Sort items by position, with delete directives last."""
     return sorted(
-        items, key=lambda item: (by.is_deletion(item), places.get(by.key(item), len(places)))
+        items,
+        key=lambda item: (
+            merge_key.is_deletion(item),
+            positions.get(merge_key.key(item), len(positions)),
+        ),
     )

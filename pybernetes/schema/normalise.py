@@ -37,13 +37,13 @@ def normalise(type_: Type, tree: Json) -> list[Problem]:
     """Normalise `tree` in place; return its problems, starting with the one Go would report."""
     if type_.handling is not None:
         return type_.handling.normalise(tree)
-    found: list[_Found] = []
+    found: list[_PendingProblem] = []
     key = _SPECS.key(type_, tree.get("spec")) if type_.kind is not None else None
-    known = _SPECS.get(key) if key is not None else None
-    if known is not None:
+    cached = _SPECS.get(key) if key is not None else None
+    if cached is not None:
         del tree["spec"]
         _normaliser(type_)(tree, found)
-        tree["spec"] = known
+        tree["spec"] = cached
     else:
         _normaliser(type_)(tree, found)
         if key is not None and not found:
@@ -57,7 +57,7 @@ def normalise(type_: Type, tree: Json) -> list[Problem]:
 _SPECS: Final = SpecCache()
 
 
-class _Found:
+class _PendingProblem:
     """A problem under construction: each enclosing level prepends to its path."""
 
     __slots__ = ("code", "detail", "ends", "fields", "path", "struct")
@@ -79,15 +79,17 @@ class _Found:
         if self.code == "format":
             return Problem(self.path, "format", self.detail)
         value, expected = self.detail.split("|", 1)
-        place = ".".join([self.struct or root, *reversed(self.fields)])
-        message = f"json: cannot unmarshal {value} into Go struct field {place} of type {expected}"
+        field_path = ".".join([self.struct or root, *reversed(self.fields)])
+        message = (
+            f"json: cannot unmarshal {value} into Go struct field {field_path} of type {expected}"
+        )
         return Problem(self.path, "type", message)
 
 
 SCHEMA_OR: Final = "schema_or_"
 """The prefix of the JSON forms that are either a schema or something else."""
 
-_Handler = Callable[[Any, list[_Found]], Any]
+_Handler = Callable[[Any, list[_PendingProblem]], Any]
 """(value, problems so far) → the value to store, or _DROP."""
 _DROP: Final = object()
 
@@ -103,7 +105,7 @@ _GO: Final = {
 _BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 
 
-def _prefix(found: list[_Found], start: int, part: str, struct: str = "") -> None:
+def _prefix(found: list[_PendingProblem], start: int, part: str, struct: str = "") -> None:
     for problem in found[start:]:
         separator = "." if problem.path and problem.path[0] != "[" else ""
         problem.path = f"{part}{separator}{problem.path}"
@@ -112,16 +114,16 @@ def _prefix(found: list[_Found], start: int, part: str, struct: str = "") -> Non
             problem.fields.append(part)
 
 
-def _wrong_type(value: Any, expected: str) -> _Found:
+def _wrong_type(value: Any, expected: str) -> _PendingProblem:
     if value.__class__ is int or value.__class__ is float:
-        given = f"number {value}" if expected.startswith("int") else "number"
+        actual = f"number {value}" if expected.startswith("int") else "number"
     elif value.__class__ is bool:
-        given = "bool"
+        actual = "bool"
     elif value.__class__ is str:
-        given = "string"
+        actual = "string"
     else:
-        given = "array" if value.__class__ is list else "object"
-    return _Found("", "type", f"{given}|{expected}")
+        actual = "array" if value.__class__ is list else "object"
+    return _PendingProblem("", "type", f"{actual}|{expected}")
 
 
 @cache
@@ -140,7 +142,7 @@ def _normaliser(type_: Type) -> _Handler:
     ready = False
     name, package = type_.short_name, type_.version or "v1"
 
-    def run(tree: Any, found: list[_Found]) -> Any:
+    def run(tree: Any, found: list[_PendingProblem]) -> Any:
         nonlocal ready
         if not ready:
             _fill_tables(type_, droppable, kept, handlers, fill, make)
@@ -163,7 +165,7 @@ def _normaliser(type_: Type) -> _Handler:
                     _add_wrong_string(found, key, value, name)
                     continue
             elif (handle := handlers.get(key)) is None:
-                found.append(_Found(key, "unknown", ""))
+                found.append(_PendingProblem(key, "unknown", ""))
             elif value is not None:
                 before = len(found)
                 new = handle(value, found)
@@ -196,27 +198,27 @@ def _schema_or_else(type_: Type) -> _Handler:
     schema = next(field.type for field in type_.own_fields if field.type is not None)
     normalise_schema = _normaliser(schema)
 
-    def run(value: Any, found: list[_Found]) -> Any:
+    def run(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is dict:
             return normalise_schema(value, found)
         if type_.json == "schema_or_bool":
-            is_right = value.__class__ is bool
+            is_valid = value.__class__ is bool
         elif type_.json == "schema_or_strings":
-            is_right = value.__class__ is list and all(item.__class__ is str for item in value)
+            is_valid = value.__class__ is list and all(item.__class__ is str for item in value)
         else:
-            is_right = value.__class__ is list
-            for index, item in enumerate(value if is_right else ()):
+            is_valid = value.__class__ is list
+            for index, item in enumerate(value if is_valid else ()):
                 before = len(found)
                 normalise_schema(item, found)
                 _prefix(found, before, f"[{index}]")
-        if not is_right:
+        if not is_valid:
             found.append(_wrong_type(value, f"v1.{type_.short_name}"))
         return value
 
     return run
 
 
-def _add_wrong_string(found: list[_Found], key: str, value: Any, struct: str) -> None:
+def _add_wrong_string(found: list[_PendingProblem], key: str, value: Any, struct: str) -> None:
     before = len(found)
     found.append(_wrong_type(value, "string"))
     _prefix(found, before, key, struct)
@@ -296,7 +298,7 @@ def _field_handler(field: Field) -> _Handler:
     if not _drops_zero(field):
         return item
 
-    def scalar(value: Any, found: list[_Found]) -> Any:
+    def scalar(value: Any, found: list[_PendingProblem]) -> Any:
         return item(value, found) or _DROP
 
     return scalar
@@ -324,7 +326,7 @@ def _item_handler(field: Field) -> _Handler:
         return _double
     python, go = _PYTHON[field.scalar], _GO[field.scalar]
 
-    def check(value: Any, found: list[_Found]) -> Any:
+    def check(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is not python:
             found.append(_wrong_type(value, go))
         return value
@@ -336,7 +338,7 @@ def _integer(scalar: Scalar) -> _Handler:
     high = 1 << _BITS[scalar]
     low, go = -high, _GO[scalar]
 
-    def check(value: Any, found: list[_Found]) -> Any:
+    def check(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is not int:
             if value.__class__ is not float or not value.is_integer():
                 found.append(_wrong_type(value, go))
@@ -349,22 +351,22 @@ def _integer(scalar: Scalar) -> _Handler:
     return check
 
 
-def _double(value: Any, found: list[_Found]) -> Any:
+def _double(value: Any, found: list[_PendingProblem]) -> Any:
     if value.__class__ is not float and value.__class__ is not int:
         found.append(_wrong_type(value, _GO[Scalar.DOUBLE]))
     return value
 
 
 def _special(canonical: Callable[[Any], Any], *, ends: bool = False) -> _Handler:
-    def run(value: Any, found: list[_Found]) -> Any:
+    def run(value: Any, found: list[_PendingProblem]) -> Any:
         try:
-            made = canonical(value)
+            result = canonical(value)
         except scalars.NotOfType as error:
             found.append(_wrong_type(value, str(error)))
         except ValueError as error:
-            found.append(_Found("", "format", str(error)))
+            found.append(_PendingProblem("", "format", str(error)))
         else:
-            return _DROP if made is None else made
+            return _DROP if result is None else result
         found[-1].ends = ends
         return value
 
@@ -382,7 +384,7 @@ def _zero_maker(field: Field) -> Callable[[], Any]:
 
 
 def _string_list_handler(keeps_empty: bool) -> _Handler:
-    def run(value: Any, found: list[_Found]) -> Any:
+    def run(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
             found.append(_wrong_type(value, "[]string"))
         elif value:
@@ -400,7 +402,7 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
 
 
 def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
-    def run(value: Any, found: list[_Found]) -> Any:
+    def run(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
             found.append(_wrong_type(value, f"[]{go}"))
             return value
@@ -419,7 +421,7 @@ def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go
 
 
 def _map_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
-    def run(value: Any, found: list[_Found]) -> Any:
+    def run(value: Any, found: list[_PendingProblem]) -> Any:
         if value.__class__ is not dict:
             found.append(_wrong_type(value, f"map[string]{go}"))
             return value

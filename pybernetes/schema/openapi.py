@@ -43,16 +43,16 @@ def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> 
     The URL has a content hash, so clients may cache the document forever. `others` are the URLs of
     extension API servers' documents.
     """
-    places = {path: f"/openapi/v3/{path}?hash={digest}" for path, digest in hashes.items()}
-    places = {**others, **places}
-    return {"paths": {path: {"serverRelativeURL": places[path]} for path in sorted(places)}}
+    urls = {path: f"/openapi/v3/{path}?hash={digest}" for path, digest in hashes.items()}
+    urls = {**others, **urls}
+    return {"paths": {path: {"serverRelativeURL": urls[path]} for path in sorted(urls)}}
 
 
 def documents(scheme: Scheme) -> Mapping[str, Callable[[], Json]]:
     """Return a builder for each document, by its root path, such as `apis/apps/v1`."""
     found: dict[str, Callable[[], Json]] = {}
     for path in overview(scheme):
-        found[path.path.strip("/")] = partial(_written, scheme, [path], [])
+        found[path.path.strip("/")] = partial(_build, scheme, [path], [])
     for group, version in scheme.group_versions():
         found[root(group, version)] = partial(document, scheme, group, version)
     return found
@@ -63,7 +63,7 @@ def document(scheme: Scheme, group: str, version: str) -> Json:
     if (group, version) not in scheme.group_versions():
         raise KeyError(f"no resources in {root(group, version)}")
     top = [path for path in overview(scheme) if path.path == f"/{root(group, version)}/"]
-    return _written(scheme, [*top, *paths(scheme, group, version)], kinds(scheme, group, version))
+    return _build(scheme, [*top, *paths(scheme, group, version)], kinds(scheme, group, version))
 
 
 def kinds(scheme: Scheme, group: str, version: str) -> list[Type]:
@@ -75,31 +75,31 @@ def kinds(scheme: Scheme, group: str, version: str) -> list[Type]:
     return found
 
 
-def bodies(described: Sequence[Path]) -> Iterator[Type]:
+def bodies(api_paths: Sequence[Path]) -> Iterator[Type]:
     """Yield the request and response types of the operations."""
-    for path in described:
+    for path in api_paths:
         for operation in path.operations:
-            for type_ in (operation.body, operation.answer):
+            for type_ in (operation.body, operation.response):
                 if type_ is not None:
                     yield type_
 
 
-def _written(scheme: Scheme, described: Sequence[Path], extra: Sequence[Type]) -> Json:
-    types = reachable([*extra, *bodies(described)])
-    untyped = untyped_of(described)
+def _build(scheme: Scheme, api_paths: Sequence[Path], extra: Sequence[Type]) -> Json:
+    types = reachable([*extra, *bodies(api_paths)])
+    untyped = untyped_of(api_paths)
     found: Json = {
         "openapi": "3.0.0",
         "info": INFO,
-        "paths": {path.path: _path(path) for path in described},
+        "paths": {path.path: _path(path) for path in api_paths},
     }
     if types or untyped:
         found["components"] = {"schemas": schemas(types, scheme, *untyped)}
     return found
 
 
-def untyped_of(described: Sequence[Path]) -> set[str]:
+def untyped_of(api_paths: Sequence[Path]) -> set[str]:
     """Return the names of request and response schemas that are not protobuf messages."""
-    operations = [operation for path in described for operation in path.operations]
+    operations = [operation for path in api_paths for operation in path.operations]
     found = {operation.untyped for operation in operations if operation.untyped}
     return found | {PATCH for operation in operations if operation.action == "patch"}
 
@@ -140,11 +140,13 @@ def _operation(operation: Operation) -> Json:
     if operation.parameters:
         found["parameters"] = [_parameter(parameter) for parameter in operation.parameters]
     if operation.action == "patch":
-        sent = {"$ref": REFERENCE + PATCH}
-        found["requestBody"] = _body(sent, patch_types(operation), is_required=True)
+        body_schema = {"$ref": REFERENCE + PATCH}
+        found["requestBody"] = _body(body_schema, patch_types(operation), is_required=True)
     elif operation.body is not None:
-        sent = reference(operation.body)
-        found["requestBody"] = _body(sent, (ANY_TYPE,), is_required=operation.is_body_required)
+        body_schema = reference(operation.body)
+        found["requestBody"] = _body(
+            body_schema, (ANY_TYPE,), is_required=operation.is_body_required
+        )
     return found
 
 
@@ -161,34 +163,34 @@ def extensions(operation: Operation) -> Json:
     return found
 
 
-def answer_types(operation: Operation) -> Sequence[str]:
+def response_types(operation: Operation) -> Sequence[str]:
     """Return the media types of an operation's response."""
     if operation.action == "connect":
         return (ANY_TYPE,)
     if operation.untyped:
         return MEDIA_TYPES[:1]
-    if operation.answer is None:
+    if operation.response is None:
         return ("text/plain", *MEDIA_TYPES)
-    if isinstance(operation.answer, Published):
+    if isinstance(operation.response, Published):
         return READABLE_TYPES
     return (*MEDIA_TYPES, *STREAMED_TYPES) if operation.can_watch else MEDIA_TYPES
 
 
 def patch_types(operation: Operation) -> Sequence[str]:
     """Return the media types of the patches that an operation takes."""
-    return PATCH_TYPES[:-1] if isinstance(operation.answer, Published) else PATCH_TYPES
+    return PATCH_TYPES[:-1] if isinstance(operation.response, Published) else PATCH_TYPES
 
 
-def answer_schema(operation: Operation) -> Json:
+def response_schema(operation: Operation) -> Json:
     """Return the schema of an operation's response."""
     if operation.untyped:
         return {"$ref": REFERENCE + operation.untyped}
-    return reference(operation.answer) if operation.answer is not None else {"type": "string"}
+    return reference(operation.response) if operation.response is not None else {"type": "string"}
 
 
 def _content(operation: Operation) -> Json:
-    schema = answer_schema(operation)
-    return {media_type: {"schema": schema} for media_type in answer_types(operation)}
+    schema = response_schema(operation)
+    return {media_type: {"schema": schema} for media_type in response_types(operation)}
 
 
 def _body(schema: Json, media_types: Sequence[str], *, is_required: bool) -> Any:

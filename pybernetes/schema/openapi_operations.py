@@ -18,9 +18,9 @@ from .types import Subresource, Type
 STREAMS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
 """Subresources that connect to something behind the API server."""
 
-_PASSED_ON: Final = ("delete", "get", "head", "options", "patch", "post", "put")
-_STREAMED: Final = ("get", "post")
-_RETURNED: Final = frozenset(
+_PROXY_METHODS: Final = ("delete", "get", "head", "options", "patch", "post", "put")
+_STREAM_METHODS: Final = ("get", "post")
+_RETURNED_ON_DELETE: Final = frozenset(
     (
         *("persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates"),
         *("resourcequotas", "serviceaccounts", "services"),
@@ -43,7 +43,7 @@ class Operation:
     group_version_kind: tuple[str, str, str] | None
     body: Type | None = None
     is_body_required: bool = True
-    answer: Type | None = None
+    response: Type | None = None
     """None for plain text or a proxied response."""
     untyped: str = ""
     """The name in UNTYPED of a response schema that is not a protobuf message."""
@@ -64,8 +64,8 @@ class Path:
 
 def root(group: str, version: str = "") -> str:
     """Return where a group or version is served, without the leading slash: `apis/apps/v1`."""
-    where = f"apis/{group}" if group else "api"
-    return f"{where}/{version}" if version else where
+    prefix = f"apis/{group}" if group else "api"
+    return f"{prefix}/{version}" if version else prefix
 
 
 def identifier(text: str, *, is_upper: bool) -> str:
@@ -123,9 +123,9 @@ class _Resource:
         yield one
         plural = self._served.resource.plural
         if "list" in verbs and self._scope:
-            everywhere = self._path(plural)
-            everywhere.operations.append(self._of("list", "", "ForAllNamespaces"))
-            yield everywhere
+            all_namespaces = self._path(plural)
+            all_namespaces.operations.append(self._of("list", "", "ForAllNamespaces"))
+            yield all_namespaces
         if "watch" in verbs:
             yield from self._watches(plural)
         for name, sub in self._served.subresources.items():
@@ -148,8 +148,8 @@ class _Resource:
                 action=action,
                 description=f"Watch {self._kind} objects. Deprecated: use watch=true.",
                 tag=self._tag,
-                group_version_kind=_coordinates(self._served.type),
-                answer=self._scheme.types["meta.v1.WatchEvent"],
+                group_version_kind=_group_version_kind(self._served.type),
+                response=self._scheme.types["meta.v1.WatchEvent"],
                 can_watch=True,
                 is_deprecated=True,
             )
@@ -164,12 +164,12 @@ class _Resource:
         type_ = self._scheme.kind(*kind)
         if name in STREAMS:
             options = tuple(parameters.of_options(type_)) if type_ is not None else ()
-            methods = _PASSED_ON if name == "proxy" else _STREAMED
+            methods = _PROXY_METHODS if name == "proxy" else _STREAM_METHODS
             yield self._connect(path, methods, name, suffix, kind, (*common, *options))
             if name == "proxy":
-                passed = (*common, parameters.PATH, *options)
+                with_path = (*common, parameters.PATH, *options)
                 path += "/{path}"
-                yield self._connect(path, methods, name, suffix + "WithPath", kind, passed)
+                yield self._connect(path, methods, name, suffix + "WithPath", kind, with_path)
             return
         found = self._path(path, *common)
         for verb in sub.verbs:
@@ -185,7 +185,7 @@ class _Resource:
             action="get",
             description=f"Read the log of one {self._kind}.",
             tag=self._tag,
-            group_version_kind=_coordinates(self._served.type),
+            group_version_kind=_group_version_kind(self._served.type),
             parameters=tuple(one for one in parameters.of_options(options) if one.name != "pretty"),
         )
 
@@ -233,10 +233,10 @@ class _Resource:
             action=rule.action,
             description=rule.text.format(about, self._kind),
             tag=self._tag,
-            group_version_kind=kind or _coordinates(self._served.type),
+            group_version_kind=kind or _group_version_kind(self._served.type),
             body=self._body(verb, body),
             is_body_required="delete" not in verb,
-            answer=self._answer(verb, body),
+            response=self._response(verb, body),
             codes=rule.codes,
             parameters=rule.parameters,
             can_watch=verb == "list" and "watch" in self._served.verbs,
@@ -247,14 +247,14 @@ class _Resource:
             return type_
         return self._scheme.types["meta.v1.DeleteOptions"] if "delete" in verb else None
 
-    def _answer(self, verb: str, type_: Type) -> Type | None:
+    def _response(self, verb: str, type_: Type) -> Type | None:
         resource = self._served.resource
         if verb == "list":
             listed = self._scheme.kind(resource.group, resource.version, self._served.list_kind)
             return listed or type_
         if verb == "deletecollection":
             return self._scheme.types["meta.v1.Status"]
-        if verb == "delete" and resource.plural not in _RETURNED:
+        if verb == "delete" and resource.plural not in _RETURNED_ON_DELETE:
             return self._scheme.types["meta.v1.Status"]
         return type_
 
@@ -304,5 +304,5 @@ _OBJECT: Final[Mapping[str, _Verb]] = {
 _VERBS: Final = {**_COLLECTION, **_OBJECT}
 
 
-def _coordinates(type_: Type) -> tuple[str, str, str]:
+def _group_version_kind(type_: Type) -> tuple[str, str, str]:
     return type_.group, type_.version, type_.short_name

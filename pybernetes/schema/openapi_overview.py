@@ -22,20 +22,20 @@ def overview(scheme: Scheme) -> list[Path]:
     for group, version in scheme.group_versions():
         name, tag = names(group, version)
         where = f"/{root(group, version)}/"
-        answer = types["meta.v1.APIResourceList"]
-        found.append(_path(where, f"get{name}APIResources", tag, answer))
+        response = types["meta.v1.APIResourceList"]
+        found.append(_path(where, f"get{name}APIResources", tag, response))
     return sorted(found, key=lambda path: path.path)
 
 
-def _path(path: str, id: str, tag: str, answer: Type | None) -> Path:
+def _path(path: str, id: str, tag: str, response: Type | None) -> Path:
     operation = Operation(
         method="get",
         id=id,
         action="",
-        description="Read discovery information." if answer else "Read the server version.",
+        description="Read discovery information." if response else "Read the server version.",
         tag=tag,
         group_version_kind=None,
-        answer=answer,
-        untyped="" if answer else VERSION_INFO,
+        response=response,
+        untyped="" if response else VERSION_INFO,
     )
     return Path(path=path, parameters=(), operations=[operation])

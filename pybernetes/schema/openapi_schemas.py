@@ -127,9 +127,9 @@ def schema(type_: Type, scheme: Scheme) -> Json:
     }
     if properties:
         found["properties"] = dict(sorted(properties.items()))
-    needed = sorted(name for name, field in type_.fields.items() if field.required)
-    if needed:
-        found["required"] = needed
+    required = sorted(name for name, field in type_.fields.items() if field.required)
+    if required:
+        found["required"] = required
     if type_.atomic:
         found["x-kubernetes-map-type"] = "atomic"
     kinds = _group_version_kinds(type_, scheme)
@@ -140,13 +140,14 @@ def schema(type_: Type, scheme: Scheme) -> Json:
 
 def _group_version_kinds(type_: Type, scheme: Scheme) -> list[Json]:
     if type_.name in _IN_EVERY_GROUP:
-        places: list[tuple[str, str]] = list(scheme.group_versions())
+        group_versions: list[tuple[str, str]] = list(scheme.group_versions())
     elif type_.kind is None:
         return []
     else:
-        places = [("" if type_.package.startswith("meta.") else type_.group, type_.version)]
+        group_versions = [("" if type_.package.startswith("meta.") else type_.group, type_.version)]
     return [
-        {"group": group, "version": version, "kind": type_.short_name} for group, version in places
+        {"group": group, "version": version, "kind": type_.short_name}
+        for group, version in group_versions
     ]
 
 
@@ -164,7 +165,7 @@ def _property(field: Field, comment: str) -> Json:
         found["allOf"] = [reference(field.type)]  # a $ref cannot have sibling keys
     else:
         found = reference(field.type)
-    default = _shown_default(field)
+    default = _published_default(field)
     if default is not ABSENT:
         found["default"] = default
     if field.enum and not field.repeated:
@@ -172,7 +173,7 @@ def _property(field: Field, comment: str) -> Json:
     return found | dict(_extensions(field))
 
 
-def _shown_default(field: Field) -> Any:
+def _published_default(field: Field) -> Any:
     if field.default is not ABSENT:
         return field.default
     if not field.single:
@@ -220,12 +221,12 @@ def reference(type_: Type) -> Json:
 def reachable(roots: Iterable[Type]) -> set[Type]:
     """The types that these refer to, themselves included."""
     found: set[Type] = set()
-    waiting = list(roots)
-    while waiting:
-        type_ = waiting.pop()
+    stack = list(roots)
+    while stack:
+        type_ = stack.pop()
         if type_ in found or type_.json == _STRINGS:
             continue
         found.add(type_)
         if not type_.json:
-            waiting.extend(field.type for field in type_.fields.values() if field.type)
+            stack.extend(field.type for field in type_.fields.values() if field.type)
     return found

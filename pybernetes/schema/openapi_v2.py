@@ -13,12 +13,12 @@ from .openapi import (
     ANY_TYPE,
     INFO,
     RESPONSES,
-    answer_schema,
-    answer_types,
     bodies,
     extensions,
     kinds,
     patch_types,
+    response_schema,
+    response_types,
     untyped_of,
 )
 from .openapi_operations import Operation, Path, paths
@@ -46,14 +46,14 @@ _SECURITY: Final = {
 
 def document(scheme: Scheme) -> Json:
     """Return the OpenAPI v2 document."""
-    described = list(overview(scheme))
+    api_paths = list(overview(scheme))
     types: list[Type] = []
     for group, version in scheme.group_versions():
-        described += paths(scheme, group, version)
+        api_paths += paths(scheme, group, version)
         types += kinds(scheme, group, version)
-    described.sort(key=lambda path: path.path)
-    used = reachable([*types, *bodies(described)])
-    published = schemas(used, scheme, *untyped_of(described))
+    api_paths.sort(key=lambda path: path.path)
+    used = reachable([*types, *bodies(api_paths)])
+    published = schemas(used, scheme, *untyped_of(api_paths))
     published |= {
         type_.called: type_.simple_schema for type_ in used if isinstance(type_, Published)
     }
@@ -61,8 +61,8 @@ def document(scheme: Scheme) -> Json:
     return {
         "swagger": "2.0",
         "info": INFO,
-        "paths": {path.path: _path(path, shared) for path in described},
-        "definitions": {name: _simple(schema) for name, schema in published.items()},
+        "paths": {path.path: _path(path, shared) for path in api_paths},
+        "definitions": {name: _to_v2(schema) for name, schema in published.items()},
         "parameters": dict(sorted(shared.items())),
         **_SECURITY,
     }
@@ -78,9 +78,9 @@ def _path(path: Path, shared: dict[str, Json]) -> Json:
 def _shared(parameter: Parameter, shared: dict[str, Json]) -> Json:
     """Return a reference to a shared parameter definition."""
     name = f"{parameter.name}-{parameter.type}" if parameter.type != "string" else parameter.name
-    written = _parameter(parameter)
-    if shared.setdefault(name, written) != written:
-        return written
+    definition = _parameter(parameter)
+    if shared.setdefault(name, definition) != definition:
+        return definition
     return {"$ref": _PARAMETERS + name}
 
 
@@ -98,21 +98,21 @@ def _parameter(parameter: Parameter) -> Json:
 
 
 def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
-    consumes, schema = _taken(operation)
-    given: list[Json] = []
+    consumes, schema = _request_body(operation)
+    parameters: list[Json] = []
     if schema is not None:
         body: Json = {"name": "body", "in": "body", "schema": schema}
-        given.append(body | {"required": True} if operation.is_body_required else body)
+        parameters.append(body | {"required": True} if operation.is_body_required else body)
     # kubectl before 1.27 looks for the parameters of a patch, and does not follow references.
     is_patch = operation.method == "patch"
-    given += [_parameter(p) if is_patch else _shared(p, shared) for p in operation.parameters]
-    answer = {"schema": _simple(answer_schema(operation))}
+    parameters += [_parameter(p) if is_patch else _shared(p, shared) for p in operation.parameters]
+    response = {"schema": _to_v2(response_schema(operation))}
     responses: Json = {
-        str(code): {"description": RESPONSES[code], **answer} for code in operation.codes
+        str(code): {"description": RESPONSES[code], **response} for code in operation.codes
     }
     found: Json = {
         "consumes": list(consumes),
-        "produces": list(answer_types(operation)),
+        "produces": list(response_types(operation)),
         "schemes": ["https"],
         "description": operation.description,
         "operationId": operation.id,
@@ -120,23 +120,23 @@ def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
         "tags": [operation.tag],
         **extensions(operation),
     }
-    if given:
-        found["parameters"] = given
+    if parameters:
+        found["parameters"] = parameters
     if operation.is_deprecated:
         found["deprecated"] = True
     return found
 
 
-def _taken(operation: Operation) -> tuple[Sequence[str], Json | None]:
+def _request_body(operation: Operation) -> tuple[Sequence[str], Json | None]:
     """Return the media types of a body, and its schema."""
     if operation.action == "patch":
         return patch_types(operation), {"$ref": DEFINITIONS + PATCH}
     if operation.body is None:
         return (ANY_TYPE,), None
-    return (ANY_TYPE,), _simple(reference(operation.body))
+    return (ANY_TYPE,), _to_v2(reference(operation.body))
 
 
-def _simple(schema: Mapping[str, Any]) -> Json:
+def _to_v2(schema: Mapping[str, Any]) -> Json:
     """Convert a v3 schema to v2."""
     found = dict(schema)
     found.pop("default", None)
@@ -149,9 +149,9 @@ def _simple(schema: Mapping[str, Any]) -> Json:
         found["$ref"] = DEFINITIONS + found["$ref"].removeprefix(REFERENCE)
     for key in ("items", "additionalProperties"):
         if isinstance(found.get(key), dict):
-            found[key] = _simple(found[key])
+            found[key] = _to_v2(found[key])
     if "properties" in found:
         found["properties"] = {
-            name: _simple(property) for name, property in found["properties"].items()
+            name: _to_v2(property) for name, property in found["properties"].items()
         }
     return found

@@ -54,7 +54,7 @@ def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -
     name = old["metadata"]["name"]
     meta.check_version_is_named(new, resource, strategy, name)
     meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
-    old = equality.alike(served.type, old, new, is_status=subresource == "status")
+    old = equality.aligned(served.type, old, new, is_status=subresource == "status")
     strategy.prepare_for_update(new, old, Context(now=NOW, subresource=subresource))
     validation.check_update(
         new,

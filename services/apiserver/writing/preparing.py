@@ -14,7 +14,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
-from pybernetes.schema.equality import alike
+from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.validate import validate, validate_update
@@ -136,7 +136,7 @@ class Preparer:
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(now=self._clock.now(), subresource=subresource)
-        comparable_old = alike(served.type, old, new, is_status=subresource == "status")
+        comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
         spec_key = self._validated.key(strategy, new)
         is_judged = spec_key in self._validated

@@ -152,18 +152,14 @@ class Transactor:
                 return _outcome(state, decision, transaction, 0)
             transaction.lease = await self._leases.of(resource)
             try:
-                response = await self._etcd.commit(transaction)
+                reply = await self._etcd.commit(transaction)
             except LeaseLostError:
                 self._leases.forget()
                 continue
-            if isinstance(response, Committed):
-                revision = response.revision
+            if isinstance(reply, Committed):
+                revision = reply.revision
             else:
-                revision = (
-                    _own_create_revision(state, transaction, response)
-                    if response.is_doubtful
-                    else 0
-                )
+                revision = _own_revision(state, transaction, reply) if reply.is_doubtful else 0
             if revision:
                 if charge is not None:
                     charge.stored(revision)
@@ -171,10 +167,10 @@ class Transactor:
                     with suppress(Timeout):
                         await self._caches.reached(revision)
                 return _outcome(state, decision, transaction, revision)
-            assert isinstance(response, Refused)
-            self._observe_failure(state, response)
+            assert isinstance(reply, Refused)
+            self._observe_failure(state, reply)
             if charge is not None:
-                charge.refused(response.current)
+                charge.refused(reply.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
@@ -264,7 +260,7 @@ def _allocates(resource: Resource) -> bool:
     return (resource.group, resource.plural) == ("", "services")
 
 
-def _own_create_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
+def _own_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
     """Return the revision at which an earlier attempt created the object; 0 if none did.
 
     The object may have changed since. Raises Timeout for an update: it is unknown whether the

@@ -167,7 +167,7 @@ def test_calls_of_the_store_are_counted_by_resource() -> None:
     timings = Timings(lambda key: ("", "pods") if key.startswith("/registry/pods/") else None)
     timings.observe("get", "/registry/pods/a/b", 0.01)
     timings.observe("revision", "", 0.5)
-    assert timings.taken.keys() == {("get", "", "pods"), ("revision", "", "")}
+    assert timings.histograms.keys() == {("get", "", "pods"), ("revision", "", "")}
     key = "/registry/pods/a/b"
     assert operation_of({key: 0}, {key: b"{}"}) == ("create", key)
     assert operation_of({"other": 3, key: 7}, {key: b"{}"}) == ("update", key)
