@@ -1,7 +1,7 @@
 """Opens and closes listening sockets to match the routing table.
 
-The state wanted is the table; the state there is, the sockets. Whatever could not be bound (a port
-that somebody else holds) is reported once and tried again until it works or is not wanted any more.
+The table is the desired state and the sockets are the actual state. A frontend that cannot be bound
+(its port is in use) is reported once and retried until it succeeds or leaves the table.
 """
 
 import asyncio
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
 
 RETRY_S = 1.0
 RECEIVE_BYTES = 1 << 20
-"""Datagrams that may wait in the kernel while the loop is busy elsewhere."""
+"""The receive buffer of a UDP socket, which queues datagrams while the event loop is busy."""
 
 Report = Callable[[Route, OSError], None]
-"""Told about a front that cannot be had, once for each reason."""
+"""Called for a frontend that cannot be bound, once per distinct error."""
 
 log = get_logger("listeners")
 
 
 class Listeners:
-    """The sockets for each front of the table that has backends."""
+    """The listening sockets of each frontend that has backends."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class Listeners:
     ) -> None:
         """Without `rules`, only addresses of this machine can be served."""
         self.routes: dict[Front, Route] = {}
-        """What is being served."""
+        """The routes being served."""
         self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
         self.on_release: Callable[[Front], None] = lambda front: None
         self._loop = asyncio.get_running_loop()
@@ -67,27 +67,27 @@ class Listeners:
         """How many routes have each backend."""
         self._balancers: dict[Front, Balancer] = {}
         self._sockets: dict[Front, dict[Place, Callable[[], None]]] = {}
-        """What closes each socket."""
+        """The close function of each socket."""
         self._unbound: dict[Front, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
     @property
     def unbound(self) -> frozenset[Front]:
-        """Fronts that are wanted and cannot be had."""
+        """The frontends in the table that cannot be bound."""
         return frozenset(self._unbound)
 
     def error(self, front: Front) -> str:
-        """Return why a front cannot be had; empty if it is served."""
+        """Return why a frontend cannot be bound; empty if it is served."""
         return self._unbound.get(front, "")
 
     def connections(self, fronts: Iterable[Front]) -> list[int]:
-        """Count the open connections or flows of some fronts of the table."""
+        """Count the open connections or flows of each given frontend."""
         counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
-        balancers = map(self._balancers.get, fronts)  # a front without backends has none
+        balancers = map(self._balancers.get, fronts)  # a frontend without backends has none
         return [0 if each is None else counts[each] for each in balancers]
 
     def apply(self, changes: Mapping[Front, Route | None]) -> None:
-        """Serve these routes from now on; None removes one. Established connections go on."""
+        """Apply route changes; None removes a route. Established connections stay open."""
         for front, route in changes.items():
             if front in self._balancers and _listener_of(route) != _listener_of(self.routes[front]):
                 self._close(front)
@@ -112,7 +112,7 @@ class Listeners:
             )
 
     def freeze(self) -> None:
-        """Stop trying the fronts that could not be bound."""
+        """Stop retrying the frontends that could not be bound."""
         self._unbound.clear()
 
     async def drain_datagrams(self, grace_s: float) -> None:
@@ -122,7 +122,7 @@ class Listeners:
         self.stop()
 
     def stop(self) -> None:
-        """Try nothing again, and carry no datagrams. Other sockets are the engine's."""
+        """Stop retries, UDP flows and health checks. The engine owns the other sockets."""
         self._datagrams.stop()
         if self._health_checks is not None:
             self._health_checks.stop()
@@ -209,5 +209,5 @@ class Listeners:
 
 
 def _listener_of(route: Route | None) -> object:
-    """Routes for which this is equal can use the same sockets."""
+    """Return a key that is equal for routes that can share their sockets."""
     return route and (route.needs_listener, route.origin, route.local_endpoints is None)

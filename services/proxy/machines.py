@@ -26,15 +26,15 @@ from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 
 RETRY_S: Final = 5.0
 CHECK_S: Final = 30.0
-"""Between two checks for changes that we get no notification of, such as the underlay's MTU."""
+"""Resync interval, for changes that cause no notification, such as the underlay's MTU."""
 PAUSE_S: Final = 0.05
-"""Between two syncs, to batch changes."""
+"""Pause between syncs, to batch changes."""
 
 log = get_logger("machines")
 
 
 class Machines:
-    """Follows the nodes, and this machine's addresses and routes."""
+    """Keeps the kernel's routes in sync with the Nodes and this machine's addresses."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Machines:
         self._nodes.add_handler(self._notice)
 
     def _notice(self, old: Node | None, new: Node | None) -> None:
-        """Nodes change with every heartbeat; only where their pods are matters."""
+        """Ignore heartbeats: only a node's routing-related fields matter."""
         if old is None or new is None or machines.site_of(old) != machines.site_of(new):
             self._changed.set()
 
@@ -130,7 +130,7 @@ class KernelRoutes:
             return {each.ip for index, each in links.all_addresses() if index != tunnel}
 
     def apply(self, plan: Plan, relays: Mapping[IPv4Network, Path]) -> list[str]:
-        """Make these routes and no others, and return what failed. Raises OSError."""
+        """Reconcile the routes with the plan; return the errors. Raises OSError."""
         with Netlink() as links:
             errors, tunnel = [], 0
             try:
@@ -142,7 +142,7 @@ class KernelRoutes:
         return errors
 
     def remove(self) -> None:
-        """Delete everything that `apply` has made. Raises OSError."""
+        """Delete everything that `apply` has created. Raises OSError."""
         if errors := self.apply(Plan({}, None, {}), {}):
             raise OSError("; ".join(errors))
         self._nftables.remove(self._table)
@@ -182,10 +182,12 @@ class KernelRoutes:
     def _set_routes(
         self, links: Netlink, paths: Mapping[IPv4Network, Path], tunnel: int, owner: int
     ) -> Iterator[str]:
-        """Yield the errors: one unreachable machine does not keep the others from their routes."""
+        """Set the routes and yield the errors, so that one failure does not block the other
+        routes.
+        """
         there = links.routes(owner)
         for network in there.keys() - paths.keys():
-            if owner or network.subnet_of(self._pods):  # or it is another cluster's
+            if owner or network.subnet_of(self._pods):  # otherwise it belongs to another cluster
                 links.remove_route(network, owner)
         for network, path in paths.items():
             if path.is_tunneled and not tunnel:

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 FAMILY: Final = (("IPv4",), ("ip_family",))
-"""The one that is served, as value and label."""
+"""The only IP family served, as label value and label name."""
 
 
 class ProxyMetrics:
-    """The figures of one proxy, read when asked for."""
+    """The proxy's metrics, collected on each scrape."""
 
     def __init__(
         self,

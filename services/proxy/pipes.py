@@ -6,7 +6,7 @@ from fcntl import fcntl
 from pybernetes.component.logs import get_logger
 
 PIPE_BYTES = 256 << 10
-"""The most that one stalled reader can leave in a pipe."""
+"""The pipe capacity: the most that is held for one stalled reader."""
 
 IDLE_MAX = 32
 
@@ -36,19 +36,20 @@ class Pipes:
             return None
         try:
             fcntl(pipe[1], _F_SETPIPE_SZ, PIPE_BYTES)
-        except OSError as error:  # over the user's quota of pipe pages: smaller ones do, slower
+        # over the user's pipe page quota: a smaller pipe works, but slower
+        except OSError as error:
             log.debug("small pipe", error=str(error))
         return pipe
 
     def give(self, pipe: Pipe, *, is_empty: bool) -> None:
-        """Take back a pipe; one with bytes in it is of no use to others."""
+        """Return a pipe to the pool; a non-empty one is closed."""
         if is_empty and len(self._idle) < IDLE_MAX:
             self._idle.append(pipe)
         else:
             _close(pipe)
 
     def close(self) -> None:
-        """Close all that are here."""
+        """Close all pooled pipes."""
         for pipe in self._idle:
             _close(pipe)
         self._idle.clear()

@@ -12,14 +12,14 @@ log = get_logger("warnings")
 
 
 class ServiceWarnings:
-    """Records Warnings about services, and about pods with host ports."""
+    """Records Warning events for Services and for pods with host ports."""
 
     def __init__(self, events: EventRecorder, services: Informer[Service]) -> None:
         self._events = events
         self._services = services
 
     def unbound(self, route: Route, error: OSError) -> None:
-        """A front cannot be listened on; it is being tried again."""
+        """Report a frontend that cannot be bound and is being retried."""
         log.error(
             "cannot listen, will retry",
             service=route.service,
@@ -31,7 +31,7 @@ class ServiceWarnings:
         self._warn(route.service, "FailedListen", text, route.pod_uid)
 
     def refused(self, refusal: Refusal) -> None:
-        """Part of a service makes no sense, or belongs to another."""
+        """Report a Service or host port that is invalid or conflicts with another."""
         log.error("service refused", service=refusal.service, reason=refusal.reason)
         event = "FailedListen" if refusal.pod_uid else "InconsistentService"
         self._warn(refusal.service, event, refusal.reason, refusal.pod_uid)
@@ -43,5 +43,5 @@ class ServiceWarnings:
             subject = Pod(metadata=ObjectMeta(namespace=namespace, name=name, uid=pod_uid))
         else:
             subject = self._services.get(namespace, name)
-        if subject is not None:  # else it is gone by now, or known from the last run only
+        if subject is not None:  # else it was deleted, or exists only in the saved table
             self._events.event(subject, "Warning", reason, message)

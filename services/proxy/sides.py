@@ -9,10 +9,10 @@ from .pipes import Pipe
 
 
 class Chooser(Protocol):
-    """Who knows the backends of a listener."""
+    """Picks the backend for a listener's connections."""
 
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return where to connect, nobody in `tried`; None: refuse."""
+        """Return a backend that is not in `tried`, or None to refuse the connection."""
         ...
 
 
@@ -58,16 +58,16 @@ class Side:
         self.fd = sock.fileno()
         self.peer: Side | None = None
         self.pending: memoryview | None = None  # to be written to this socket
-        self.pipe: Pipe | None = None  # same, as a pipe of `piped` bytes
+        self.pipe: Pipe | None = None  # likewise, but as `piped` bytes in a pipe
         self.piped = 0
-        self.eof = False  # everything was read from it
+        self.eof = False  # read to EOF
         self.is_ending = False  # its FIN has arrived, perhaps behind unread bytes
-        self.shut = False  # we sent it our end of stream
+        self.shut = False  # shut down for writing
         self.up = True
         self.bulk = False
-        self.backend: Backend | None = None  # of a backend's side, as is the next
+        self.backend: Backend | None = None  # this and the next: backend sides only
         self.began_s = 0.0
-        self.chooser: Chooser | None = None  # of a client's side, as is all below
+        self.chooser: Chooser | None = None  # this and the rest: client sides only
         self.client_ip = ""
         self.tried: tuple[Backend, ...] = ()
-        self.silent: Backend | None = None  # did not answer in time: the last resort
+        self.silent: Backend | None = None  # a backend whose connect timed out: the last resort

@@ -27,20 +27,20 @@ from .core.table import LOOPBACK
 FILE_NAME = "table.json"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 UPDATES_BYTES_MIN = 64 << 10
-"""Updates that may follow even a small first line."""
+"""Bytes of updates that are allowed before a rewrite, however small the first line."""
 
 log = get_logger("snapshot")
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):
-    """All that tables and zones are made from."""
+    """The inputs of the routing table and the DNS zone."""
 
     services: tuple[Service, ...] = ()
     slices: tuple[EndpointSlice, ...] = ()
     nodes: dict[str, NodeInfo | str] = {}
     """By name. Earlier releases saved only the address."""
     host_ports: tuple[NodeClaims, ...] = ()
-    """Of nodes on this machine."""
+    """Only those of the nodes on this machine."""
     machine: tuple[str, ...] = (LOOPBACK,)
     """Addresses of the machine itself."""
     boot_id: str = ""
@@ -56,7 +56,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 class Update(msgspec.Struct, frozen=True):
-    """What has changed."""
+    """An incremental change to the saved state."""
 
     entries: tuple[Entry, ...]
     nodes: Observed | None = None
@@ -64,7 +64,7 @@ class Update(msgspec.Struct, frozen=True):
 
 
 def load(directory: Path) -> Update | None:
-    """Return what was saved, as one update of an empty table; None if nothing is usable."""
+    """Return the saved state as one update of an empty table, or None if it is unusable."""
     path = directory / FILE_NAME
     try:
         first, *lines = path.read_bytes().split(b"\n")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from .steering import Steering
 
 BACKLOG = 4096
-"""Clients that may wait for accept; the kernel caps it at net.core.somaxconn."""
+"""The listen backlog; the kernel caps it at net.core.somaxconn."""
 
 IP_FREEBIND = 15
 """linux/in.h: bind to an address that this host does not have yet."""
@@ -34,19 +34,19 @@ def host_socket(kind: int) -> socket.socket:
 
 
 class Place(NamedTuple):
-    """Where a socket listens."""
+    """A listening address and port, and the network namespace to bind it in."""
 
     address: str
     port: int
     create: Create = host_socket
 
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
-        """Return what identifies its socket to the next proxy."""
+        """Return the key that identifies its socket in a handover to the next proxy."""
         return Key(int(kind), self.address, self.port, self.create is host_socket)
 
 
 class _Excluded(frozenset[Backend]):
-    """The backends that were tried; those that are not allowed also count as members."""
+    """The set of tried backends, which also contains every backend that policy denies."""
 
     allows: Callable[[Backend], bool]
 
@@ -55,7 +55,7 @@ class _Excluded(frozenset[Backend]):
 
 
 class Network:
-    """How the proxy reaches backends. Here, every socket is in its own network namespace."""
+    """Creates the proxy's sockets. This base class uses the proxy's own network namespace."""
 
     def __init__(self, clients: ClientAddresses | None = None, bound: Bound | None = None) -> None:
         self.clients = clients
@@ -78,7 +78,7 @@ class Network:
         *,
         via_gateway: bool = False,
     ) -> Backend | None:
-        """Return the chooser's choice among the backends that the client may reach."""
+        """Pick among the backends that NetworkPolicies allow the client to reach."""
         backend = chooser.pick(client_ip, now_s, tried)
         allows = self.allows
         if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
@@ -124,7 +124,7 @@ class Network:
         )
 
     def places(self, front: Front) -> list[Place]:
-        """Return where to listen for a front."""
+        """Return the addresses to listen on for a frontend."""
         return [Place(front.address, front.port)]
 
 
@@ -176,7 +176,7 @@ def datagram_socket(
 
 
 def connected_datagram_socket(network: Network, backend: Backend, client_ip: str) -> socket.socket:
-    """Return a non-blocking UDP socket that hears of one peer only. Raises OSError."""
+    """Return a non-blocking UDP socket connected to a backend. Raises OSError."""
     sock = network.socket_to(backend.address, client_ip, socket.SOCK_DGRAM)
     try:
         sock.connect(backend)
@@ -187,7 +187,7 @@ def connected_datagram_socket(network: Network, backend: Backend, client_ip: str
 
 
 def is_here(address: str) -> bool:
-    """Tell whether an address is one of this machine's."""
+    """Return whether an address is local to this machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         try:
             sock.bind((address, 0))
@@ -204,13 +204,13 @@ def backend_socket(network: Network, address: str) -> socket.socket:
 
 
 def set_stream_options(sock: socket.socket) -> None:
-    """Send small writes at once, and `keep_alive`."""
+    """Enable TCP_NODELAY and TCP keepalive."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     keep_alive(sock)
 
 
 def keep_alive(sock: socket.socket) -> None:
-    """Notice a peer that has vanished within two minutes."""
+    """Enable TCP keepalive, to detect a dead peer within two minutes."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15)
@@ -218,7 +218,7 @@ def keep_alive(sock: socket.socket) -> None:
 
 
 def raise_descriptor_limit() -> int:
-    """Allow as many descriptors as the hard limit does; return how many. A connection needs two."""
+    """Raise RLIMIT_NOFILE to its hard limit and return it. A connection needs two descriptors."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     return hard

@@ -14,7 +14,7 @@ LATENCIES_S = (0.25, 0.5, *range(1, 60), *range(60, 120, 5), *range(120, 301, 30
 
 
 class Changes:
-    """Of one kind of objects."""
+    """Change counters for one kind of object."""
 
     def __init__(self) -> None:
         self.total = 0
@@ -22,26 +22,26 @@ class Changes:
 
     @property
     def pending(self) -> int:
-        """How many are not served yet."""
+        """The number of changes not yet synced."""
         return self.total - self._served
 
     def serve(self) -> None:
-        """Know that all are."""
+        """Record that all changes are synced."""
         self._served = self.total
 
 
 class Syncs:
-    """Counted by who makes them. Moments are of the monotonic clock."""
+    """Statistics of routing table syncs. Timestamps are from the monotonic clock."""
 
     def __init__(self, clock: Clock) -> None:
         self.services = Changes()
         self.slices = Changes()
         self.took_s = Histogram(DURATIONS_S)
         self.noticed_at_s = 0.0
-        """When a new table became due."""
+        """When a sync was last queued."""
         self.served_at_s = 0.0
         self.late_s = Histogram(LATENCIES_S)
-        """From the change of a pod to a table that heeds it."""
+        """Network programming latency: from a pod's change until the table reflects it."""
         self._began_s = 0.0
         self._clock = clock
         self._triggers: list[str] = []
@@ -52,26 +52,26 @@ class Syncs:
         self.noticed_at_s = monotonic()
 
     def notice_slice(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        """Count a change, and note since when it is due."""
+        """Count an EndpointSlice change and record its trigger time."""
         self.notice(self.slices)
-        if new is not None and self.served_at_s:  # before, all is old news
+        if new is not None and self.served_at_s:  # skip the initial list
             trigger = new.metadata.annotations.get(TRIGGERED, "")
             if trigger and (old is None or trigger != old.metadata.annotations.get(TRIGGERED)):
                 self._triggers.append(trigger)
 
     def begin(self) -> None:
-        """Look at the cluster as it is now."""
+        """Record the start of a sync."""
         self._began_s = monotonic()
         self.services.serve()
         self.slices.serve()
 
     def end(self) -> None:
-        """Know that a new table is being served."""
+        """Record the end of a sync and its latencies."""
         self.served_at_s = monotonic()
         self.took_s.observe(self.served_at_s - self._began_s)
         now = self._clock.now()
         for trigger in self._triggers:
-            with suppress(ValueError):  # anybody may write one
+            with suppress(ValueError):  # the annotation may be malformed
                 late = now - timestamps.parse(trigger)
                 self.late_s.observe(max(0.0, late.total_seconds()))
         self._triggers.clear()

@@ -22,9 +22,9 @@ from .state import Gateway, Site
 
 HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 PIPELINED_BYTES_MAX: Final = 64 << 10
-"""Received after the current request; beyond, the connection is not read."""
+"""Maximum bytes buffered after the current request; beyond this, reading pauses."""
 TURN_S: Final = 0.01
-"""After so long, a client with pipelined requests or tiny chunks lets the others go first."""
+"""Time slice after which a client with pipelined requests or tiny chunks yields to others."""
 
 
 class Http1Client(asyncio.Protocol):
@@ -67,7 +67,7 @@ class Http1Client(asyncio.Protocol):
         self._advance()
 
     def _is_http2(self) -> bool:
-        """Tell whether the first bytes are, or may become, the preface of HTTP/2."""
+        """Return whether the first bytes are, or may become, the HTTP/2 preface."""
         data = self._reader.pending
         if data.startswith(HTTP2_PREFACE):
             self._unregister()
@@ -80,7 +80,7 @@ class Http1Client(asyncio.Protocol):
         return self._is_new
 
     def _advance(self) -> None:
-        """Use what has been received, as far as possible."""
+        """Process the buffered input as far as possible."""
         if self._is_advancing or self._is_yielding:
             return
         self._is_advancing = True
@@ -141,7 +141,9 @@ class Http1Client(asyncio.Protocol):
             self.exchange.request_end(reader.trailers)
 
     def _refuse(self, error: HttpError) -> None:
-        """End a connection whose next byte cannot be interpreted."""
+        """Close the connection after a parse error or timeout, with an error response if
+        possible.
+        """
         is_answered = not self._reader.is_complete and self._is_discarding
         self._is_last = True
         self._reader.is_complete = False  # makes `_close` linger
@@ -190,7 +192,7 @@ class Http1Client(asyncio.Protocol):
             self._responded()
 
     def send(self, data: bytes) -> None:
-        """Send a piece of the body."""
+        """Send a chunk of the body."""
         self._write(http1.format_chunk(data) if self._is_chunked else data)
 
     def finish(self, trailers: Fields) -> None:
@@ -204,7 +206,7 @@ class Http1Client(asyncio.Protocol):
         self.abort()
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
-        """Send a 101 response, and give up the connection."""
+        """Send a 101 response and hand over the transport."""
         hop = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
         self._write(http1.format_response(response, hop, b""))
         self._is_closing = self._is_paused = True  # so that `_continue` leaves it alone
@@ -218,7 +220,7 @@ class Http1Client(asyncio.Protocol):
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Go on reading."""
+        """Resume reading."""
         if self._is_paused:
             self._is_paused = False
             self._read()
@@ -243,7 +245,7 @@ class Http1Client(asyncio.Protocol):
             self._advance()
 
     def _close(self) -> None:
-        """Close; but a reset for unread bytes could destroy the response, so read those first."""
+        """Close, lingering if input is unread: a TCP reset could destroy the response."""
         self._is_closing = True
         transport, reader = self._transport, self._reader
         if transport.is_closing():
@@ -298,7 +300,7 @@ class Http1Client(asyncio.Protocol):
         self._is_last = not self._site.is_open
 
     def eof_received(self) -> None:
-        """Cancel the request, as nginx and Go do: a client that left looks the same."""
+        """Cancel the request, as nginx and Go do: a half-close looks like a disconnect."""
         self._is_closing = True
         self._is_responding = False
         self._since_s = monotonic()
@@ -306,13 +308,13 @@ class Http1Client(asyncio.Protocol):
             self.exchange.cancel()
 
     def pause_writing(self) -> None:
-        """Stop the backend, and begin no further request."""
+        """Pause the backend's response, and start no further request."""
         self._is_blocked = True
         if self.exchange is not None:
             self.exchange.pause_response()
 
     def resume_writing(self) -> None:
-        """Go on."""
+        """Resume the response, or process the next request."""
         self._is_blocked = False
         if self.exchange is not None:
             self.exchange.resume_response()

@@ -42,7 +42,7 @@ class Http2Client(ServerConnection):
         self.site = site
         self.origin = origin
         self._stalled: dict[ServerStream, tuple[int, float]] = {}
-        """Streams whose response has ended: the bytes still queued, and since when."""
+        """Streams whose response has ended: the bytes still queued, and when that last changed."""
 
     def _accept_stream(self, stream: ServerStream) -> "Http2Stream":
         return Http2Stream(self, stream)
@@ -57,7 +57,7 @@ class Http2Client(ServerConnection):
             stream.handler.end_received(trailers_of(event.headers))
 
     def check(self, now_s: float) -> None:
-        """Reset streams whose client does not take the rest of the response."""
+        """Reset streams whose client has stopped reading the rest of the response."""
         before, self._stalled = self._stalled, {}
         for stream in self.streams:
             if stream.is_ended:
@@ -102,10 +102,10 @@ class Http2Stream:
         router, origin = connection.site.router, connection.origin
         dispatch(connection.gateway, router, self, origin, request, b"", stream.is_complete)
 
-    # --- what the stream calls ---
+    # --- stream callbacks ---
 
     def data_received(self, data: bytes) -> None:
-        """Forward a piece of the body. libnghttp2 has checked it against Content-Length."""
+        """Forward a chunk of the body. libnghttp2 has checked it against Content-Length."""
         if self.exchange is not None:
             self.exchange.request_data(data)
         if not self._is_paused or self.exchange is None:
@@ -117,7 +117,7 @@ class Http2Stream:
             self.exchange.request_end(trailers or [])
 
     def writable(self) -> None:
-        """Let the backend go on."""
+        """Resume reading the backend's response."""
         if self.exchange is not None:
             self.exchange.resume_response()
 
@@ -147,7 +147,7 @@ class Http2Stream:
             self.send(body, is_end=is_end)
 
     def send(self, data: bytes, *, is_end: bool = False) -> None:
-        """Send a piece of the body."""
+        """Send a chunk of the body."""
         self._stream.send(data, end=is_end)
         if not self._stream.is_writable and self.exchange is not None:
             self.exchange.pause_response()
@@ -167,14 +167,14 @@ class Http2Stream:
             self._stream.reset(ErrorCode.INTERNAL_ERROR)
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
-        """Raise an error: an HTTP/2 request cannot ask for an upgrade."""
+        """Always fails: HTTP/2 has no upgrade mechanism."""
         raise AssertionError("HTTP/2 has no upgrades")
 
     def pause_reading(self) -> None:
-        """Let the stream's window close."""
+        """Stop replenishing the stream's flow-control window."""
         self._is_paused = True
 
     def resume_reading(self) -> None:
-        """Open the window."""
+        """Replenish the stream's flow-control window."""
         self._is_paused = False
         self._stream.consumed(self._stream.unconsumed)

@@ -5,10 +5,12 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GatewayLimits:
-    """Limits that hold for every route."""
+    """Limits that apply to every route."""
 
     connections_max: int = 20_000
-    """Of clients, and again to backends; each at most a quarter of the file descriptors."""
+    """Applies to clients and to backends separately; each capped at a quarter of the
+    descriptors.
+    """
     handshake_s: float = 10.0
     head_s: float = 10.0
     """From the first byte of a request to the end of its headers."""
@@ -17,7 +19,9 @@ class GatewayLimits:
     stall_s: float = 60.0
     """The longest pause of a client that is sending a body or reading a response."""
     linger_s: float = 5.0
-    """How long a client may go on sending a refused request, so that it can read the response."""
+    """How long a rejected request's body is still read, so that the client can read the
+    response.
+    """
     backend_idle_s: float = 60.0
     """How long a backend connection stays in the pool."""
     sweep_s: float = 1.0

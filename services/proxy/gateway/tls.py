@@ -25,13 +25,12 @@ CONNECT_TIMEOUT_S: Final = 5.0
 
 
 class Contexts:
-    """An SSL context for each certificate, made at its first handshake."""
+    """An SSL context for each certificate, created at its first handshake."""
 
     def __init__(self) -> None:
         self._contexts: dict[tuple[Certificate, bool], ssl.SSLContext] = {}
 
     def __len__(self) -> int:
-        """Return how many there are."""
         return len(self._contexts)
 
     def get(self, certificate: Certificate, *, is_http: bool) -> ssl.SSLContext:
@@ -47,7 +46,7 @@ class Contexts:
         return context
 
     def retain(self, certificates: Collection[Certificate]) -> None:
-        """Forget the keys of all other certificates."""
+        """Drop the contexts and keys of all other certificates."""
         self._contexts = {key: it for key, it in self._contexts.items() if key[0] in certificates}
 
 
@@ -99,6 +98,6 @@ async def open_tunnel(
             else:
                 endpoints.outliers.record_success(backend)
                 return tunnel
-    except HttpError:  # there is no way to tell the client why
+    except HttpError:  # a passthrough connection cannot carry an error response
         return None
     return None

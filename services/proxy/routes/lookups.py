@@ -1,4 +1,4 @@
-"""The core's view of the cluster. It records who read what, so a change recompiles only those."""
+"""The core's view of the cluster. Tracks dependencies, so a change recompiles only its readers."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -41,7 +41,9 @@ class Lookups:
         self.follow(self._secrets, self._secret_changed)
 
     def follow(self, informer: Informer[Any], changed: Callable[[Key], None]) -> None:
-        """Call `changed` for each object that changes, and wake the loop when the cache is full."""
+        """Call `changed` for each changed object, and wake the controller when the cache has
+        synced.
+        """
         kind = informer.kind.resource.kind
 
         def notice(old: Any, new: Any) -> None:
@@ -64,16 +66,16 @@ class Lookups:
 
     @property
     def is_loading(self) -> bool:
-        """Whether the loop is still to be woken for a cache's first list."""
+        """Whether any informer has yet to sync."""
         return bool(self._unsynced)
 
     def is_synced(self, *informers: Informer[Any]) -> bool:
-        """Return whether these caches, and those of Services and Secrets, are full."""
+        """Return whether these informers, and those of Services and Secrets, have synced."""
         needed: tuple[Informer[Any], ...] = (self.services, self._secrets, *informers)
         return all(each.synced.is_set() for each in needed)
 
     def mark(self, key: Key) -> None:
-        """Have an object recompiled."""
+        """Mark an object for recompilation."""
         self._stale.setdefault(key[0], set()).add(key)
         self._wake()
 
@@ -82,7 +84,7 @@ class Lookups:
         return self._stale.pop(kind, set())
 
     def changed(self, key: Key) -> None:
-        """Mark all that have read an object."""
+        """Mark every object that depends on `key`."""
         for reader in self._readers.get(key, ()):
             self.mark(reader)
 

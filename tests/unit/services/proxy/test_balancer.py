@@ -1,4 +1,4 @@
-"""Who takes the next connection, and who rests."""
+"""Backend selection, outlier ejection and session affinity."""
 
 import random
 from collections import Counter
@@ -12,7 +12,7 @@ A, B, C = (Backend(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
 
 
 class World:
-    """A balancer and what it looks at."""
+    """A balancer with its load and outlier state."""
 
     def __init__(self, *backends: Backend, affinity_s: int = 0) -> None:
         self.load = Load()

@@ -1,4 +1,4 @@
-"""Which changes make the proxy sync, and what a sync costs."""
+"""Which changes trigger a proxy sync, and the cost of a sync."""
 
 import asyncio
 import os
@@ -159,7 +159,7 @@ async def work_of_one_change(count: int) -> tuple[int, int]:
 
 
 async def test_a_change_costs_the_same_among_many_services_as_among_few() -> None:
-    await work_of_one_change(1)  # fills the caches that the first sync of a process pays for
+    await work_of_one_change(1)  # warm up the process's caches
     few, many = await work_of_one_change(50), await work_of_one_change(500)
     assert many[0] - few[0] < 450, "less than a line for each further Service"
     assert many[1] - few[1] < 450 * 8, "and less than a pointer"

@@ -1,4 +1,4 @@
-"""How pods on other machines are reached."""
+"""Planning the routes to pods on other machines."""
 
 from ipaddress import IPv4Address, IPv4Network
 from itertools import product

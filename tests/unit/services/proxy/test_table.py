@@ -1,4 +1,4 @@
-"""Services and endpoint slices → table → changes, by values."""
+"""Compiling Services, EndpointSlices and host ports into routing table changes."""
 
 from typing import Any
 
