@@ -45,7 +45,7 @@ from .routes.wiring import Proxy
 from .service_networks import ServiceNetworks
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
-from .sockets import Network, is_here, raise_descriptor_limit
+from .sockets import Network, is_local_address, raise_descriptor_limit
 from .syncs import Syncs
 from .writers import Writers
 
@@ -128,7 +128,7 @@ def _engine(
         pods = IPv4Network(config.cluster_cidr)
 
         def is_host(address: str) -> bool:  # a node's address is kept, like a pod's
-            return IPv4Address(address) not in pods and is_here(address)
+            return IPv4Address(address) not in pods and is_local_address(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
         host = Network(clients, bound)

@@ -169,7 +169,7 @@ class DnsServer:
         self._tcp_clients.add(client)
         return True
 
-    def left(self, client: "_TcpClient") -> None:
+    def remove_client(self, client: "_TcpClient") -> None:
         """Unregister a TCP client."""
         self._tcp_clients.discard(client)
 
@@ -219,7 +219,7 @@ class _TcpClient(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if self._idle is not None:
             self._idle.cancel()
-        self._server.left(self)
+        self._server.remove_client(self)
 
     def end(self) -> None:
         """Abort the connection."""

@@ -219,7 +219,7 @@ class Engine:
         if len(client.tried) < TRIES_MAX:
             backend = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
             if backend is None:
-                backend, client.silent = client.silent, None
+                backend, client.timed_out = client.timed_out, None
         if backend is None:
             self._reset(client)
             return
@@ -235,7 +235,7 @@ class Engine:
             return
         side = self._sides[sock.fileno()] = Side(sock)
         side.up = False
-        side.backend, side.began_s = backend, now_s
+        side.backend, side.started_s = backend, now_s
         side.peer, client.peer = client, side
         self._load.opened(backend)
         code = sock.connect_ex(backend)
@@ -288,9 +288,9 @@ class Engine:
             if side.up:
                 keep_alive(side.sock)  # only now: most connections end before it matters
             elif self._has_alternative(side.peer, now_s):
-                side.peer.silent = side.backend
+                side.peer.timed_out = side.backend
                 self._refused(side, errno.ETIMEDOUT)
-            elif now_s - side.began_s >= CONNECT_TIMEOUT_MAX_S:
+            elif now_s - side.started_s >= CONNECT_TIMEOUT_MAX_S:
                 self._refused(side, errno.ETIMEDOUT)
             else:
                 waiting.append((now_s + self._connect_timeout_s, side))

@@ -27,7 +27,7 @@ from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone
 from .listeners import Listeners
 from .snapshot import Entry, Observed, Update
-from .sockets import is_here
+from .sockets import is_local_address
 from .syncs import Syncs
 
 PAUSE_MIN_S = 0.02
@@ -164,12 +164,12 @@ class Follower:
             await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
-        self._syncs.notice(self._syncs.services)
+        self._syncs.record_change(self._syncs.services)
         self._dirty.update(key_of(each) for each in (old, new) if each is not None)
         self._changed.set()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        self._syncs.notice_slice(old, new)
+        self._syncs.record_slice_change(old, new)
         self._dirty.update(_service_of(old), _service_of(new))
         self._changed.set()
 
@@ -255,7 +255,7 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return this machine's addresses on which its nodes' ports are served."""
     external_ips = sorted({external_ip(node) for node in nodes} - {""})
-    return (LOOPBACK, *(each for each in external_ips if is_here(each)))
+    return (LOOPBACK, *(each for each in external_ips if is_local_address(each)))
 
 
 def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
@@ -264,7 +264,7 @@ def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
     addresses = node_addresses(claiming)
     for node in sorted(claiming, key=_age):
         address = addresses.get(node.metadata.name)
-        if address is not None and is_here(address):
+        if address is not None and is_local_address(address):
             text = node.metadata.annotations[host_ports.ANNOTATION]
             yield NodeClaims(address, host_ports.decode(text))
 

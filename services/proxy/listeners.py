@@ -22,7 +22,7 @@ from .core.table import UDP, Backend, Front, Origin, Route
 from .datagrams import Datagrams
 from .engine import Engine
 from .port_rules import PortRules
-from .sockets import Place, is_here
+from .sockets import Place, is_local_address
 
 if TYPE_CHECKING:
     from .health_checks import HealthChecks
@@ -178,7 +178,7 @@ class Listeners:
 
     def _intercept(self, route: Route, sock: socket.socket) -> None:
         """Make the packets for a route arrive at its socket. Raises OSError."""
-        if route.origin is Origin.CLUSTER or is_here(route.front.address):
+        if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
             return
         if route.origin is Origin.HOST:
             raise OSError(errno.EADDRNOTAVAIL, "this machine does not have the address")

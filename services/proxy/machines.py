@@ -52,9 +52,9 @@ class Machines:
         self._relay = GatewayRelay(config, informers, self._changed.set)
         self._problems: Mapping[str, str] = {}
         self._error = ""
-        self._nodes.add_handler(self._notice)
+        self._nodes.add_handler(self._node_changed)
 
-    def _notice(self, old: Node | None, new: Node | None) -> None:
+    def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Ignore heartbeats: only a node's routing-related fields matter."""
         if old is None or new is None or machines.site_of(old) != machines.site_of(new):
             self._changed.set()
@@ -63,7 +63,7 @@ class Machines:
         """Keep the routes up to date until cancelled."""
         await self._nodes.synced.wait()
         await self._relay.synced()
-        with ExitStack() as held:
+        with ExitStack() as resources:
             is_watching = False
             while True:
                 self._changed.clear()
@@ -71,19 +71,19 @@ class Machines:
                 if not is_watching and any(each.machine for each in sites):
                     is_watching = True
                     groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE  # as when the bridge appears
-                    held.enter_context(watching(groups, self._changed.set))
+                    resources.enter_context(watching(groups, self._changed.set))
                 await self._sync(sites if is_watching else [])
                 await asyncio.sleep(PAUSE_S)
                 await self._wait(RETRY_S if self._error else CHECK_S if is_watching else None)
 
     async def _sync(self, sites: Collection[Site]) -> None:
         try:
-            here = self._kernel.addresses() if sites else set()
-            plan = machines.plan(sites, self._pods, here)
+            local_ips = self._kernel.addresses() if sites else set()
+            plan = machines.plan(sites, self._pods, local_ips)
             if self._clients is not None:
                 self._clients.set_remote(plan.paths)
             self._report(plan.problems)
-            relays = self._relay.routes(plan.paths.values(), here)
+            relays = self._relay.routes(plan.paths.values(), local_ips)
             error = "; ".join(await asyncio.to_thread(self._kernel.apply, plan, relays))
         except OSError as failure:
             error = str(failure)
@@ -92,10 +92,10 @@ class Machines:
         self._error = error
 
     def _report(self, problems: Mapping[str, str]) -> None:
-        for name, why in problems.items() - self._problems.items():
-            log.warning("node is not routed", node=name, reason=why)
+        for name, reason in problems.items() - self._problems.items():
+            log.warning("node is not routed", node=name, reason=reason)
             if (node := self._nodes.get("", name)) is not None:
-                self._events.event(node, "Warning", "NotRouted", f"Node is not routed: {why}")
+                self._events.event(node, "Warning", "NotRouted", f"Node is not routed: {reason}")
         self._problems = problems
 
     async def _wait(self, timeout_s: float | None) -> None:
@@ -185,19 +185,21 @@ class KernelRoutes:
         """Set the routes and yield the errors, so that one failure does not block the other
         routes.
         """
-        there = links.routes(owner)
-        for network in there.keys() - paths.keys():
+        existing = links.routes(owner)
+        for network in existing.keys() - paths.keys():
             if owner or network.subnet_of(self._pods):  # otherwise it belongs to another cluster
                 links.remove_route(network, owner)
         for network, path in paths.items():
             if path.is_tunneled and not tunnel:
                 continue
             hop = NextHop(path.machine, tunnel if path.is_tunneled else 0)
-            if there.get(network) != hop:
+            if existing.get(network) != hop:
                 try:
                     links.add_route(network, hop, owner)
                 except OSError as error:
                     yield f"route to {network} via {path.machine}: {error}"
                 else:
-                    way = "vxlan" if path.is_tunneled else "direct"
-                    log.info("route", network=str(network), machine=str(path.machine), path=way)
+                    path_type = "vxlan" if path.is_tunneled else "direct"
+                    log.info(
+                        "route", network=str(network), machine=str(path.machine), path=path_type
+                    )

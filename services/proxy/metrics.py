@@ -48,30 +48,32 @@ class ProxyMetrics:
             f"{prefix}_duration_seconds",
             "Time to apply a new routing table.",
             label,
-            [(family, syncs.took_s)],
+            [(family, syncs.duration_s)],
         )
         yield labelled_histogram(
             "kubeproxy_network_programming_duration_seconds",
             "Time from a pod change until the proxy applies it.",
             label,
-            [(family, syncs.late_s)],
+            [(family, syncs.latency_s)],
         )
         wall_s = self._clock.now().timestamp() - self._clock.monotonic_s()
         for name, help, at_s in (
-            ("last_timestamp_seconds", "Time of the last routing table sync.", syncs.served_at_s),
+            ("last_timestamp_seconds", "Time of the last routing table sync.", syncs.synced_at_s),
             (
                 "last_queued_timestamp_seconds",
                 "Time when a sync was last queued.",
-                syncs.noticed_at_s,
+                syncs.queued_at_s,
             ),
         ):
             if at_s:
                 yield labelled(f"{prefix}_{name}", help, label, [(family, wall_s + at_s)])
-        for kind, seen in (("endpoint", syncs.slices), ("service", syncs.services)):
+        for kind, changes in (("endpoint", syncs.slices), ("service", syncs.services)):
             help = f"Changes of {kind}s"
-            yield counter(f"{prefix}_{kind}_changes_total", f"{help}.", seen.total)
+            yield counter(f"{prefix}_{kind}_changes_total", f"{help}.", changes.total)
             yield gauge(
-                f"{prefix}_{kind}_changes_pending", f"{help} waiting to be applied.", seen.pending
+                f"{prefix}_{kind}_changes_pending",
+                f"{help} waiting to be applied.",
+                changes.pending,
             )
         yield gauge(
             "pybernetes_proxy_sockets",

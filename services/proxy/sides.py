@@ -35,7 +35,7 @@ class Side:
 
     __slots__ = (
         "backend",
-        "began_s",
+        "started_s",
         "bulk",
         "chooser",
         "client_ip",
@@ -47,7 +47,7 @@ class Side:
         "pipe",
         "piped",
         "shut",
-        "silent",
+        "timed_out",
         "sock",
         "tried",
         "up",
@@ -66,8 +66,8 @@ class Side:
         self.up = True
         self.bulk = False
         self.backend: Backend | None = None  # this and the next: backend sides only
-        self.began_s = 0.0
+        self.started_s = 0.0
         self.chooser: Chooser | None = None  # this and the rest: client sides only
         self.client_ip = ""
         self.tried: tuple[Backend, ...] = ()
-        self.silent: Backend | None = None  # a backend whose connect timed out: the last resort
+        self.timed_out: Backend | None = None  # a backend whose connect timed out: the last resort

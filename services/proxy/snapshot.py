@@ -68,18 +68,18 @@ def load(directory: Path) -> Update | None:
     path = directory / FILE_NAME
     try:
         first, *lines = path.read_bytes().split(b"\n")
-        seen = msgspec.json.decode(first, type=Observed)
+        state = msgspec.json.decode(first, type=Observed)
     except FileNotFoundError:
         return None
     except (OSError, msgspec.MsgspecError) as error:
         log.warning("last table is unreadable", path=str(path), error=str(error))
         return None
-    if seen.boot_id not in ("", _boot_id()):
+    if state.boot_id not in ("", _boot_id()):
         return None
-    services = {(each.metadata.namespace, each.metadata.name): each for each in seen.services}
-    slices = by_service(seen.slices)
+    services = {(each.metadata.namespace, each.metadata.name): each for each in state.services}
+    slices = by_service(state.slices)
     entries = {key: Entry(key, services.get(key), slices.get(key, ())) for key in services | slices}
-    nodes = msgspec.structs.replace(seen, services=(), slices=(), boot_id="")
+    nodes = msgspec.structs.replace(state, services=(), slices=(), boot_id="")
     with suppress(msgspec.MsgspecError):  # a crash can cut off the last line
         for line in lines:
             update = msgspec.json.decode(line, type=Update)
@@ -108,8 +108,8 @@ class Writer:
             if entry.service is not None:
                 services.append(entry.service)
             slices += entry.slices
-        seen = msgspec.structs.replace(nodes, services=services, slices=slices, boot_id=_boot_id())
-        content = msgspec.json.encode(seen)
+        state = msgspec.structs.replace(nodes, services=services, slices=slices, boot_id=_boot_id())
+        content = msgspec.json.encode(state)
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(self._path, content, 0o666, fsync=False)
         self._room_bytes = max(len(content), UPDATES_BYTES_MIN)

@@ -186,7 +186,7 @@ def connected_datagram_socket(network: Network, backend: Backend, client_ip: str
     return sock
 
 
-def is_here(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return whether an address is local to this machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         try:

@@ -18,16 +18,16 @@ class Changes:
 
     def __init__(self) -> None:
         self.total = 0
-        self._served = 0
+        self._synced = 0
 
     @property
     def pending(self) -> int:
         """The number of changes not yet synced."""
-        return self.total - self._served
+        return self.total - self._synced
 
-    def serve(self) -> None:
+    def mark_synced(self) -> None:
         """Record that all changes are synced."""
-        self._served = self.total
+        self._synced = self.total
 
 
 class Syncs:
@@ -36,42 +36,42 @@ class Syncs:
     def __init__(self, clock: Clock) -> None:
         self.services = Changes()
         self.slices = Changes()
-        self.took_s = Histogram(DURATIONS_S)
-        self.noticed_at_s = 0.0
+        self.duration_s = Histogram(DURATIONS_S)
+        self.queued_at_s = 0.0
         """When a sync was last queued."""
-        self.served_at_s = 0.0
-        self.late_s = Histogram(LATENCIES_S)
+        self.synced_at_s = 0.0
+        self.latency_s = Histogram(LATENCIES_S)
         """Network programming latency: from a pod's change until the table reflects it."""
-        self._began_s = 0.0
+        self._started_s = 0.0
         self._clock = clock
         self._triggers: list[str] = []
 
-    def notice(self, changes: Changes) -> None:
+    def record_change(self, changes: Changes) -> None:
         """Count a change."""
         changes.total += 1
-        self.noticed_at_s = monotonic()
+        self.queued_at_s = monotonic()
 
-    def notice_slice(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
+    def record_slice_change(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         """Count an EndpointSlice change and record its trigger time."""
-        self.notice(self.slices)
-        if new is not None and self.served_at_s:  # skip the initial list
+        self.record_change(self.slices)
+        if new is not None and self.synced_at_s:  # skip the initial list
             trigger = new.metadata.annotations.get(TRIGGERED, "")
             if trigger and (old is None or trigger != old.metadata.annotations.get(TRIGGERED)):
                 self._triggers.append(trigger)
 
     def begin(self) -> None:
         """Record the start of a sync."""
-        self._began_s = monotonic()
-        self.services.serve()
-        self.slices.serve()
+        self._started_s = monotonic()
+        self.services.mark_synced()
+        self.slices.mark_synced()
 
     def end(self) -> None:
         """Record the end of a sync and its latencies."""
-        self.served_at_s = monotonic()
-        self.took_s.observe(self.served_at_s - self._began_s)
+        self.synced_at_s = monotonic()
+        self.duration_s.observe(self.synced_at_s - self._started_s)
         now = self._clock.now()
         for trigger in self._triggers:
             with suppress(ValueError):  # the annotation may be malformed
-                late = now - timestamps.parse(trigger)
-                self.late_s.observe(max(0.0, late.total_seconds()))
+                latency = now - timestamps.parse(trigger)
+                self.latency_s.observe(max(0.0, latency.total_seconds()))
         self._triggers.clear()

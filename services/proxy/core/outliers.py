@@ -21,7 +21,7 @@ class Outliers:
         """Return whether any backend has failed since its last success."""
         return bool(self._failures)
 
-    def refused(self, backend: Backend, now_s: float) -> float:
+    def record_failure(self, backend: Backend, now_s: float) -> float:
         """Record a failed connection; return the time until which the backend is ejected."""
         failures, ejected_until_s = self._failures.get(backend, (0, 0.0))
         if now_s < ejected_until_s:

@@ -94,10 +94,10 @@ class Http1Client(asyncio.Protocol):
                         self.pause_reading()
                     break
                 else:
-                    is_begun = reader.head_bytes
+                    has_started = reader.head_bytes
                     if (request := reader.read_head()) is not None:
                         self._begin(request)
-                    elif not is_begun:
+                    elif not has_started:
                         self._since_s = monotonic()
                 if monotonic() > until_s:
                     self._yield()
@@ -144,12 +144,12 @@ class Http1Client(asyncio.Protocol):
         """Close the connection after a parse error or timeout, with an error response if
         possible.
         """
-        is_answered = not self._reader.is_complete and self._is_discarding
+        has_responded = not self._reader.is_complete and self._is_discarding
         self._is_last = True
         self._reader.is_complete = False  # makes `_close` linger
         if self.exchange is not None:
             self.exchange.fail(error)
-        elif is_answered:
+        elif has_responded:
             self._close()
         else:
             self._is_head = False

@@ -47,7 +47,9 @@ class Contexts:
 
     def retain(self, certificates: Collection[Certificate]) -> None:
         """Drop the contexts and keys of all other certificates."""
-        self._contexts = {key: it for key, it in self._contexts.items() if key[0] in certificates}
+        self._contexts = {
+            key: context for key, context in self._contexts.items() if key[0] in certificates
+        }
 
 
 async def peek_server_name(sock: socket.socket) -> str:

@@ -24,7 +24,7 @@ from ..core.table import Front
 from ..follower import MACHINES
 from ..listeners import Listeners
 from ..nftables import Nftables
-from ..sockets import Network, is_here
+from ..sockets import Network, is_local_address
 from .kernel_table import KernelTable
 from .saved import SavedPolicies
 
@@ -81,7 +81,7 @@ class Enforcer:
         pods = IPv4Network(config.cluster_cidr)
         self._client, self._events = client, events
         self._network, self._listeners = network, listeners
-        self._state = State(pods, config.dns_address, is_here)
+        self._state = State(pods, config.dns_address, is_local_address)
         self._table = KernelTable(
             nftables, pods, config.local_bridge if has_host_bridge(config) else ""
         )

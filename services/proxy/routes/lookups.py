@@ -46,7 +46,7 @@ class Lookups:
         """
         kind = informer.kind.resource.kind
 
-        def notice(old: Any, new: Any) -> None:
+        def on_change(old: Any, new: Any) -> None:
             meta = (new or old).metadata
             changed((kind, meta.namespace, meta.name))
 
@@ -55,7 +55,7 @@ class Lookups:
             del self._unsynced[informer]
             self._wake()
 
-        informer.add_handler(notice)
+        informer.add_handler(on_change)
         self._unsynced[informer] = self._tasks.create_task(synced(), name=f"synced-{kind}")
 
     def unfollow(self, informer: Informer[Any]) -> None:

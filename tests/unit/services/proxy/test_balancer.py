@@ -11,7 +11,7 @@ from pybernetes.services.proxy.core.table import Backend, Front, Route
 A, B, C = (Backend(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
 
 
-class World:
+class Harness:
     """A balancer with its load and outlier state."""
 
     def __init__(self, *backends: Backend, affinity_s: int = 0) -> None:
@@ -31,23 +31,23 @@ class World:
         return Counter(self.balancer.pick(f"client-{i}", now_s) for i in range(count))
 
 
-def test_nobody_to_pick_means_refuse() -> None:
-    assert World().balancer.pick("client", 0.0) is None
+def test_pick_returns_none_without_backends() -> None:
+    assert Harness().balancer.pick("client", 0.0) is None
 
 
 def test_equal_backends_share_evenly() -> None:
-    shares = World(A, B, C).picks(3_000)
+    shares = Harness(A, B, C).picks(3_000)
     assert all(700 < shares[backend] < 1_300 for backend in (A, B, C))
 
 
-def test_the_busiest_of_three_gets_nothing() -> None:
-    world = World(A, B, C)
+def test_busiest_of_three_backends_is_never_picked() -> None:
+    world = Harness(A, B, C)
     for _ in range(5):
         world.load.opened(A)
     assert world.picks(500)[A] == 0
 
 
-def test_load_counts_down_to_nothing() -> None:
+def test_load_returns_to_zero_when_connections_close() -> None:
     load = Load()
     load.opened(A)
     load.opened(A)
@@ -58,70 +58,70 @@ def test_load_counts_down_to_nothing() -> None:
 
 
 def test_a_tried_backend_is_never_picked_again() -> None:
-    world = World(A, B)
+    world = Harness(A, B)
     assert {world.balancer.pick("client", 0.0, (A,)) for _ in range(50)} == {B}
     assert world.balancer.pick("client", 0.0, (A, B)) is None
 
 
-def test_a_refusing_backend_rests_and_comes_back() -> None:
-    world = World(A, B)
+def test_failed_backend_is_ejected_until_its_deadline() -> None:
+    world = Harness(A, B)
     until_s = world.outliers.refused(A, 10.0)
     assert set(world.picks(50, 10.1)) == {B}
     assert set(world.picks(50, until_s)) == {A, B}
 
 
-def test_resting_backends_are_better_than_none() -> None:
-    world = World(A)
+def test_ejected_backend_is_picked_as_a_last_resort() -> None:
+    world = Harness(A)
     world.outliers.refused(A, 10.0)
     assert world.balancer.pick("client", 10.1) == A
 
 
-def test_rest_doubles_with_each_failure_up_to_a_limit() -> None:
+def test_ejection_time_doubles_per_failure_up_to_a_limit() -> None:
     outliers = Outliers()
-    now_s, rests = 0.0, []
+    now_s, ejections = 0.0, []
     for _ in range(12):
         until_s = outliers.refused(A, now_s)
-        rests.append(until_s - now_s)
+        ejections.append(until_s - now_s)
         now_s = until_s
-    assert rests[:3] == [EJECTION_INITIAL_S, 2 * EJECTION_INITIAL_S, 4 * EJECTION_INITIAL_S]
-    assert rests[-1] == EJECTION_MAX_S
+    assert ejections[:3] == [EJECTION_INITIAL_S, 2 * EJECTION_INITIAL_S, 4 * EJECTION_INITIAL_S]
+    assert ejections[-1] == EJECTION_MAX_S
     outliers.record_success(A)
     assert not outliers
 
 
-def test_failures_seen_at_once_count_as_one() -> None:
+def test_concurrent_failures_count_as_one() -> None:
     outliers = Outliers()
     assert [outliers.refused(A, 1.0) for _ in range(4)] == [1.0 + EJECTION_INITIAL_S] * 4
 
 
-def test_who_left_the_table_is_forgotten() -> None:
+def test_outlier_state_of_removed_backends_is_dropped() -> None:
     outliers = Outliers()
     outliers.refused(A, 0.0)
     outliers.retain({B})
     assert not outliers
 
 
-def test_affinity_keeps_a_client_until_it_stays_away() -> None:
-    world = World(A, B, C, affinity_s=60)
+def test_session_affinity_holds_until_its_timeout() -> None:
+    world = Harness(A, B, C, affinity_s=60)
     first = world.balancer.pick("client", 0.0)
     assert {world.balancer.pick("client", float(now_s)) for now_s in range(0, 600, 59)} == {first}
     others = {world.balancer.pick("client", 1_000.0 * i) for i in range(1, 50)}
     assert others == {A, B, C}
 
 
-def test_affinity_survives_a_swap_but_not_its_backend() -> None:
-    world = World(A, B, C, affinity_s=60)
-    kept = world.balancer.pick("client", 0.0)
-    assert kept is not None
-    left = [backend for backend in (A, B, C) if backend != kept]
-    world.balancer.swap(world.route(kept, left[0], affinity_s=60))
-    assert world.balancer.pick("client", 1.0) == kept
-    world.balancer.swap(world.route(left[1], affinity_s=60))
-    assert world.balancer.pick("client", 2.0) == left[1]
+def test_session_affinity_survives_a_route_update_unless_its_backend_is_removed() -> None:
+    world = Harness(A, B, C, affinity_s=60)
+    sticky = world.balancer.pick("client", 0.0)
+    assert sticky is not None
+    others = [backend for backend in (A, B, C) if backend != sticky]
+    world.balancer.swap(world.route(sticky, others[0], affinity_s=60))
+    assert world.balancer.pick("client", 1.0) == sticky
+    world.balancer.swap(world.route(others[1], affinity_s=60))
+    assert world.balancer.pick("client", 2.0) == others[1]
 
 
-def test_affinity_remembers_a_bounded_number_of_clients() -> None:
-    world = World(A, B, affinity_s=60)
+def test_session_affinity_table_is_bounded() -> None:
+    world = Harness(A, B, affinity_s=60)
     for number in range(module.CLIENTS_MAX + 10):
         world.balancer.pick(f"client-{number}", 0.0)
     assert len(world.balancer._clients) == module.CLIENTS_MAX

@@ -40,8 +40,8 @@ NODE_PORT = {
 }
 
 
-def node(name: str, address: str, beat: str, **labels: str) -> dict[str, Any]:
-    conditions = [{"type": "Ready", "status": "True", "lastHeartbeatTime": beat}]
+def node(name: str, address: str, heartbeat: str, **labels: str) -> dict[str, Any]:
+    conditions = [{"type": "Ready", "status": "True", "lastHeartbeatTime": heartbeat}]
     addresses = [{"type": "InternalIP", "address": address}]
     status = {"addresses": addresses, "conditions": conditions}
     return {"metadata": {"name": name, "uid": name, "labels": labels}, "status": status}
@@ -54,7 +54,7 @@ async def until(condition: Callable[[], bool]) -> None:
 
 
 @asynccontextmanager
-async def following(
+async def running_follower(
     fake: FakeObjects, *, keeps_running: bool = True
 ) -> AsyncIterator[tuple[Follower, Listeners, Informer[Node]]]:
     load, outliers, progress = Load(), Outliers(), Progress()
@@ -87,25 +87,25 @@ async def following(
     listeners.stop()
 
 
-async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
+async def test_heartbeats_and_simulated_nodes_do_not_trigger_a_sync() -> None:
     async with FakeObjects() as fake:
         fake.put(Node, node("real", "127.0.0.2", "2026-01-01T00:00:00Z"))
-        async with following(fake) as (follower, listeners, nodes):
+        async with running_follower(fake) as (follower, listeners, nodes):
             fake.put(Service, {"metadata": {"name": "web"}, "spec": NODE_PORT}, "shop")
             await until(lambda: Front("127.0.0.2", 30080) in listeners.routes)
             for second in range(5):
-                beat = f"2026-01-01T00:00:1{second}Z"
-                fake.put(Node, node("real", "127.0.0.2", beat))
-                fake.put(Node, node(f"n{second}", "127.9.0.1", beat, **{MACHINES[1:]: "yes"}))
+                heartbeat = f"2026-01-01T00:00:1{second}Z"
+                fake.put(Node, node("real", "127.0.0.2", heartbeat))
+                fake.put(Node, node(f"n{second}", "127.9.0.1", heartbeat, **{MACHINES[1:]: "yes"}))
             await until(lambda: nodes.revision >= fake.store.revision)
             assert [*follower.left()] == []
             fake.put(Node, node("real", "127.0.0.3", "2026-01-01T00:00:20Z"))
             await until(lambda: Front("127.0.0.3", 30080) in listeners.routes)
 
 
-async def test_heartbeats_of_a_rejected_node_with_host_ports_bring_no_new_table() -> None:
-    def put(name: str, address: str, beat: str) -> None:
-        tree = node(name, address, beat)
+async def test_heartbeats_of_a_rejected_node_with_host_ports_do_not_trigger_a_sync() -> None:
+    def put(name: str, address: str, heartbeat: str) -> None:
+        tree = node(name, address, heartbeat)
         tree["metadata"]["annotations"] = {host_ports.ANNOTATION: "[]"}
         if name == "a":  # the cluster has several machines, so a node needs a pod CIDR
             tree["status"]["addresses"].append({"type": "ExternalIP", "address": "192.0.2.1"})
@@ -114,13 +114,13 @@ async def test_heartbeats_of_a_rejected_node_with_host_ports_bring_no_new_table(
     async with FakeObjects() as fake:
         put("a", "127.0.0.2", "2026-01-01T00:00:00Z")
         put("b", "127.0.0.3", "2026-01-01T00:00:00Z")
-        async with following(fake, keeps_running=False) as (follower, _, nodes):
+        async with running_follower(fake, keeps_running=False) as (follower, _, nodes):
             put("b", "127.0.0.3", "2026-01-01T00:00:10Z")
             await until(lambda: nodes.revision >= fake.store.revision)
             assert [*follower.left()] == []
 
 
-async def work_of_one_change(count: int) -> tuple[int, int]:
+async def measure_one_change(count: int) -> tuple[int, int]:
     """Return the lines run and the peak bytes allocated for one new endpoint, among `count`."""
     port, lines = free_port(), 0
 
@@ -144,7 +144,7 @@ async def work_of_one_change(count: int) -> tuple[int, int]:
     async with FakeObjects() as fake:
         for number in range(1, count + 1):
             put(number, 1)
-        async with following(fake, keeps_running=False) as (follower, listeners, _):
+        async with running_follower(fake, keeps_running=False) as (follower, listeners, _):
             put(1, 1, 2)
             await until(lambda: follower._slices.revision >= fake.store.revision)
             tracer = sys.gettrace()
@@ -158,9 +158,9 @@ async def work_of_one_change(count: int) -> tuple[int, int]:
     return lines, peak_bytes
 
 
-async def test_a_change_costs_the_same_among_many_services_as_among_few() -> None:
-    await work_of_one_change(1)  # warm up the process's caches
-    few, many = await work_of_one_change(50), await work_of_one_change(500)
+async def test_sync_cost_is_independent_of_the_number_of_services() -> None:
+    await measure_one_change(1)  # warm up the process's caches
+    few, many = await measure_one_change(50), await measure_one_change(500)
     assert many[0] - few[0] < 450, "less than a line for each further Service"
     assert many[1] - few[1] < 450 * 8, "and less than a pointer"
 
@@ -171,8 +171,10 @@ def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:
         for kind in ("InternalIP", "ExternalIP")
         for address in ("x y", "fd00::1")
     ]
-    odd = {"metadata": {"name": "odd"}, "status": {"addresses": addresses}}
-    nodes = msgspec.convert([odd, node("real", "127.0.0.2", "2026-01-01T00:00:00Z")], list[Node])
+    invalid = {"metadata": {"name": "odd"}, "status": {"addresses": addresses}}
+    nodes = msgspec.convert(
+        [invalid, node("real", "127.0.0.2", "2026-01-01T00:00:00Z")], list[Node]
+    )
     assert (node_addresses(nodes), machine(nodes)) == ({"real": "127.0.0.2"}, ("127.0.0.1",))
 
 
@@ -181,14 +183,14 @@ async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
     address = f"198.18.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     claim = host_ports.Claim("default/web", "uid", free_port(), "127.0.0.1:1", address, "UDP")
 
-    def claiming(beat: str) -> dict[str, Any]:
-        tree = node("late", address, beat)
+    def claiming(heartbeat: str) -> dict[str, Any]:
+        tree = node("late", address, heartbeat)
         tree["metadata"]["annotations"] = {host_ports.ANNOTATION: host_ports.encode([claim])}
         return tree
 
     async with FakeObjects() as fake:
         fake.put(Node, claiming("2026-01-01T00:00:00Z"))
-        async with following(fake) as (_, listeners, _):
+        async with running_follower(fake) as (_, listeners, _):
             assert not listeners.routes
             run("ip", "address", "add", address, "dev", "lo")
             try:

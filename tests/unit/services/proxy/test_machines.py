@@ -25,22 +25,25 @@ def plan(*sites: Site) -> Plan:
     return machines.plan(sites, PODS, {HERE, ONE[1]})
 
 
-def test_neighbors_are_routed_directly_and_a_tunnel_exists_only_for_the_others() -> None:
-    without = (Site("", "a", "10.244.4.0/24", "", None), Site("", "b", "", str(FAR), None))
-    assert plan(OWN, NEIGHBOR, REMOTE, *without) == ALL
+def test_neighbors_are_routed_directly_and_others_through_vxlan() -> None:
+    unroutable = (Site("", "a", "10.244.4.0/24", "", None), Site("", "b", "", str(FAR), None))
+    assert plan(OWN, NEIGHBOR, REMOTE, *unroutable) == ALL
     assert plan(OWN, NEIGHBOR) == Plan({TWO: Path(NEAR, False)}, None, {})
 
 
-def test_both_ends_choose_the_same_path_whatever_each_publishes() -> None:
+def test_both_machines_choose_the_same_path() -> None:
     views = (LAN, "192.0.2.0/25", "192.0.2.128/25", "0.0.0.0/0", "::/0", "nonsense", None)
-    for ours, theirs in product(views, views):
-        sites = (OWN._replace(neighbors=ours), NEIGHBOR._replace(neighbors=theirs))
-        there, back = plan(*sites), machines.plan(sites, PODS, {NEAR, TWO[1]})
-        sees_it = ours in (LAN, "192.0.2.128/25", "0.0.0.0/0")
-        is_seen = theirs in (LAN, "192.0.2.0/25", "0.0.0.0/0")
-        is_tunneled = not (sees_it and is_seen) and None not in (ours, theirs)
-        assert there.paths == {TWO: Path(NEAR, is_tunneled)}
-        assert back.paths == {ONE: Path(HERE, is_tunneled)}
+    for local_view, remote_view in product(views, views):
+        sites = (OWN._replace(neighbors=local_view), NEIGHBOR._replace(neighbors=remote_view))
+        outbound, inbound = plan(*sites), machines.plan(sites, PODS, {NEAR, TWO[1]})
+        local_sees_remote = local_view in (LAN, "192.0.2.128/25", "0.0.0.0/0")
+        remote_sees_local = remote_view in (LAN, "192.0.2.0/25", "0.0.0.0/0")
+        is_tunneled = not (local_sees_remote and remote_sees_local) and None not in (
+            local_view,
+            remote_view,
+        )
+        assert outbound.paths == {TWO: Path(NEAR, is_tunneled)}
+        assert inbound.paths == {ONE: Path(HERE, is_tunneled)}
 
 
 def test_a_machine_without_a_node_routes_only_to_its_neighbors() -> None:
@@ -68,7 +71,7 @@ def test_a_node_with_a_bad_pod_cidr_or_address_changes_no_route(
     assert plan(bad, OWN, NEIGHBOR, REMOTE) == ALL._replace(problems={"bad": problem})
 
 
-def test_an_older_node_that_names_this_machine_does_not_decide_its_paths() -> None:
+def test_older_node_claiming_this_machines_ip_does_not_affect_its_paths() -> None:
     assert plan(Site("2020", "bad", "10.244.9.0/24", str(HERE), ""), OWN, NEIGHBOR, REMOTE) == ALL
 
 
@@ -82,13 +85,13 @@ def node(name: str, pod_cidr: object, internal: object, external: object, **more
     return msgspec.convert(tree, Node)
 
 
-def test_host_ports_count_only_for_the_node_whose_pod_cidr_has_the_address() -> None:
+def test_host_ports_require_a_node_ip_within_the_nodes_pod_cidr() -> None:
     own = node("a", ONE, ONE[1], HERE)
     others = [node("b", cidr, ONE[1], NEAR) for cidr in (ONE, TWO, "")]
     assert machines.nodes_with_valid_ip([own, *others], PODS) == [own]
 
 
-def test_annotations_replace_the_addresses_that_a_cloud_controller_manager_owns() -> None:
+def test_address_annotations_override_the_node_status() -> None:
     single = {node_agents.NODE_IP: str(ONE[1])}
     several = single | {node_agents.MACHINE_IP: str(HERE)}
     for annotations, machine in ((single, ""), (several, str(HERE))):

@@ -12,7 +12,7 @@ from pybernetes.services.proxy.core.nodes import NodeInfo
 from pybernetes.services.proxy.core.service_routes import Networks
 from pybernetes.services.proxy.core.table import Changes, Front, Origin
 
-from .test_table import WEB, endpoint, part, service, update
+from .test_table import WEB, endpoint, endpoint_slice, service, update
 
 MACHINE, OUTSIDER, HOST = "192.0.2.1", "203.0.113.9", "10.96.0.1"
 NODES = {
@@ -48,7 +48,7 @@ def compiled(*services: Service, endpoints: tuple[dict[str, Any], ...] = ENDPOIN
         [Front(MACHINE, 6443)], Networks(load_balancers=IPv4Network("192.0.2.64/28"))
     )
     compiler.update_nodes(NODES, (), ("127.0.0.1", MACHINE))
-    return update(compiler, list(services), [part(*endpoints)])
+    return update(compiler, list(services), [endpoint_slice(*endpoints)])
 
 
 def reached(table: Changes, front: Front, *clients: str) -> list[list[str]]:

@@ -36,7 +36,7 @@ def endpoint(address: str, node: str = "node-1", **conditions: bool) -> dict[str
     return {"addresses": [address], "nodeName": node, "conditions": conditions}
 
 
-def part(
+def endpoint_slice(
     *endpoints: dict[str, Any], of: str = "web", name: str = "a", **more: Any
 ) -> EndpointSlice:
     tree = {
@@ -65,39 +65,44 @@ def table(services: list[Service], slices: list[EndpointSlice], **nodes: str) ->
 
 
 def backends(*slices: EndpointSlice, front: Front = WEB, **spec: Any) -> list[str]:
-    made = table([service(**spec)], list(slices), **{"node-1": "10.244.1.1"})
-    return [backend.address for backend in made.routes[front].backends]
+    changes = table([service(**spec)], list(slices), **{"node-1": "10.244.1.1"})
+    return [backend.address for backend in changes.routes[front].backends]
 
 
 def test_a_service_routes_to_its_ready_endpoints() -> None:
-    ready = part(endpoint("10.244.1.5", ready=True), endpoint("10.244.1.6", ready=False))
+    ready = endpoint_slice(endpoint("10.244.1.5", ready=True), endpoint("10.244.1.6", ready=False))
     assert table([service()], [ready]).routes == {
         WEB: Route("default/web", "", WEB, (Backend("10.244.1.5", 8080),))
     }
 
 
 def test_an_endpoint_without_conditions_counts_as_ready() -> None:
-    assert backends(part(endpoint("10.244.1.5"))) == ["10.244.1.5"]
+    assert backends(endpoint_slice(endpoint("10.244.1.5"))) == ["10.244.1.5"]
 
 
-def test_terminating_endpoints_serve_only_when_nobody_is_ready() -> None:
-    ending = endpoint("10.244.1.5", ready=False, serving=True, terminating=True)
-    assert backends(part(ending)) == ["10.244.1.5"]
-    assert backends(part(ending, endpoint("10.244.1.6", ready=True))) == ["10.244.1.6"]
+def test_terminating_endpoints_serve_only_when_none_is_ready() -> None:
+    terminating = endpoint("10.244.1.5", ready=False, serving=True, terminating=True)
+    assert backends(endpoint_slice(terminating)) == ["10.244.1.5"]
+    assert backends(endpoint_slice(terminating, endpoint("10.244.1.6", ready=True))) == [
+        "10.244.1.6"
+    ]
     dead = endpoint("10.244.1.7", ready=False, serving=False, terminating=True)
-    assert backends(part(dead)) == []
+    assert backends(endpoint_slice(dead)) == []
 
 
-def test_several_slices_are_one_set_of_backends() -> None:
-    one, other = part(endpoint("10.244.1.6")), part(endpoint("10.244.1.5"), name="b")
+def test_endpoint_slices_are_merged() -> None:
+    one, other = (
+        endpoint_slice(endpoint("10.244.1.6")),
+        endpoint_slice(endpoint("10.244.1.5"), name="b"),
+    )
     assert backends(one, other) == ["10.244.1.5", "10.244.1.6"]
 
 
 def test_ports_are_matched_by_name_and_protocol() -> None:
     ports = [{"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "http", "port": 8081}]
-    offered = part(endpoint("10.244.1.5"), ports=ports)
-    wanted = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
-    routes = table([service(ports=wanted)], [offered]).routes
+    offered = endpoint_slice(endpoint("10.244.1.5"), ports=ports)
+    service_ports = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
+    routes = table([service(ports=service_ports)], [offered]).routes
     assert {front: route.backends for front, route in routes.items()} == {
         WEB: (Backend("10.244.1.5", 8081),),
         Front(WEB.address, 53, "UDP"): (Backend("10.244.1.5", 53),),
@@ -108,18 +113,20 @@ def test_ports_are_matched_by_name_and_protocol() -> None:
     "spec",
     [{"clusterIP": "None"}, {"clusterIP": ""}, {"type": "ExternalName", "externalName": "a.b"}],
 )
-def test_headless_and_external_services_have_no_front(spec: dict[str, Any]) -> None:
-    assert table([service(**spec)], [part(endpoint("10.244.1.5"))]).routes == {}
+def test_headless_and_external_name_services_have_no_routes(spec: dict[str, Any]) -> None:
+    assert table([service(**spec)], [endpoint_slice(endpoint("10.244.1.5"))]).routes == {}
 
 
-def test_a_node_port_answers_on_loopback_and_every_node() -> None:
+def test_node_port_is_served_on_loopback_and_every_node() -> None:
     exposed = service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
-    made = table([exposed], [part(endpoint("10.244.1.5"))], n1="10.244.1.1", n2="10.244.2.1")
+    changes = table(
+        [exposed], [endpoint_slice(endpoint("10.244.1.5"))], n1="10.244.1.1", n2="10.244.2.1"
+    )
     addresses = ["127.0.0.1", "10.244.1.1", "10.244.2.1"]
-    assert set(made.routes) == {WEB, *(Front(address, 30080) for address in addresses)}
+    assert set(changes.routes) == {WEB, *(Front(address, 30080) for address in addresses)}
 
 
-def test_client_ip_affinity_has_kubernetes_default() -> None:
+def test_client_ip_affinity_timeout_defaults_as_in_kubernetes() -> None:
     sticky = service(sessionAffinity="ClientIP")
     assert table([sticky], []).routes[WEB].affinity_s == AFFINITY_DEFAULT_S
     config = {"clientIP": {"timeoutSeconds": 60}}
@@ -127,32 +134,32 @@ def test_client_ip_affinity_has_kubernetes_default() -> None:
     assert table([short], []).routes[WEB].affinity_s == 60
 
 
-def test_a_front_claimed_twice_stays_with_the_older_service() -> None:
+def test_older_service_wins_an_address_conflict() -> None:
     old = service("zz-old", created="2025-01-01T00:00:00Z")
-    young = service("aa-young")
-    for order in ([old, young], [young, old]):
-        made = table(order, [])
-        assert made.routes[WEB].service == "default/zz-old"
-        assert made.refusals == [Refusal("default/aa-young", "10.96.0.20:80 is already in use")]
+    newer = service("aa-young")
+    for order in ([old, newer], [newer, old]):
+        changes = table(order, [])
+        assert changes.routes[WEB].service == "default/zz-old"
+        assert changes.refusals == [Refusal("default/aa-young", "10.96.0.20:80 is already in use")]
 
 
-def test_a_service_that_makes_no_sense_does_not_stop_the_others() -> None:
+def test_invalid_service_does_not_affect_the_others() -> None:
     broken = service("broken", clusterIP="10.96.0.999")
-    made = table([broken, service()], [])
-    assert set(made.routes) == {WEB}
-    assert [refusal.service for refusal in made.refusals] == ["default/broken"]
+    changes = table([broken, service()], [])
+    assert set(changes.routes) == {WEB}
+    assert [refusal.service for refusal in changes.refusals] == ["default/broken"]
 
 
-def test_a_service_may_not_take_the_name_servers_address() -> None:
-    made = update(Compiler(reserved=[WEB]), [service()], [])
-    assert made.routes == {}
-    assert made.refusals == [Refusal("default/web", "10.96.0.20:80 is already in use")]
+def test_service_cannot_use_a_reserved_address() -> None:
+    changes = update(Compiler(reserved=[WEB]), [service()], [])
+    assert changes.routes == {}
+    assert changes.refusals == [Refusal("default/web", "10.96.0.20:80 is already in use")]
 
 
 def test_a_commit_reports_only_the_routes_that_changed() -> None:
     compiler, web, other = Compiler(), service(), service("other", clusterIP="10.96.0.21")
     update(compiler, [web, other], [])
-    changes = update(compiler, [web, other], [part(endpoint("10.244.1.9"), of="other")])
+    changes = update(compiler, [web, other], [endpoint_slice(endpoint("10.244.1.9"), of="other")])
     assert {front.address: route.backends for front, route in changes.routes.items()} == {
         "10.96.0.21": (Backend("10.244.1.9", 8080),)
     }
@@ -160,10 +167,10 @@ def test_a_commit_reports_only_the_routes_that_changed() -> None:
     assert compiler.table.commit() == Changes({WEB: None}, [])
 
 
-def test_a_refusal_is_reported_once_and_ends_with_the_conflict() -> None:
-    compiler, old, young = Compiler(), service("old", "2025-01-01T00:00:00Z"), service("young")
-    assert len(update(compiler, [old, young], []).refusals) == 1
-    assert update(compiler, [old, young], []) == Changes({}, [])
+def test_conflict_is_reported_once_and_resolved_when_the_winner_is_deleted() -> None:
+    compiler, old, newer = Compiler(), service("old", "2025-01-01T00:00:00Z"), service("young")
+    assert len(update(compiler, [old, newer], []).refusals) == 1
+    assert update(compiler, [old, newer], []) == Changes({}, [])
     compiler.update(key_of(old), None, ())
     assert compiler.table.commit() == Changes({WEB: Route("default/young", "", WEB, ())}, [])
 
@@ -186,23 +193,24 @@ def claim(pod: str, to: str = "10.244.1.5:80", port: int = 80, **more: Any) -> C
     return Claim(pod=f"default/{pod}", uid=f"uid-{pod}", port=port, to=to, **more)
 
 
-def claimed(*nodes: NodeClaims, services: list[Service] | None = None) -> Changes:
+def compile_host_ports(*nodes: NodeClaims, services: list[Service] | None = None) -> Changes:
     compiler = Compiler()
     compiler.update_nodes(NODES, nodes)
     return update(compiler, services or [], [])
 
 
-def owners(made: Changes) -> dict[str, str]:
+def owners(changes: Changes) -> dict[str, str]:
     return {
-        str(front): route.service.removeprefix("default/") for front, route in made.routes.items()
+        str(front): route.service.removeprefix("default/")
+        for front, route in changes.routes.items()
     }
 
 
-def test_a_host_port_leads_from_its_node_and_localhost_to_its_pod() -> None:
-    made = claimed(NodeClaims("10.244.1.1", (claim("web"),)))
-    assert owners(made) == {"10.244.1.1:80": "web", "127.0.0.1:80": "web"}
+def test_host_port_is_served_on_the_node_ip_and_localhost() -> None:
+    changes = compile_host_ports(NodeClaims("10.244.1.1", (claim("web"),)))
+    assert owners(changes) == {"10.244.1.1:80": "web", "127.0.0.1:80": "web"}
     front = Front("10.244.1.1", 80)
-    assert made.routes[front].backends == (Backend("10.244.1.5", 80),)
+    assert changes.routes[front].backends == (Backend("10.244.1.5", 80),)
 
 
 def test_host_ports_differ_by_address_and_protocol() -> None:
@@ -211,7 +219,7 @@ def test_host_ports_differ_by_address_and_protocol() -> None:
         claim("node", address="10.244.1.1"),
         claim("dns", protocol="UDP"),
     )
-    assert owners(claimed(NodeClaims("10.244.1.1", claims))) == {
+    assert owners(compile_host_ports(NodeClaims("10.244.1.1", claims))) == {
         "127.0.0.1:80": "local",
         "10.244.1.1:80": "node",
         "10.244.1.1:80/UDP": "dns",
@@ -219,10 +227,10 @@ def test_host_ports_differ_by_address_and_protocol() -> None:
     }
 
 
-def test_nodes_on_one_machine_share_localhost_by_age_unless_somebody_names_it() -> None:
+def test_localhost_host_port_goes_to_an_explicit_claim_then_the_oldest_node() -> None:
     first = NodeClaims("10.244.1.1", (claim("a"), claim("b", port=81)))
     second = NodeClaims("10.244.2.1", (claim("c"), claim("d", port=81, address="127.0.0.1")))
-    assert owners(claimed(first, second)) == {
+    assert owners(compile_host_ports(first, second)) == {
         "10.244.1.1:80": "a",
         "10.244.1.1:81": "b",
         "10.244.2.1:80": "c",
@@ -231,12 +239,12 @@ def test_nodes_on_one_machine_share_localhost_by_age_unless_somebody_names_it() 
     }
 
 
-def test_a_host_port_that_a_service_has_or_that_makes_no_sense_is_refused() -> None:
+def test_conflicting_or_invalid_host_port_is_rejected() -> None:
     exposed = service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     claims = (claim("late", port=30080), claim("six", address="::1"))
-    made = claimed(NodeClaims("10.244.1.1", claims), services=[exposed])
-    assert made.refusals[0] == Refusal(
+    changes = compile_host_ports(NodeClaims("10.244.1.1", claims), services=[exposed])
+    assert changes.refusals[0] == Refusal(
         "default/late", "10.244.1.1:30080 is already in use", "uid-late"
     )
-    assert made.refusals[-1].pod_uid == "uid-six"
-    assert set(owners(made).values()) == {"web"}
+    assert changes.refusals[-1].pod_uid == "uid-six"
+    assert set(owners(changes).values()) == {"web"}

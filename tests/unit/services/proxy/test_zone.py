@@ -72,7 +72,7 @@ def ask(known: Zone, name: str, qtype: str = "A", *, edns: bool = False) -> dnsl
     question = dnslib.DNSRecord.question(name, qtype)
     if edns:
         question.add_ar(dnslib.EDNS0(udp_len=4096))
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, bytes)
     answer = dnslib.DNSRecord.parse(verdict)
     assert answer.header.id == question.header.id
@@ -152,7 +152,7 @@ def test_addresses_rotate() -> None:
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
     firsts = set()
     for turn in range(4):
-        verdict = decide(DATABASE, question, by_tcp=False, turn=turn)
+        verdict = decide(DATABASE, question, by_tcp=False, rotation=turn)
         assert isinstance(verdict, bytes)
         firsts.add(str(dnslib.DNSRecord.parse(verdict).rr[0].rdata))
     assert firsts == {"10.244.1.5", "10.244.1.6"}
@@ -212,7 +212,7 @@ def test_too_many_addresses_for_a_datagram_are_asked_for_by_tcp() -> None:
         truncated = ask(known, "db.shop.svc.cluster.local", edns=edns)
         assert (truncated.header.tc, len(truncated.rr)) == (1, count)
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
-    verdict = decide(known, question, by_tcp=True, turn=3)
+    verdict = decide(known, question, by_tcp=True, rotation=3)
     assert isinstance(verdict, bytes)
     assert len(dnslib.DNSRecord.parse(verdict).rr) == 100
 
@@ -220,13 +220,13 @@ def test_too_many_addresses_for_a_datagram_are_asked_for_by_tcp() -> None:
 def test_other_names_are_forwarded() -> None:
     for name, qtype in (("example.com", "A"), ("1.1.1.1.in-addr.arpa", "PTR")):
         question = bytes(dnslib.DNSRecord.question(name, qtype).pack())
-        assert isinstance(decide(DATABASE, question, by_tcp=False, turn=0), Forward)
+        assert isinstance(decide(DATABASE, question, by_tcp=False, rotation=0), Forward)
 
 
 def test_an_external_name_is_followed_outside() -> None:
     known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
     asked = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A))
     assert str(asked.q.qname) == "shop.example.com."
@@ -255,7 +255,7 @@ def test_an_external_name_that_ends_badly_says_so(
 ) -> None:
     known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A)).reply()
     for name, value in heard.items():
@@ -290,14 +290,14 @@ def test_aliases_in_a_circle_fail() -> None:
     [b"", b"\0" * 11, b"\0" * 12, b"\1\2\x81\0" + b"\0" * 20, b"\1\2\0\0\0\1\0\0\0\0\0\0\xc0\x0c"],
 )
 def test_what_is_no_question_is_answered_by_an_error_or_not_at_all(message: bytes) -> None:
-    verdict = decide(DATABASE, message, by_tcp=False, turn=0)
+    verdict = decide(DATABASE, message, by_tcp=False, rotation=0)
     assert verdict is None or (isinstance(verdict, bytes) and verdict[3] & 15 == wire.FORMAT_ERROR)
 
 
 def test_a_truncated_question_never_raises() -> None:
     question = bytes(dnslib.DNSRecord.question("web.shop.svc.cluster.local").pack())
     for length in range(len(question)):
-        decide(DATABASE, question[:length], by_tcp=False, turn=0)
+        decide(DATABASE, question[:length], by_tcp=False, rotation=0)
 
 
 def test_a_cut_answer_is_malformed() -> None:
@@ -350,7 +350,7 @@ def test_an_address_keeps_the_names_of_the_services_that_remain() -> None:
     known.update([(("shop", "b"), None, ())])
     assert code(known, "shop.svc.cluster.local") == "NXDOMAIN"
     question = bytes(dnslib.DNSRecord.question(reverse, "PTR").pack())
-    assert isinstance(decide(known, question, by_tcp=False, turn=0), Forward)
+    assert isinstance(decide(known, question, by_tcp=False, rotation=0), Forward)
 
 
 def test_an_update_rebuilds_only_its_own_service() -> None:
@@ -388,7 +388,7 @@ def test_a_name_that_is_too_long_for_dns_costs_only_its_own_record() -> None:
 def test_a_response_never_exceeds_the_limit_of_tcp() -> None:
     crowd = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
-    verdict = decide(zone(headless("db"), part("db", *crowd)), question, by_tcp=True, turn=0)
+    verdict = decide(zone(headless("db"), part("db", *crowd)), question, by_tcp=True, rotation=0)
     assert isinstance(verdict, bytes)
     assert wire.TCP_BYTES_MAX - 16 < len(verdict) <= wire.TCP_BYTES_MAX
     assert wire.parse_header(verdict).is_truncated
@@ -398,7 +398,7 @@ def test_edns_echoes_the_do_bit_and_refuses_other_versions() -> None:
     for version, upper_code, count in ((0, 0, 1), (1, 1, 0)):
         question = dnslib.DNSRecord.question("web.shop.svc.cluster.local")
         question.add_ar(dnslib.EDNS0(udp_len=4096, version=version, flags="do"))
-        verdict = decide(DATABASE, bytes(question.pack()), by_tcp=False, turn=0)
+        verdict = decide(DATABASE, bytes(question.pack()), by_tcp=False, rotation=0)
         response = dnslib.DNSRecord.parse(verdict)
         (opt,) = response.ar
         assert (opt.edns_rcode, opt.edns_ver, opt.edns_do) == (upper_code, 0, 1)
@@ -412,7 +412,7 @@ def test_zone_transfers_are_refused() -> None:
 def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() -> None:
     known = zone(service("mail", type="ExternalName", externalName="example.com"))
     question = dnslib.DNSRecord.question("mail.shop.svc.cluster.local", "MX")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.question("example.com", "MX").reply()
     reply.add_answer(*dnslib.RR.fromZone("example.com 60 MX 10 mx.example.com"))
@@ -426,7 +426,7 @@ def test_a_damaged_query_never_raises(damage: dict[int, int]) -> None:
         question = dnslib.DNSRecord.question(name)
         question.add_ar(dnslib.EDNS0(udp_len=4096))
         message = bytes(damage.get(place, byte) for place, byte in enumerate(question.pack()))
-        verdict = decide(DATABASE, message, by_tcp=False, turn=0)
+        verdict = decide(DATABASE, message, by_tcp=False, rotation=0)
         assert not isinstance(verdict, bytes) or wire.responds_to(message, verdict)
 
 
