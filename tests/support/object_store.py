@@ -32,7 +32,7 @@ _MERGE_KEYS = {
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """Which collection, and in it which object."""
+    """Identifies a collection, or one object in it."""
 
     group: str
     resource: str
@@ -51,14 +51,14 @@ class Where:
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """One write: the object before and after; None where there was none."""
+    """One write: the object before and after, or None if it did not exist."""
 
     number: int
     where: Where
     old: Json | None
     new: Json | None
     last: Json
-    """The object as a watcher of its deletion sees it: at this revision."""
+    """The object in a DELETED watch event, with this revision as its resourceVersion."""
 
 
 class Selection:
@@ -69,7 +69,7 @@ class Selection:
         self._fields = fields.parse(field_selector)
 
     def matches(self, tree: Json) -> bool:
-        """Whether both select the object."""
+        """Whether both selectors match the object."""
         return self._labels.matches(tree["metadata"].get("labels") or {}) and self._fields.matches(
             lambda path: _field(tree, path)
         )
@@ -95,7 +95,7 @@ class ObjectStore:
         return found
 
     def list(self, where: Where, selection: Selection) -> list[Json]:
-        """Return the objects selected, by namespace and name."""
+        """Return the matching objects, sorted by namespace and name."""
         found = [
             (at.namespace, at.name, tree)
             for at, tree in self._objects.items()
@@ -175,7 +175,7 @@ class ObjectStore:
         return self.update(where, new, subresource)
 
     def delete(self, where: Where, options: Json) -> Json:
-        """Delete an object, or mark it when finalizers or a grace period keep it."""
+        """Delete an object, or mark it terminating if it has finalizers or a grace period."""
         old = self.get(where)
         wanted = options.get("preconditions") or {}
         _check(where, old, wanted.get("uid"), wanted.get("resourceVersion"))
@@ -203,7 +203,7 @@ class ObjectStore:
         return self._commit(where, old | {"metadata": meta})
 
     def bind(self, where: Where, binding: Json) -> Json:
-        """Give a pod its node, once. Raises Conflict."""
+        """Bind an unassigned pod to a node. Raises Conflict."""
         old = self.get(where)
         _check(where, old, (binding.get("metadata") or {}).get("uid"), None)
         if old["spec"].get("nodeName"):
@@ -222,7 +222,7 @@ class ObjectStore:
         return self._commit(where, old | {"spec": spec, "status": status})
 
     def put(self, where: Where, tree: Json) -> Json:
-        """Store an object exactly as it is, status included: to set a scene."""
+        """Store an object unchanged, including its status, for test setup."""
         where = replace(where, name=tree["metadata"]["name"])
         old = self._objects.get(_identity(where))
         kept = old["metadata"] if old else {"uid": self._ids.uid(), "generation": 1}
@@ -231,7 +231,7 @@ class ObjectStore:
         return self._commit(where, tree | {"metadata": meta})
 
     def compact(self) -> None:
-        """Forget the history: watches that are not up to date get Gone."""
+        """Drop the history, so that watches from older revisions fail with Gone."""
         self.compacted = self.revision
         self.history.clear()
 
@@ -261,7 +261,7 @@ class ObjectStore:
             tell()
 
     def _position(self, after: int) -> int:
-        """Return where in the history the first entry after a revision is."""
+        """Return the index of the first history entry after a revision."""
         return max(0, len(self.history) - (self.revision - after))
 
 
@@ -300,7 +300,7 @@ def _field(tree: Json, path: str) -> str:
 
 
 _REPLACE: Json = {"$patch": "replace"}
-"""In a list: what was there goes."""
+"""The directive that replaces a list instead of merging it."""
 
 
 def _strategic(target: Any, changes: Any) -> Any:

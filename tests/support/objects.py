@@ -1,11 +1,10 @@
-"""FakeObjects: an Objects server in the test's own process, with faults on demand.
+"""FakeObjects: an in-process server of the Objects gRPC service, with fault injection.
 
-    async with FakeObjects() as fake:
-        channel = dial(fake.target, None)
-        fake.put(Node, {"metadata": {"name": "node-1"}})
+Use it as `async with FakeObjects() as fake`, connect with `dial(fake.target, None)` and seed
+objects with `fake.put(Node, tree)`.
 
-It keeps the contract of the real one (see `object_store.py`). Objects outlive `stop`, so a test can
-restart the server under its clients.
+It follows the real API server's contract (see `object_store.py`). Objects survive `stop`, so a test
+can restart the server while clients are connected.
 """
 
 import asyncio
@@ -50,11 +49,11 @@ class FakeObjects:
         self.calls: list[tuple[str, str, str]] = []
         """(method, plural, name) of every call, in order."""
         self.resources = resources
-        """What `Discover` answers."""
+        """The resources that `Discover` returns."""
         self.answers: dict[str, Json] = {}
-        """What other servers answer, by path and query."""
+        """The responses of the `Ask` RPC, by path and query."""
         self.bookmarks_after = 0
-        """Watches send no bookmark until RequestProgress has been called so many times."""
+        """The number of RequestProgress calls before watches send bookmarks."""
         self.watchers: set[asyncio.Event] = set()
         self.broken = asyncio.Event()
         self._faults: dict[str, deque[errors.ApiError]] = {}
@@ -71,11 +70,11 @@ class FakeObjects:
 
     @property
     def target(self) -> str:
-        """Where to dial."""
+        """The address to dial."""
         return f"127.0.0.1:{self._port}"
 
     async def start(self) -> None:
-        """Serve: on a free port at first, on the same one after a `stop`."""
+        """Start serving, on a free port at first and on the same port after a `stop`."""
         rpc = RpcServer(f"127.0.0.1:{self._port}", None)
         pb_grpc.add_ObjectsServicer_to_server(_Servicer(self), rpc.server)
         rpc.add("pybernetes.objects.v1.Objects")
@@ -83,13 +82,13 @@ class FakeObjects:
         self._rpc = rpc
 
     async def stop(self) -> None:
-        """Break every call and stop listening; the objects stay."""
+        """Abort all calls and stop listening; the objects are kept."""
         if self._rpc is not None:
             await self._rpc.drain(0)
             self._rpc = None
 
     def fail(self, method: str, *faults: errors.ApiError) -> None:
-        """Let the next calls of `method` (`Get`, `Create` …) fail so, one each, undone."""
+        """Fail the next calls of `method` (`Get`, `Create` …) with these errors, without effect."""
         self._faults.setdefault(method, deque()).extend(faults)
 
     def break_watches(self) -> None:
@@ -111,22 +110,22 @@ class FakeObjects:
         )
 
     def get(self, kind: type[T], name: str, namespace: str = "") -> T:
-        """Return an object as it is now. Raises NotFound."""
+        """Return the current state of an object. Raises NotFound."""
         where = Where(kind.resource.group, kind.resource.plural, namespace, name)
         return msgspec.convert(self.store.get(where), kind)
 
     def list(self, kind: type[T], namespace: str = "") -> list[T]:
-        """Return all objects of a kind as they are now."""
+        """Return the current objects of a kind."""
         where = Where(kind.resource.group, kind.resource.plural, namespace)
         return [msgspec.convert(tree, kind) for tree in self.store.list(where, Selection())]
 
     def remove(self, kind: type[Kind], name: str, namespace: str = "") -> None:
-        """Delete an object at once."""
+        """Delete an object with a grace period of zero."""
         where = Where(kind.resource.group, kind.resource.plural, namespace, name)
         self.store.delete(where, {"gracePeriodSeconds": 0})
 
     def admit(self, method: str, ref: pb.ResourceRef) -> Where:
-        """Note a call, raise the fault that waits for it, or return what it is about."""
+        """Record a call and raise its injected fault, if any; otherwise return its target."""
         self.calls.append((method, ref.resource, ref.name))
         if waiting := self._faults.get(method):
             raise waiting.popleft()
@@ -138,7 +137,7 @@ class FakeObjects:
 
 
 class _Servicer(pb_grpc.ObjectsServicer):
-    """The gRPC face of the store."""
+    """The gRPC servicer on top of the store."""
 
     def __init__(self, fake: FakeObjects) -> None:
         self._fake = fake
@@ -232,7 +231,7 @@ class _Servicer(pb_grpc.ObjectsServicer):
     async def RequestProgress(
         self, request: pb.RequestProgressRequest, context: Any
     ) -> pb.RequestProgressReply:
-        """Watches of this server say at once how far they are, unless a test holds that back."""
+        """Return the current revision, and count down to the release of delayed bookmarks."""
         if self._fake.bookmarks_after:
             self._fake.bookmarks_after -= 1
             for watcher in self._fake.watchers:

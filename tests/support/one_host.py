@@ -13,7 +13,7 @@ FIRST_PORT = 50_000
 
 
 class OneHostLoop(TcpLoop):
-    """Everything that runs on it is one process."""
+    """An event loop on which all code runs as one simulated process."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,7 +31,7 @@ class OneHostLoop(TcpLoop):
         start_serving: bool = True,
         **options: object,
     ) -> "Server":
-        """Take a port; what concerns sockets only means nothing here."""
+        """Bind a simulated port; socket options are ignored."""
         assert ssl is None, "TLS is not simulated"
         if port == 0:
             port = self._next_port
@@ -50,13 +50,12 @@ class OneHostLoop(TcpLoop):
         ssl: None = None,
         **options: object,
     ) -> tuple[SimTransport, asyncio.BaseProtocol]:
-        """Connect."""
         assert ssl is None, "TLS is not simulated"
         return await self.tcp.connect(factory, host, port, self._process)
 
 
 class Server:
-    """What `create_server` returns: the part of asyncio's server that is used."""
+    """The result of `create_server`: the subset of asyncio.Server that is used."""
 
     def __init__(self, listen: Callable[[], Listener], at: tuple[str, int]) -> None:
         self._listen = listen
@@ -65,25 +64,25 @@ class Server:
 
     @property
     def sockets(self) -> tuple["Server"]:
-        """Only one, and all it knows is its name."""
+        """The server itself, acting as its only socket for `getsockname`."""
         return (self,)
 
     def getsockname(self) -> tuple[str, int]:
-        """Return where it listens."""
+        """Return the listen address."""
         return self._at
 
     async def start_serving(self) -> None:
-        """Accept connections from now on."""
+        """Start accepting connections."""
         if self._listener is None:
             self._listener = self._listen()
 
     def close(self) -> None:
-        """Accept no more."""
+        """Stop accepting connections."""
         if self._listener is not None:
             self._listener.close()
 
     async def wait_closed(self) -> None:
-        """It is closed at once."""
+        """Return immediately, because closing is synchronous."""
 
     async def __aenter__(self) -> "Server":
         return self

@@ -1,4 +1,4 @@
-"""A node without an agent: runs its pod actions, and finds what pods leave on the host."""
+"""A node without an agent: runs pod actions, and finds resources that pods leak on the host."""
 
 import json
 import os
@@ -36,7 +36,7 @@ from .builders import pod_tree
 _ids = SystemIds()
 
 NOWHERE = "127.0.0.1:1"
-"""An API server that nobody asks: these pods refer to nothing."""
+"""An API server address that is never dialled, because these pods reference no objects."""
 NAME = {"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}
 VOLUMES: tuple[Json, ...] = (
     {"name": "disk", "emptyDir": {}},
@@ -46,7 +46,7 @@ VOLUMES: tuple[Json, ...] = (
 
 
 def config(directory: Path, network: str, runtime: str) -> Config:
-    """Return the settings of a node whose pods are in `network`, two bytes of an address."""
+    """Return the config of a node whose pods are in `network`, the first two octets of a /16."""
     return Config(
         node_name=f"node-{_ids.uid()[:6]}",
         node_ip=f"{network}.1.1",
@@ -60,7 +60,7 @@ def config(directory: Path, network: str, runtime: str) -> Config:
 
 
 def actions(settings: Config, runtime: ContainerRuntime) -> PodActions:
-    """Return what acts on the pods of a node."""
+    """Return the PodActions of a node."""
     clock = SystemClock()
     client = ObjectsClient(dial(NOWHERE, None), field_manager="test")
     informers = Informers(client, None)  # type: ignore[arg-type]
@@ -81,7 +81,7 @@ def actions(settings: Config, runtime: ContainerRuntime) -> PodActions:
 
 
 def pod() -> Pod:
-    """Return another pod, with volumes, that sleeps."""
+    """Return a new sleeping pod with volumes."""
     uid = _ids.uid()
     mounts = [{"name": each["name"], "mountPath": f"/{each['name']}"} for each in VOLUMES]
     container = {
@@ -95,7 +95,7 @@ def pod() -> Pod:
 
 
 def left(settings: Config) -> list[str]:
-    """Return what there is of pods on the machine, however it came there."""
+    """Return the interfaces, files, processes, containers and cgroups that pods left behind."""
     return [
         *_interfaces(settings),
         *_files(settings),
@@ -108,7 +108,7 @@ def left(settings: Config) -> list[str]:
 def _control_groups(settings: Config) -> list[str]:
     groups = open_groups(settings, Settings())
     found = [f"control group of {uid}" for uid in groups.uids()]
-    groups.leave()  # whoever opens them makes their root
+    groups.leave()  # `open_groups` creates the root cgroup
     return found
 
 
@@ -124,7 +124,7 @@ def _files(settings: Config) -> Iterator[str]:
             yield f"mount {line.split()[4]}"
     logs = settings.data_dir / "log"
     yield from (f"log link {each}" for each in logs.glob("*/*"))
-    for top in settings.data_dir.glob("*/*"):  # in the folders for pods, volumes and Docker's
+    for top in settings.data_dir.glob("*/*"):  # in the pod, volume and Docker directories
         if top.parent == logs:
             continue
         for folder, _, files in os.walk(top):
@@ -137,7 +137,8 @@ def _processes(settings: Config) -> Iterator[str]:
             words = path.read_bytes()
         except (FileNotFoundError, ProcessLookupError):
             continue
-        is_server = b"\0%s\0" % SERVE.encode() in words  # the agent's own, for as long as it lives
+        # the agent's helper, which lives as long as the agent
+        is_server = b"\0%s\0" % SERVE.encode() in words
         if os.fsencode(settings.data_dir / "pods") in words and not is_server:
             yield f"process {words.decode(errors='replace')}"
 

@@ -23,9 +23,9 @@ _MERGE = {"Content-Type": "application/merge-patch+json"}
 async def played_node(
     api: ApiServerProcess, agent: pb_grpc.NodeAgentServicer, *, pod_ip: str = ""
 ) -> AsyncIterator[str]:
-    """Serve as the agent of `node-1` for a while; yield the name of the pod there.
+    """Serve as the agent of `node-1`, and yield the name of a pod on that node.
 
-    It has the containers `one` and `two`.
+    The pod has the containers `one` and `two`.
     """
     server = grpc.aio.server()
     pb_grpc.add_NodeAgentServicer_to_server(agent, server)

@@ -26,39 +26,39 @@ from .objects import FakeObjects
 IMAGE = "python:3.11-slim"
 WITHIN_S = 30.0
 SLEEP = "trap exit TERM; sleep 1000 & wait"
-"""Runs until it is told to end."""
+"""A script that runs until SIGTERM."""
 
 
 class PodBench:
-    """One node, and what its agent tells of its pods."""
+    """One node, with access to the pod statuses and events that its agent reports."""
 
     def __init__(self, api: FakeObjects, config: Config) -> None:
         self.api = api
         self.config = config
 
     def run(self, name: str, script: str = "", /, containers: Any = None, **spec: Any) -> None:
-        """Create a pod: of one container that runs a shell's script, or of those given."""
+        """Create a pod with the given containers, or with one that runs a shell script."""
         mains = containers or [container("main", script)]
         settings: Json = {"restartPolicy": "Never", "terminationGracePeriodSeconds": 5} | spec
         node = self.config.node_name
         self.api.put(Pod, pod_tree(name, node=node, containers=mains, **settings))
 
     def pod(self, name: str) -> Pod:
-        """Return a pod as the API server knows it."""
+        """Return a pod from the API server."""
         return self.api.get(Pod, name, "default")
 
     def change(self, name: str, patch: Json) -> None:
-        """Change a pod's spec, or its status, as others than its node do."""
+        """Patch a pod's spec or status, as a client other than the node would."""
         where = Where("", "pods", "default", name)
         self.api.store.patch(where, patch, "strategic", "status" if "status" in patch else "")
 
     def delete(self, name: str, grace_s: int | None = None) -> None:
-        """Ask for a pod's end."""
+        """Request graceful deletion of a pod."""
         options = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
         self.api.store.delete(Where("", "pods", "default", name), options)
 
     async def until(self, wanted: Callable[[], Any]) -> None:
-        """Wait until something is true of what the API server knows."""
+        """Wait until a predicate on the API server's state holds."""
         changed = asyncio.Event()
         self.api.watchers.add(changed)
         try:
@@ -74,7 +74,7 @@ class PodBench:
             self.api.watchers.discard(changed)
 
     async def ended(self, name: str, container: str = "main") -> ContainerStateTerminated:
-        """Return how a pod's container ended, once the pod is over."""
+        """Wait until a pod has terminated; return the terminated state of its container."""
         await self.until(lambda: self.pod(name).status.phase in ("Succeeded", "Failed"))
         status = self.pod(name).status
         for each in (*status.init_container_statuses, *status.container_statuses):
@@ -83,7 +83,7 @@ class PodBench:
         raise AssertionError(f"{container} did not end: {status}")
 
     async def gone(self, name: str) -> None:
-        """Wait until a pod is not there any more."""
+        """Wait until a pod has been removed."""
 
         def is_gone() -> bool:
             try:
@@ -95,19 +95,19 @@ class PodBench:
         await self.until(is_gone)
 
     def events(self, name: str) -> list[tuple[str, str]]:
-        """Return reason and message of what was told of a pod."""
+        """Return the reason and message of each event of a pod."""
         found = [each for each in self.api.list(Event) if each.involved_object.name == name]
         return [(each.reason, each.message) for each in found]
 
 
 def container(name: str, script: str, **more: Any) -> Json:
-    """Return a container that runs a shell's script."""
+    """Return a container that runs a shell script."""
     return {"name": name, "image": IMAGE, "command": ["sh", "-c", script], **more}
 
 
 @asynccontextmanager
 async def running(directory: Path, network: str, runtime: str) -> AsyncIterator[PodBench]:
-    """Run a node for a block, and clean up what it leaves."""
+    """Run a node agent for the duration of the context, then clean up the node."""
     async with FakeObjects(ids=SystemIds()) as api:
         config = replace(
             one_node.config(directory, network, runtime),

@@ -1,8 +1,8 @@
 """Simulated processes in one virtual-time event loop, each with its own clock.
 
-What a process does runs in its context: timers go by its clock, which may be fast or slow; while
-it is frozen nothing of it runs, as after SIGSTOP; when it is killed its tasks end, and what it
-still wants to happen later does not.
+A process's code runs in its contextvars context. Its timers follow its clock, which may run fast or
+slow. A frozen process runs nothing, as after SIGSTOP. Killing a process cancels its tasks and drops
+its pending callbacks.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from .loop import SimLoop
 T = TypeVar("T")
 
 LATE_S = 1e-6
-"""A timer is never early, however its time was rounded."""
+"""Added to timers so that rounding never makes them fire early."""
 
 _EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -27,7 +27,7 @@ _current: "ContextVar[Process | None]" = ContextVar("process", default=None)
 
 
 class Process:
-    """One process; also its Clock."""
+    """A simulated process, which also implements Clock."""
 
     def __init__(self, loop: "ProcessLoop", host: str, *, started_s: float = 0.0) -> None:
         self.host = host
@@ -41,77 +41,77 @@ class Process:
         self.context: Context = contextvars.copy_context()
         self.context.run(_current.set, self)
 
-    # Its clock.
+    # Clock.
 
     def monotonic_s(self) -> float:
-        """Return what its monotonic clock shows."""
+        """Return the process's monotonic time."""
         return self._then_s + (self._loop.now_s() - self._since_s) * self._rate
 
     def now(self) -> datetime:
-        """Return what its wall clock shows."""
+        """Return the process's wall-clock time."""
         return _EPOCH + timedelta(seconds=self.monotonic_s())
 
     def true_s(self, local_s: float) -> float:
-        """Return the loop's time at which its clock will show this."""
+        """Convert a time on the process's clock to loop time."""
         return self._since_s + (local_s - self._then_s) / self._rate
 
     def run_clock_at(self, rate: float) -> None:
-        """Let its clock go faster or slower from now on."""
+        """Change the rate of the process's clock."""
         self._then_s, self._since_s = self.monotonic_s(), self._loop.now_s()
         self._rate = rate
 
-    # Its life.
+    # Lifecycle.
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Let it do something."""
+        """Start a task in this process."""
         assert not self.is_over
         return self._loop.create_task(work, context=self.context.copy())
 
     def own(self, task: asyncio.Task[Any]) -> None:
-        """Know of a task, to end it in time."""
+        """Register a task, so that `kill` cancels it."""
         self._tasks[task] = None
         task.add_done_callback(self._forget, context=_NOBODY)
 
     def call_soon(self, callback: Callable[..., object], *args: object) -> None:
-        """Let something happen in it as soon as it runs; nothing if it is over."""
+        """Schedule a callback in this process, unless it has exited."""
         if not self.is_over:
             self._loop.call_soon(callback, *args, context=self.context)
 
     def freeze(self) -> None:
-        """Stop it where it is."""
+        """Pause the process."""
         self.is_frozen = True
 
     def thaw(self) -> None:
-        """Let it go on: all that is due happens now."""
+        """Resume the process and run all deferred callbacks."""
         self.is_frozen = False
         held, self._held = self._held, []
         self._loop.resume(held)
 
     async def kill(self) -> None:
-        """End it; its tasks clean up, but what they touch must be dead already."""
+        """Cancel all tasks. Their cleanup code runs, so disk and network must be cut off first."""
         self.thaw()
         while self._tasks:
             tasks = list(self._tasks)
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-            await asyncio.sleep(0)  # until `_forget` was called
+            await asyncio.sleep(0)  # let `_forget` run
         self.is_over = True
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)
         if not task.cancelled():
-            task.exception()  # whoever began it has been told, if they wanted to know
+            task.exception()  # mark as retrieved; a caller that awaits the task has seen it
 
     def hold(self, handle: asyncio.Handle) -> bool:
-        """Say whether a callback of this process must not run now; keep it if it is frozen."""
+        """Return whether a callback must not run now, deferring it if the process is frozen."""
         if self.is_frozen and not self.is_over:
             self._held.append(handle)
         return self.is_frozen or self.is_over
 
 
 def current_process() -> Process | None:
-    """Return the process that is running; None outside of all."""
+    """Return the running simulated process, or None."""
     return _current.get()
 
 
@@ -137,21 +137,21 @@ def _is_held(handle: Any) -> bool:
 
 
 class ProcessLoop(SimLoop):
-    """The loop that they share."""
+    """The event loop shared by all simulated processes."""
 
     def now_s(self) -> float:
-        """Return the true time."""
+        """Return the loop's own time, without clock skew."""
         return super().time()
 
     def time(self) -> float:
-        """Return the time, as the running process sees it."""
+        """Return the time on the running process's clock."""
         process = _current.get()
         return self.now_s() if process is None else process.monotonic_s()
 
     def call_soon(
         self, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> asyncio.Handle:
-        """Run a callback, unless its process is frozen or over."""
+        """Schedule a callback, which does not run while its process is frozen or dead."""
         handle = _Soon(callback, args, self, context)
         self._ready: Any
         self._ready.append(handle)
@@ -164,7 +164,7 @@ class ProcessLoop(SimLoop):
         *args: object,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
-        """Run a callback when the clock of its process shows a time."""
+        """Schedule a callback at a time on its process's clock."""
         process = _current.get() if context is None else context.get(_current)
         when_s = when if process is None else process.true_s(when) + LATE_S
         timer = _Later(when_s, callback, args, self, context)
@@ -180,7 +180,7 @@ class ProcessLoop(SimLoop):
         *args: object,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
-        """Run a callback after so many seconds of the clock of its process."""
+        """Schedule a callback after a delay on its process's clock."""
         process = _current.get() if context is None else context.get(_current)
         now_s = self.now_s() if process is None else process.monotonic_s()
         return self.call_at(now_s + delay, callback, *args, context=context)
@@ -192,7 +192,7 @@ class ProcessLoop(SimLoop):
         name: object = None,
         context: Context | None = None,
     ) -> asyncio.Task[T]:
-        """Begin a task; it ends with its process."""
+        """Create a task, which is cancelled when its process is killed."""
         task = super().create_task(coro, name=name, context=context)
         process = _current.get() if context is None else context.get(_current)
         if process is not None:
@@ -200,9 +200,9 @@ class ProcessLoop(SimLoop):
         return task
 
     def call_true_at(self, when_s: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
-        """Run a callback of nobody at a true time."""
+        """Schedule a callback at a loop time, outside any process."""
         return self.call_at(when_s, callback, context=_NOBODY)
 
     def resume(self, handles: list[asyncio.Handle]) -> None:
-        """Run what was held."""
+        """Schedule deferred callbacks."""
         self._ready.extend(handles)

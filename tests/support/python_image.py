@@ -13,7 +13,7 @@ from pathlib import Path
 from .image_layers import busybox_program
 
 IMAGE = "python:3.11-slim"
-"""What the examples name; users get it from their registry, such tests from here."""
+"""The image that the examples use; tests build it locally instead of pulling it."""
 
 ENV = ("PATH=/usr/local/bin:/usr/bin:/bin", "LD_LIBRARY_PATH=/usr/local/lib:/lib")
 
@@ -25,7 +25,7 @@ SKIPPED = re.compile(
 
 
 def ensure_python_image() -> None:
-    """Import the running Python and a busybox as the image, unless one of that name is there."""
+    """Build the image from the running Python and busybox, unless Docker already has it."""
     found = subprocess.run(
         ["docker", "image", "inspect", IMAGE], capture_output=True, check=False
     ).returncode
@@ -61,7 +61,7 @@ def python_layer() -> bytes:
 
 
 def _content() -> Iterator[tuple[Path, str]]:
-    """Yield files and where they go: the interpreter, its library, what it links, busybox."""
+    """Yield (source, target) of the interpreter, standard library, shared libraries and busybox."""
     base = Path(sys.base_prefix)
     interpreter = Path(os.path.realpath(sys.executable))
     yield interpreter, "usr/local/bin/python3"

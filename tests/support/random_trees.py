@@ -26,9 +26,10 @@ _RAW: tuple[Json, ...] = (
 
 
 def tree_of(type_: Type, random: Random, *, density: float = 0.3) -> Json:
-    """Return a normalised tree; `density` is how likely each field is there.
+    """Return a normalised random tree; `density` is the probability of each field.
 
-    It holds nothing that the wire cannot: no apiVersion and kind, no list that stays though empty.
+    It contains only what protobuf can represent: no apiVersion or kind, and no empty list that must
+    be preserved.
     """
     tree = _message(type_, random, density, 0)
     problems = normalise(type_, tree)

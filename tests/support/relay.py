@@ -5,7 +5,7 @@ from typing import Any, cast
 
 
 class Relay:
-    """Takes TCP connections and passes what is said on them to another address and back."""
+    """A TCP proxy to a target address."""
 
     def __init__(self, target: str) -> None:
         host, _, port = target.rpartition(":")
@@ -14,21 +14,21 @@ class Relay:
         self._tasks: set[asyncio.Task[Any]] = set()
         self.sides: set[_Side] = set()
         self.connections = 0
-        """How many were made so far."""
+        """The number of connections accepted so far."""
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The listen address."""
         assert self._listener is not None
         return f"127.0.0.1:{self._listener.sockets[0].getsockname()[1]}"
 
     async def listen(self) -> None:
-        """Take connections on some port."""
+        """Listen on a free port."""
         loop = asyncio.get_running_loop()
         self._listener = await loop.create_server(lambda: _Side(self), "127.0.0.1", 0)
 
     def lead(self, side: "_Side") -> None:
-        """Connect on behalf of somebody who connected to us."""
+        """Open the upstream connection for an accepted client."""
         self.connections += 1
         task = asyncio.get_running_loop().create_task(self._lead(side))
         self._tasks.add(task)
@@ -42,22 +42,22 @@ class Relay:
             side.transport.abort()
 
     def break_connections(self) -> None:
-        """Reset all connections: to both ends the other seems to have died."""
+        """Reset all connections, so that each end sees its peer die."""
         for side in list(self.sides):
             side.transport.abort()
 
     def freeze(self) -> None:
-        """Pass nothing on until `thaw`; nobody is told."""
+        """Silently stop forwarding until `thaw`."""
         for side in self.sides:
             side.transport.pause_reading()
 
     def thaw(self) -> None:
-        """Go on."""
+        """Resume forwarding."""
         for side in self.sides:
             side.transport.resume_reading()
 
     async def close(self) -> None:
-        """End all connections and take no more."""
+        """Stop listening and close all connections."""
         assert self._listener is not None
         self._listener.close()
         self.break_connections()
@@ -68,7 +68,7 @@ class Relay:
 
 
 class _Side(asyncio.Protocol):
-    """One of the two connections of a conversation."""
+    """The client or upstream half of a relayed connection."""
 
     transport: asyncio.Transport
 
@@ -78,7 +78,7 @@ class _Side(asyncio.Protocol):
         self._early: list[bytes] = []
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Lead on, or join who waits."""
+        """Connect upstream for a client, or pair an upstream connection with its client."""
         self.transport = cast("asyncio.Transport", transport)
         self._relay.sides.add(self)
         if self._other is None:
@@ -90,27 +90,27 @@ class _Side(asyncio.Protocol):
             self.transport.writelines(self._other._early)
 
     def data_received(self, data: bytes) -> None:
-        """Pass it on."""
+        """Forward the data, or buffer it until the upstream is connected."""
         if self._other is not None:
             self._other.transport.write(data)
         else:
             self._early.append(data)
 
     def pause_writing(self) -> None:
-        """Slow the other down."""
+        """Apply backpressure to the other half."""
         if self._other is not None and not self._other.transport.is_closing():
             self._other.transport.pause_reading()
 
     def resume_writing(self) -> None:
-        """Let the other go on."""
+        """Release the backpressure on the other half."""
         if self._other is not None and not self._other.transport.is_closing():
             self._other.transport.resume_reading()
 
     def eof_received(self) -> None:
-        """Close both ways."""
+        """Close the transport; half-close is not supported."""
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """End the other, too."""
+        """Close the other half too."""
         self._relay.sides.discard(self)
         if self._other is not None and not self._other.transport.is_closing():
             if exc is None:

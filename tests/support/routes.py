@@ -21,7 +21,7 @@ class FakeCluster:
     """
 
     secrets: dict[str, TlsSecret] = field(default_factory=dict)
-    """By namespace/name."""
+    """TLS Secrets by namespace/name."""
     labels: dict[str, dict[str, str]] = field(default_factory=dict)
     reference_grants: list[Json] = field(default_factory=list)
 
@@ -38,7 +38,7 @@ class FakeCluster:
         return None if spec is None else msgspec.convert({"spec": spec}, Service)
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
-        """Return a Secret's certificate, or why there is none."""
+        """Return a Secret's certificate, or an error message."""
         if name == "crash":
             raise RuntimeError(name)
         return self.secrets.get(f"{namespace}/{name}", f"Secret {namespace}/{name} not found")

@@ -61,11 +61,11 @@ PROGRAMS = {
 
 
 KINDS = ("fake", "process", "plain", "docker", "cri")
-"""`plain` is the process runtime as without root: no namespaces, addresses in 127/8."""
+"""`plain` is the rootless process runtime: no namespaces, and addresses in 127/8."""
 
 
 class Bench:
-    """A runtime under test, and the agents that come and go over it."""
+    """A runtime under test, with a simulated node agent that can be restarted."""
 
     def __init__(
         self, kind: str, node: Config, make: Callable[[], ContainerRuntime], address: str
@@ -80,11 +80,11 @@ class Bench:
         self._attempts = 0
 
     async def start(self) -> None:
-        """Start the agent's side."""
+        """Start the runtime, as a node agent does."""
         await self.runtime.start(lambda _uid: self.changed.set())
 
     async def told_while(self, act: Callable[[], Any]) -> None:
-        """Do something and return when the runtime has told of it."""
+        """Run `act`, then wait until runtime events report that the pod has stopped running."""
         async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:
             follower = tasks.create_task(self.runtime.run_events())
             await act()
@@ -94,13 +94,13 @@ class Bench:
             follower.cancel()
 
     async def restart_agent(self) -> None:
-        """Let another agent come."""
+        """Replace the runtime object, as a restart of the node agent does."""
         await self.runtime.close()
         self.runtime = self._make()
         await self.start()
 
     async def sandbox(self, **more: Any) -> None:
-        """Make the pod's sandbox, with fields beside the usual ones."""
+        """Create the pod's sandbox; `more` are extra SandboxConfig fields."""
         await self.runtime.create_sandbox(
             SandboxConfig(
                 uid=self.uid,
@@ -126,26 +126,26 @@ class Bench:
         )
 
     async def run(self, script: str, **more: Any) -> list[str]:
-        """Run a shell's script in the next run of the container; return the lines that it says.
+        """Run a shell script as the container's next attempt; return its log lines.
 
-        `more` are fields of its configuration.
+        `more` are extra ContainerConfig fields.
         """
         await self._begin(script, more)
         return await self.said(more.get("name", "main"))
 
     async def until_it_speaks(self, script: str, **more: Any) -> None:
-        """Start a shell's script, and return once it has said something."""
+        """Start a shell script and wait for its first log line."""
         await self._begin(script, more)
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(more.get("name"))) as lines:
             await anext(lines)
 
     async def said_so_far(self) -> list[str]:
-        """Return what the container has said until now."""
+        """Return the container's log lines so far."""
         lines = self.runtime.logs(self.uid, "main", self._attempts, follow=False)
         return [line.text.decode().rstrip("\n") async for line in lines]
 
     async def said(self, name: str = "main") -> list[str]:
-        """Return what the last of the containers that were begun here has said, once it is over."""
+        """Wait until the latest container attempt exits; return its log lines."""
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(name)) as lines:
             return [line.text.decode().rstrip("\n") async for line in lines]
 
@@ -159,7 +159,7 @@ class Bench:
         await self.runtime.start_container(self.uid, config)
 
     async def command(self, script: str) -> list[str]:
-        """Run a shell's script inside the running container; return the lines that it says."""
+        """Exec a shell script in the running container; return its output lines."""
         command = ["sh", "-c", script]
         session = await self.runtime.exec(self.uid, "main", command, tty=False, stdin=False)
         try:
@@ -171,7 +171,7 @@ class Bench:
             await session.close()
 
     async def until_ended(self) -> Observed:
-        """Return what there is of the pod once its container has ended."""
+        """Wait until the container has exited; return the pod's observed state."""
         async with asyncio.timeout(WITHIN_S):
             while True:
                 seen = await self.runtime.inspect(self.uid)
@@ -182,7 +182,7 @@ class Bench:
 
 
 async def missing(kind: str) -> str:
-    """Return why a runtime cannot be tested on this machine; empty: it can."""
+    """Return why a runtime cannot be tested on this machine, or "" if it can."""
     if kind in ("process", "docker", "cri") and os.geteuid() != 0:
         return "needs root"
     if kind == "cri":
@@ -196,7 +196,7 @@ async def missing(kind: str) -> str:
 async def running(
     kind: str, directory: Path, cri_socket: str = "", images: str = "never"
 ) -> AsyncIterator[Bench]:
-    """Start a runtime of a kind (see KINDS); remove all that it has made in the end."""
+    """Start a runtime of a kind (see KINDS); remove all its resources on exit."""
     settings, clock = one_node.config(directory, NETWORK, kind), SystemClock()
     settings = replace(settings, cri_socket=cri_socket, images=images)
     address = f"{NETWORK}.1.2"

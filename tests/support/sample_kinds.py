@@ -33,26 +33,26 @@ class SampleKind:
 
     @property
     def plural(self) -> str:
-        """The last word of its path."""
+        """The plural resource name."""
         return self.resource.rpartition("/")[2]
 
     @property
     def root(self) -> str:
-        """Where its group is served."""
+        """The path of its group version."""
         return f"/{'apis' if '/' in self.group_version else 'api'}/{self.group_version}"
 
     @property
     def everywhere(self) -> str:
-        """The path of the objects of all namespaces."""
+        """The collection path across all namespaces."""
         return f"{self.root}/{self.plural}"
 
     def collection(self, namespace: str) -> str:
-        """The path of the objects of one namespace, if it has such."""
+        """Return the collection path, within the namespace if the kind is namespaced."""
         within = f"namespaces/{namespace}/" if self.namespaced else ""
         return f"{self.root}/{within}{self.plural}"
 
     def make(self, number: int, namespace: str, **labels: str) -> dict[str, Any]:
-        """Return an object, valid and not yet created."""
+        """Return a valid manifest."""
         words = {"n": str(number), "namespace": namespace, "request": certificate_request()}
         tree: dict[str, Any] = yaml.load(
             Template(self.template).substitute(words), yaml.CSafeLoader
@@ -65,7 +65,7 @@ class SampleKind:
 
 
 def sample_kinds(path: Path) -> list[SampleKind]:
-    """Read the templates; one that says `cluster: true` is of a kind without namespaces."""
+    """Load the templates; `cluster: true` marks a cluster-scoped kind."""
     trees: dict[str, Any] = yaml.load(path.read_text(), yaml.CSafeLoader)
     return [
         SampleKind(
@@ -77,7 +77,7 @@ def sample_kinds(path: Path) -> list[SampleKind]:
 
 @functools.cache
 def certificate_request(name: str = "somebody") -> str:
-    """Return a request for a client's certificate, as a CertificateSigningRequest holds it."""
+    """Return a base64-encoded PEM CSR for `spec.request` of a CertificateSigningRequest."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     signed = (

@@ -1,4 +1,4 @@
-"""Differential testing: our store and Debian's etcd must respond alike to the same requests."""
+"""Differential testing: the store and Debian's etcd must respond alike to the same requests."""
 
 import tempfile
 from collections.abc import Callable, Iterator
@@ -16,9 +16,9 @@ Compare = Callable[[Story], None]
 
 @contextmanager
 def side_by_side(directory: Path, *, members: int = 1) -> Iterator[Compare]:
-    """Bring up both; yield what tells both a story, and fails where their answers differ.
+    """Run both stores; yield a function that runs a scenario on each and compares transcripts.
 
-    They know the stories that were told before: revisions are compared too.
+    State accumulates across scenarios, and revisions are compared too.
     """
     for name in ("ours", "etcd"):
         (directory / name).mkdir()

@@ -36,21 +36,21 @@ PIDFD_SEND_SIGNAL = 424
 
 
 class Machine:
-    """A machine; `Lab.add` creates it. Its interface is called `lan`."""
+    """A lab machine, created by `Lab.add`. Its network interface is named `lan`."""
 
     def __init__(
         self, name: str, directory: Path, router: Router, port: Port, env: Mapping[str, str]
     ) -> None:
         self.name = name
         self.directory = directory
-        """Its disk: the working and home directory of its commands."""
+        """The machine's disk: the working and home directory of its commands."""
         self.data_dir = directory / "data"
-        """The default of its `pybernetes` commands."""
+        """The default data directory of its `pybernetes` commands."""
         self.kubeconfig = self.data_dir / "kubeconfig"
         self.port = port
         self.address = port.address
         self.bin = BIN
-        """Where its `pybernetes` is installed."""
+        """The directory of its `pybernetes` executable."""
         self.env: dict[str, str] = {}
         """Added to the environment of its commands, after the lab's."""
         self._lab_env = env
@@ -71,7 +71,7 @@ class Machine:
 
     @property
     def spec(self) -> ClusterSpec:
-        """Its cluster.json."""
+        """The machine's cluster.json."""
         spec = load(self.data_dir)
         assert spec is not None, f"{self.name} has no cluster"
         return spec
@@ -90,7 +90,7 @@ class Machine:
         env: Mapping[str, str] | None = None,
         timeout_s: float = COMMAND_TIMEOUT_S,
     ) -> "subprocess.CompletedProcess[str]":
-        """Run a command that may fail. Raises AssertionError if it does not end in time."""
+        """Run a command that may fail. Raises AssertionError on timeout."""
         pipe = subprocess.PIPE
         with self.start(*command, env=env, stdin=pipe, stdout=pipe, stderr=pipe) as process:
             try:
@@ -105,9 +105,9 @@ class Machine:
     def start(
         self, *command: Word, env: Mapping[str, str] | None = None, **options: Any
     ) -> "subprocess.Popen[str]":
-        """Start a command, with Popen's options; by default it writes to PROGRAM.log on the disk.
+        """Start a command with Popen's options; by default it logs to PROGRAM.log on the disk.
 
-        It ends with the machine at the latest.
+        The command is killed when the machine is powered off.
         """
         assert self.is_on, f"{self.name} is powered off"
         enter = ("nsenter", f"-t{self._init_pid}", "-m", "-n", "-u", "-i", "-w", "--")
@@ -125,7 +125,7 @@ class Machine:
         return process
 
     def pybernetes(self, *arguments: Word, bin: Path | None = None, **options: Any) -> str:
-        """Run `pybernetes` on its data directory; `bin` has another installed version."""
+        """Run `pybernetes` on the machine's data directory; `bin` selects another installation."""
         __tracebackhide__ = True
         return self.run((bin or self.bin) / "pybernetes", *arguments, **options)
 
@@ -135,7 +135,7 @@ class Machine:
         return self.run("kubectl", f"--kubeconfig={self.kubeconfig}", *arguments, **options)
 
     def kubectl_json(self, *arguments: Word) -> Any:
-        """Run kubectl with `-o json`; return the tree."""
+        """Run kubectl with `-o json`; return the parsed output."""
         return json.loads(self.kubectl(*arguments, "-o=json"))
 
     def _environment(self, more: Mapping[str, str]) -> dict[str, str]:
@@ -151,35 +151,35 @@ class Machine:
             **more,
         }
 
-    # Its network, for clients in the test process.
+    # Network access for clients in the test process.
 
     def network(self) -> AbstractContextManager[None]:
-        """Put this thread into its network namespace. Sockets stay where they were created."""
+        """Move this thread into the machine's network namespace. Existing sockets do not move."""
         assert self.is_on, f"{self.name} is powered off"
         return entered(self._net, "net")
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call a function in its network namespace."""
+        """Call a function in the machine's network namespace."""
         with self.network():
             return function(*args, **kwargs)
 
     def socket(self, kind: int = socket.SOCK_STREAM) -> socket.socket:
-        """Return a new IPv4 socket of its network."""
+        """Return a new IPv4 socket in the machine's network namespace."""
         return self.call(socket.socket, socket.AF_INET, kind)
 
-    # Its processes.
+    # Processes.
 
     def path(self, path: Word) -> Path:
-        """Return how the test process reaches one of its paths, such as /run or /proc/PID."""
+        """Return the host path of a path on the machine, such as /run or /proc/PID."""
         assert self.is_on, f"{self.name} is powered off"
         return Path(f"/proc/{self._init_pid}/root", str(path).lstrip("/"))
 
     def pids(self) -> set[int]:
-        """Return its processes, those of pods included, by the pids that they have on it."""
+        """Return the pids of the machine's processes, including pods, in its PID namespace."""
         return {int(name) for name in os.listdir(self.path("/proc")) if name.isdigit()} - {1}
 
     def kill(self, pid: int, number: int = signal.SIGKILL) -> None:
-        """Signal a process by its pid on the machine, which means another one to `os.kill`."""
+        """Signal a process by its pid in the machine's PID namespace, which `os.kill` cannot do."""
         process = os.open(self.path(f"/proc/{pid}"), os.O_RDONLY | os.O_DIRECTORY)
         try:
             libc = ctypes.CDLL(None, use_errno=True)
@@ -193,12 +193,12 @@ class Machine:
         self._signal_each(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """Let its processes continue."""
+        """Resume all its processes."""
         self._signal_each(signal.SIGCONT)
 
     def _signal_each(self, number: int) -> None:
         done: set[int] = set()
-        while pids := self.pids() - done:  # one may have forked meanwhile
+        while pids := self.pids() - done:  # a process may have forked meanwhile
             for pid in sorted(pids):
                 with suppress(FileNotFoundError, ProcessLookupError):  # it has exited
                     self.kill(pid, number)
@@ -209,7 +209,7 @@ class Machine:
     # Power.
 
     def boot(self) -> None:
-        """Start it with its disk and address, and no process: `pybernetes up` is the caller's."""
+        """Boot with the same disk and address but no processes; the caller runs `pybernetes up`."""
         assert not self.is_on, f"{self.name} is already on"
         with ExitStack() as held:
             cgroups = held.enter_context(_cgroups(f"/pybernetes-lab-{self._id[:10]}"))
@@ -232,9 +232,9 @@ class Machine:
             self._power = held.pop_all()
 
     def power_off(self) -> None:
-        """Take its link down, so that no peer is told, then kill all its processes and pods.
+        """Take the link down, so that peers get no FIN or RST, then kill all processes and pods.
 
-        Its disk stays, with the writes that were not synced.
+        The disk is preserved, including unsynced writes.
         """
         power, self._power = self._power, None
         if power is not None:
@@ -275,7 +275,7 @@ class Machine:
         init.wait()
 
     def logs(self, lines: int = LOG_LINES) -> str:
-        """Return the end of each log of its services and background commands."""
+        """Return the tail of each log of its services and background commands."""
         paths = [*self.directory.glob("*.log"), *self.data_dir.glob("logs/*.log")]
         return "".join(
             f"--- {self.name}: {path}\n"

@@ -1,7 +1,7 @@
 """Run many seeds: `python -m tests.support.simulated_store 0-999`; fails if any of them does.
 
-Each line tells of one cluster: how many requests were answered, refused, and left open, how many
-events watchers saw, and how often its members changed. A seed that fails tells its story.
+Prints one line per seed with the numbers of successful, rejected and indeterminate requests, watch
+events and membership changes. A failing seed prints its trace.
 """
 
 import argparse
@@ -15,7 +15,7 @@ from .run import Failed, run
 
 
 def attempt(seed: int, *, has_operator: bool) -> tuple[bool, str]:
-    """Run one seed; say whether it went well, and what there is to tell."""
+    """Run one seed; return whether it passed, and its summary or failure."""
     began_s = time.perf_counter()
     try:
         it = run(seed, has_operator=has_operator)
@@ -30,7 +30,6 @@ def attempt(seed: int, *, has_operator: bool) -> tuple[bool, str]:
 
 
 def main(arguments: Iterable[str]) -> int:
-    """Run what is asked for."""
     parser = argparse.ArgumentParser(prog="tests.support.simulated_store")
     parser.add_argument("seeds", help="one seed, or the first and last of many: 0-999")
     parser.add_argument("--jobs", type=int, default=1, help="processes at work")

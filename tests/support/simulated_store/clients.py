@@ -1,8 +1,8 @@
 """Simulated clients that put, read, compare-and-swap, delete and lease, and check the results.
 
-The order of revisions is the order of all that happened, so a history need not be searched for
-one: an answer is right when its revision is not older than anything that was known to anybody
-before the question, and says what is true at that revision.
+Revisions give a total order, so checking linearizability needs no search: a response is correct if
+its revision is at least the highest one that any client knew before the request, and its content
+matches the state at that revision.
 """
 
 import asyncio
@@ -45,10 +45,10 @@ T = TypeVar("T")
 
 KEYS = 5
 THINK_S = 0.06
-"""Between the requests of one client, on average."""
+"""The mean pause between one client's requests."""
 
 LEASED_SHARE = 0.8
-"""Of its time to live, a lease is there for certain: clocks differ."""
+"""The fraction of its TTL for which a lease is guaranteed to exist, given clock skew."""
 
 REFUSED = (Unreachable, NoLeader, NotForLearners, TooManyRequests)
 UNKNOWN = (Lost, TimedOut)
@@ -56,14 +56,14 @@ UNKNOWN = (Lost, TimedOut)
 
 @dataclass(slots=True)
 class Traffic:
-    """What clients know together, and how many requests ended in which way."""
+    """State shared by all clients, and request counts by outcome."""
 
     world: World
     revision: int = 0
-    """The newest that anybody was told of."""
+    """The highest revision returned to any client."""
 
     refused: list[bytes] = field(default_factory=list)
-    """Values that were certainly not written."""
+    """The values of rejected writes, which must never be stored."""
 
     last_failure: str = ""
     written: int = 0
@@ -72,14 +72,14 @@ class Traffic:
     unknown: int = 0
 
     def check_refused(self) -> None:
-        """Once all is quiet: what was refused did not happen."""
+        """Check at the end of a run that no rejected write took effect."""
         for value in self.refused:
             if value in self.world.truth.revision_of:
                 self.world.truth.fail(f"{value!r} was refused, and was put all the same")
 
 
 class Client:
-    """One client."""
+    """A client that sends random requests and checks each response."""
 
     def __init__(self, traffic: Traffic, name: str, rng: random.Random) -> None:
         self._traffic = traffic
@@ -91,7 +91,7 @@ class Client:
         self._lease = 0
 
     async def run(self) -> None:
-        """Ask for one thing after the other, for ever."""
+        """Send random requests until cancelled."""
         actions: dict[Callable[[], Coroutine[Any, Any, None]], float] = {
             self._put: 5,
             self._get: 4,
@@ -116,7 +116,7 @@ class Client:
                 what = f"{self._name} {action.__name__} since {asked_s:.3f}: {error!r}"
                 self._traffic.last_failure = what
 
-    # What it asks.
+    # Key-value operations.
 
     async def _put(self, lease: int = 0) -> None:
         value = self._value()
@@ -151,7 +151,7 @@ class Client:
         self._check_read(found, revision, before, key)
 
     async def _get_stale(self) -> None:
-        """A read that need not be of now must still be of some revision."""
+        """A serializable read may be stale, but must match some revision."""
         key = self._key()
         found, revision = await self._read(Range(key), is_serializable=True)
         self._check_read(found, revision, 0, key)
@@ -182,7 +182,7 @@ class Client:
     # Leases.
 
     async def _renew(self) -> None:
-        """Keep a lease for a while, then let it go and take another."""
+        """Renew the current lease, or occasionally abandon it and grant a new one."""
         if not self._lease or self._rng.random() < 0.1:
             self._lease = self._rng.getrandbits(40)
             await self._lease_write(LeaseGrant(self._lease, self._rng.randint(2, 5)))
@@ -194,7 +194,7 @@ class Client:
         try:
             await self._write(command)
         except LeaseExists:
-            return  # a grant whose outcome was unknown
+            return  # an earlier grant with an unknown outcome succeeded
         except LeaseNotFound:
             self._lease = 0
             return
@@ -208,7 +208,7 @@ class Client:
         except LeaseNotFound:
             self._lease = 0
 
-    # How it asks, and what it checks.
+    # Request helpers and checks.
 
     def _key(self) -> bytes:
         return b"key-%d" % self._rng.randrange(KEYS)
