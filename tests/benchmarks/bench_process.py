@@ -30,7 +30,7 @@ async def main() -> None:
                 await duration_ms(start_until_output(bench, attempt)) for attempt in range(STARTS)
             ]
             report("from the call to a container's first output", first_output_ms)
-            await bench.until_it_speaks("echo ready; exec sleep 1000")
+            await bench.start_until_output("echo ready; exec sleep 1000")
             exec_ms = [await duration_ms(bench.command("true")) for _ in range(COMMANDS)]
             report("a command in a container that runs", exec_ms)
             print(f"a shim's own memory: {shim_private_mib(bench):.1f} MiB")

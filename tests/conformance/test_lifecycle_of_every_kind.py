@@ -52,7 +52,7 @@ def test_object_supports_every_verb_and_emits_watch_events(
     assert metadata["creationTimestamp"]
     path = f"{collection}/{metadata['name']}"
     assert api.get(path) == created
-    for listed in (collection, kind.everywhere):
+    for listed in (collection, kind.all_namespaces):
         found = api.get(f"{listed}?labelSelector={label}")
         assert found["kind"] == f"{created['kind']}List"
         assert names_of(found) == [metadata["name"]]

@@ -72,7 +72,7 @@ class Pairing:
     @asynccontextmanager
     async def serving(
         self,
-        handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Add",
+        handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register",
         *,
         port: int = 0,
         tls: TlsFiles | None = None,
@@ -154,7 +154,7 @@ class Pairing:
 
     @asynccontextmanager
     async def connected(
-        self, handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Add", **options: Any
+        self, handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register", **options: Any
     ) -> AsyncIterator["grpc.aio.Channel"]:
         """Run a server and yield a channel to it."""
         async with (

@@ -24,7 +24,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 
-from .object_store import ObjectStore, Selection, Where
+from .object_store import ObjectRef, ObjectStore, Selection
 
 _PATCHES = {
     pb.PATCH_TYPE_MERGE: "merge",
@@ -105,31 +105,31 @@ class FakeObjects:
             meta["namespace"] = meta.get("namespace") or namespace or "default"
         head = {"apiVersion": resource.api_version, "kind": resource.kind}
         return self.store.put(
-            Where(resource.group, resource.plural, meta.get("namespace", "")),
+            ObjectRef(resource.group, resource.plural, meta.get("namespace", "")),
             head | tree | {"metadata": meta},
         )
 
     def get(self, kind: type[T], name: str, namespace: str = "") -> T:
         """Return the current state of an object. Raises NotFound."""
-        where = Where(kind.resource.group, kind.resource.plural, namespace, name)
-        return msgspec.convert(self.store.get(where), kind)
+        target = ObjectRef(kind.resource.group, kind.resource.plural, namespace, name)
+        return msgspec.convert(self.store.get(target), kind)
 
     def list(self, kind: type[T], namespace: str = "") -> list[T]:
         """Return the current objects of a kind."""
-        where = Where(kind.resource.group, kind.resource.plural, namespace)
-        return [msgspec.convert(tree, kind) for tree in self.store.list(where, Selection())]
+        target = ObjectRef(kind.resource.group, kind.resource.plural, namespace)
+        return [msgspec.convert(tree, kind) for tree in self.store.list(target, Selection())]
 
     def remove(self, kind: type[Kind], name: str, namespace: str = "") -> None:
         """Delete an object with a grace period of zero."""
-        where = Where(kind.resource.group, kind.resource.plural, namespace, name)
-        self.store.delete(where, {"gracePeriodSeconds": 0})
+        target = ObjectRef(kind.resource.group, kind.resource.plural, namespace, name)
+        self.store.delete(target, {"gracePeriodSeconds": 0})
 
-    def admit(self, method: str, ref: pb.ResourceRef) -> Where:
+    def admit(self, method: str, ref: pb.ResourceRef) -> ObjectRef:
         """Record a call and raise its injected fault, if any; otherwise return its target."""
         self.calls.append((method, ref.resource, ref.name))
         if waiting := self._faults.get(method):
             raise waiting.popleft()
-        return Where(ref.group, ref.resource, ref.namespace, ref.name, ref.version)
+        return ObjectRef(ref.group, ref.resource, ref.namespace, ref.name, ref.version)
 
     def _wake(self) -> None:
         for watcher in self.watchers:
@@ -147,8 +147,8 @@ class _Servicer(pb_grpc.ObjectsServicer):
         return _reply(self._store.get(self._fake.admit("Get", request.ref)))
 
     async def List(self, request: pb.ListRequest, context: Any) -> pb.ListReply:
-        where = self._fake.admit("List", request.ref)
-        found = self._store.list(where, _selection(request.selection))
+        target = self._fake.admit("List", request.ref)
+        found = self._store.list(target, _selection(request.selection))
         revision = self._store.revision
         token = getattr(request, "continue")
         if token:
@@ -166,65 +166,73 @@ class _Servicer(pb_grpc.ObjectsServicer):
         return reply
 
     async def Watch(self, request: pb.WatchRequest, context: Any) -> AsyncIterator[pb.WatchEvent]:
-        where = self._fake.admit("Watch", request.ref)
+        target = self._fake.admit("Watch", request.ref)
         selection = _selection(request.selection)
-        told = seen = int(request.resource_version or self._store.revision)
+        sent_revision = current_revision = int(request.resource_version or self._store.revision)
         changed = asyncio.Event()
         broken = self._fake.broken
         self._fake.watchers.add(changed)
         try:
             while not broken.is_set():
                 changed.clear()
-                news = [*self._store.events(where, selection, seen)]
-                told, seen = news[-1][0] if news else told, self._store.revision
-                for _, type_, tree in news:
+                events = [*self._store.events(target, selection, current_revision)]
+                sent_revision, current_revision = (
+                    events[-1][0] if events else sent_revision,
+                    self._store.revision,
+                )
+                for _, type_, tree in events:
                     yield pb.WatchEvent(type=type_, object=orjson.dumps(tree))
-                if told < seen and request.allow_bookmarks and not self._fake.bookmarks_after:
-                    told = seen
-                    yield pb.WatchEvent(type="BOOKMARK", object=_bookmark(seen))
+                if (
+                    sent_revision < current_revision
+                    and request.allow_bookmarks
+                    and not self._fake.bookmarks_after
+                ):
+                    sent_revision = current_revision
+                    yield pb.WatchEvent(type="BOOKMARK", object=_bookmark(current_revision))
                 await changed.wait()
             raise errors.Unavailable("the watch was broken by the test")
         finally:
             self._fake.watchers.discard(changed)
 
     async def Create(self, request: pb.CreateRequest, context: Any) -> pb.ObjectReply:
-        where = self._fake.admit("Create", request.ref)
+        target = self._fake.admit("Create", request.ref)
         tree = orjson.loads(request.object)
         match request.ref.subresource:
             case "":
-                return _reply(self._store.create(where, tree))
+                return _reply(self._store.create(target, tree))
             case "binding":
-                self._store.bind(where, tree)
+                self._store.bind(target, tree)
             case "eviction":
-                self._store.delete(where, tree.get("deleteOptions") or {})
+                self._store.delete(target, tree.get("deleteOptions") or {})
             case unknown:
                 raise errors.MethodNotAllowed(f"cannot create {unknown}")
         return _reply({"kind": "Status", "apiVersion": "v1", "status": "Success"})
 
     async def Update(self, request: pb.UpdateRequest, context: Any) -> pb.ObjectReply:
-        where = self._fake.admit("Update", request.ref)
+        target = self._fake.admit("Update", request.ref)
         tree = orjson.loads(request.object)
-        return _reply(self._store.update(where, tree, request.ref.subresource))
+        return _reply(self._store.update(target, tree, request.ref.subresource))
 
     async def Patch(self, request: pb.PatchRequest, context: Any) -> pb.ObjectReply:
-        where = self._fake.admit("Patch", request.ref)
+        target = self._fake.admit("Patch", request.ref)
         changes = orjson.loads(request.patch)
         kind = _PATCHES[request.type]
-        return _reply(self._store.patch(where, changes, kind, request.ref.subresource))
+        return _reply(self._store.patch(target, changes, kind, request.ref.subresource))
 
     async def Delete(self, request: pb.DeleteRequest, context: Any) -> pb.ObjectReply:
-        where = self._fake.admit("Delete", request.ref)
-        return _reply(self._store.delete(where, orjson.loads(request.options or b"{}")))
+        target = self._fake.admit("Delete", request.ref)
+        return _reply(self._store.delete(target, orjson.loads(request.options or b"{}")))
 
     async def DeleteCollection(
         self, request: pb.DeleteCollectionRequest, context: Any
     ) -> pb.ObjectReply:
-        where = self._fake.admit("DeleteCollection", request.ref)
+        target = self._fake.admit("DeleteCollection", request.ref)
         options = orjson.loads(request.options or b"{}")
-        for tree in self._store.list(where, _selection(request.selection)):
+        for tree in self._store.list(target, _selection(request.selection)):
             meta = tree["metadata"]
             self._store.delete(
-                Where(where.group, where.resource, meta.get("namespace", ""), meta["name"]), options
+                ObjectRef(target.group, target.resource, meta.get("namespace", ""), meta["name"]),
+                options,
             )
         return _reply({"kind": "Status", "apiVersion": "v1", "status": "Success"})
 

@@ -57,9 +57,9 @@ class OneHostLoop(TcpLoop):
 class Server:
     """The result of `create_server`: the subset of asyncio.Server that is used."""
 
-    def __init__(self, listen: Callable[[], Listener], at: tuple[str, int]) -> None:
+    def __init__(self, listen: Callable[[], Listener], address: tuple[str, int]) -> None:
         self._listen = listen
-        self._at = at
+        self._address = address
         self._listener: Listener | None = None
 
     @property
@@ -69,7 +69,7 @@ class Server:
 
     def getsockname(self) -> tuple[str, int]:
         """Return the listen address."""
-        return self._at
+        return self._address
 
     async def start_serving(self) -> None:
         """Start accepting connections."""

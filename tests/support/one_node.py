@@ -35,7 +35,7 @@ from .builders import pod_tree
 
 _ids = SystemIds()
 
-NOWHERE = "127.0.0.1:1"
+UNUSED_APISERVER = "127.0.0.1:1"
 """An API server address that is never dialled, because these pods reference no objects."""
 NAME = {"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}
 VOLUMES: tuple[Json, ...] = (
@@ -62,7 +62,7 @@ def config(directory: Path, network: str, runtime: str) -> Config:
 def actions(settings: Config, runtime: ContainerRuntime) -> PodActions:
     """Return the PodActions of a node."""
     clock = SystemClock()
-    client = ObjectsClient(dial(NOWHERE, None), field_manager="test")
+    client = ObjectsClient(dial(UNUSED_APISERVER, None), field_manager="test")
     informers = Informers(client, None)  # type: ignore[arg-type]
     recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
     return PodActions(
@@ -94,18 +94,18 @@ def pod() -> Pod:
     return msgspec.convert(tree, Pod)
 
 
-def left(settings: Config) -> list[str]:
+def leaked_resources(settings: Config) -> list[str]:
     """Return the interfaces, files, processes, containers and cgroups that pods left behind."""
     return [
         *_interfaces(settings),
         *_files(settings),
         *_processes(settings),
         *_containers(settings),
-        *_control_groups(settings),
+        *_cgroups(settings),
     ]
 
 
-def _control_groups(settings: Config) -> list[str]:
+def _cgroups(settings: Config) -> list[str]:
     groups = open_groups(settings, Settings())
     found = [f"control group of {uid}" for uid in groups.uids()]
     groups.leave()  # `open_groups` creates the root cgroup
@@ -134,13 +134,13 @@ def _files(settings: Config) -> Iterator[str]:
 def _processes(settings: Config) -> Iterator[str]:
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
-            words = path.read_bytes()
+            cmdline = path.read_bytes()
         except (FileNotFoundError, ProcessLookupError):
             continue
         # the agent's helper, which lives as long as the agent
-        is_server = b"\0%s\0" % SERVE.encode() in words
-        if os.fsencode(settings.data_dir / "pods") in words and not is_server:
-            yield f"process {words.decode(errors='replace')}"
+        is_server = b"\0%s\0" % SERVE.encode() in cmdline
+        if os.fsencode(settings.data_dir / "pods") in cmdline and not is_server:
+            yield f"process {cmdline.decode(errors='replace')}"
 
 
 def _containers(settings: Config) -> Iterator[str]:
@@ -151,5 +151,5 @@ def _containers(settings: Config) -> Iterator[str]:
     command = ["docker", "ps", "--all", "--format", "{{json .Names}}"]
     labels = {"cluster": settings.bridge, "node": settings.node_name}
     filters = [f"--filter=label=pybernetes.{name}={value}" for name, value in labels.items()]
-    done = subprocess.run([*command, *filters], capture_output=True, check=True)
-    yield from (f"container {json.loads(line)}" for line in done.stdout.splitlines())
+    result = subprocess.run([*command, *filters], capture_output=True, check=True)
+    yield from (f"container {json.loads(line)}" for line in result.stdout.splitlines())

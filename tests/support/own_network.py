@@ -13,14 +13,14 @@ CLONE_NEWNET: Final = 0x40000000
 def own_network() -> Iterator[None]:
     """Put this thread, and those that it starts, into a new network namespace. Needs root."""
     libc = ctypes.CDLL(None, use_errno=True)
-    home = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+    original = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     try:
         if libc.unshare(CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "unshare")
         try:
             yield
         finally:
-            if libc.setns(home, CLONE_NEWNET) != 0:
+            if libc.setns(original, CLONE_NEWNET) != 0:
                 raise OSError(ctypes.get_errno(), "setns")
     finally:
-        os.close(home)
+        os.close(original)

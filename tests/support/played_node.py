@@ -20,7 +20,7 @@ _MERGE = {"Content-Type": "application/merge-patch+json"}
 
 
 @asynccontextmanager
-async def played_node(
+async def fake_node(
     api: ApiServerProcess, agent: pb_grpc.NodeAgentServicer, *, pod_ip: str = ""
 ) -> AsyncIterator[str]:
     """Serve as the agent of `node-1`, and yield the name of a pod on that node.
@@ -36,7 +36,7 @@ async def played_node(
     port = server.add_secure_port("127.0.0.1:0", credentials)
     await server.start()
     try:
-        await asyncio.to_thread(_arrange, api, port, pod_ip)
+        await asyncio.to_thread(_create_node_and_pod, api, port, pod_ip)
         yield POD
     finally:
         await server.stop(0)
@@ -44,7 +44,7 @@ async def played_node(
         await asyncio.to_thread(api.request, "DELETE", f"{PODS}/{POD}?gracePeriodSeconds=0")
 
 
-def _arrange(api: ApiServerProcess, port: int, pod_ip: str) -> None:
+def _create_node_and_pod(api: ApiServerProcess, port: int, pod_ip: str) -> None:
     assert api.request("POST", "/api/v1/nodes", {"metadata": {"name": "node-1"}})[0] == 201
     status = {
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
@@ -61,5 +61,5 @@ def _arrange(api: ApiServerProcess, port: int, pod_ip: str) -> None:
 
 
 def _patch_status(api: ApiServerProcess, path: str, status: object) -> None:
-    answer = api.request("PATCH", f"{path}/status", {"status": status}, headers=_MERGE)
-    assert answer[0] == 200, answer
+    response = api.request("PATCH", f"{path}/status", {"status": status}, headers=_MERGE)
+    assert response[0] == 200, response

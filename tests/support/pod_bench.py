@@ -20,7 +20,7 @@ from pybernetes.testing.ports import free_port
 
 from . import one_node
 from .builders import pod_tree
-from .object_store import Where
+from .object_store import ObjectRef
 from .objects import FakeObjects
 
 IMAGE = "python:3.11-slim"
@@ -49,13 +49,13 @@ class PodBench:
 
     def change(self, name: str, patch: Json) -> None:
         """Patch a pod's spec or status, as a client other than the node would."""
-        where = Where("", "pods", "default", name)
-        self.api.store.patch(where, patch, "strategic", "status" if "status" in patch else "")
+        ref = ObjectRef("", "pods", "default", name)
+        self.api.store.patch(ref, patch, "strategic", "status" if "status" in patch else "")
 
     def delete(self, name: str, grace_s: int | None = None) -> None:
         """Request graceful deletion of a pod."""
         options = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
-        self.api.store.delete(Where("", "pods", "default", name), options)
+        self.api.store.delete(ObjectRef("", "pods", "default", name), options)
 
     async def until(self, wanted: Callable[[], Any]) -> None:
         """Wait until a predicate on the API server's state holds."""
@@ -68,8 +68,8 @@ class PodBench:
                     await changed.wait()
         except TimeoutError:
             statuses = {each.metadata.name: each.status for each in self.api.list(Pod)}
-            said = [(each.reason, each.message) for each in self.api.list(Event)]
-            raise AssertionError(f"it did not come true: {statuses}, {said}") from None
+            events = [(each.reason, each.message) for each in self.api.list(Event)]
+            raise AssertionError(f"it did not come true: {statuses}, {events}") from None
         finally:
             self.api.watchers.discard(changed)
 

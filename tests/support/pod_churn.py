@@ -130,7 +130,7 @@ def node_of(cluster: LocalCluster) -> Config:
 def _left_in_the_end(node: Config) -> list[str]:
     """Return what the agent does not find and remove, however long it looks."""
     over_at_s = time.monotonic() + LEFT_S
-    while (left := one_node.left(node)) and time.monotonic() < over_at_s:
+    while (left := one_node.leaked_resources(node)) and time.monotonic() < over_at_s:
         time.sleep(LOOK_S)
     return left
 

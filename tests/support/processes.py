@@ -22,7 +22,7 @@ LATE_S = 1e-6
 
 _EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 
-_NOBODY = Context()
+_NO_PROCESS = Context()
 _current: "ContextVar[Process | None]" = ContextVar("process", default=None)
 
 
@@ -70,7 +70,7 @@ class Process:
     def own(self, task: asyncio.Task[Any]) -> None:
         """Register a task, so that `kill` cancels it."""
         self._tasks[task] = None
-        task.add_done_callback(self._forget, context=_NOBODY)
+        task.add_done_callback(self._forget, context=_NO_PROCESS)
 
     def call_soon(self, callback: Callable[..., object], *args: object) -> None:
         """Schedule a callback in this process, unless it has exited."""
@@ -115,7 +115,7 @@ def current_process() -> Process | None:
     return _current.get()
 
 
-class _Soon(asyncio.Handle):
+class _ProcessHandle(asyncio.Handle):
     """A callback of a process."""
 
     def _run(self) -> None:
@@ -123,7 +123,7 @@ class _Soon(asyncio.Handle):
             super()._run()
 
 
-class _Later(asyncio.TimerHandle):
+class _ProcessTimer(asyncio.TimerHandle):
     """A timer of a process."""
 
     def _run(self) -> None:
@@ -152,7 +152,7 @@ class ProcessLoop(SimLoop):
         self, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> asyncio.Handle:
         """Schedule a callback, which does not run while its process is frozen or dead."""
-        handle = _Soon(callback, args, self, context)
+        handle = _ProcessHandle(callback, args, self, context)
         self._ready: Any
         self._ready.append(handle)
         return handle
@@ -167,7 +167,7 @@ class ProcessLoop(SimLoop):
         """Schedule a callback at a time on its process's clock."""
         process = _current.get() if context is None else context.get(_current)
         when_s = when if process is None else process.true_s(when) + LATE_S
-        timer = _Later(when_s, callback, args, self, context)
+        timer = _ProcessTimer(when_s, callback, args, self, context)
         self._scheduled: Any
         heapq.heappush(self._scheduled, timer)
         timer._scheduled = True  # type: ignore[attr-defined]
@@ -201,7 +201,7 @@ class ProcessLoop(SimLoop):
 
     def call_true_at(self, when_s: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
         """Schedule a callback at a loop time, outside any process."""
-        return self.call_at(when_s, callback, context=_NOBODY)
+        return self.call_at(when_s, callback, context=_NO_PROCESS)
 
     def resume(self, handles: list[asyncio.Handle]) -> None:
         """Schedule deferred callbacks."""

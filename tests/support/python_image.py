@@ -86,7 +86,9 @@ def _content() -> Iterator[tuple[Path, str]]:
 
 def shared_libraries(binaries: list[Path]) -> set[str]:
     """Return the shared libraries that the binaries link, loader included."""
-    done = subprocess.run(["ldd", *map(str, binaries)], capture_output=True, text=True, check=False)
-    linked = set(re.findall(r"(/[^\s:()]+\.so[^\s:()]*) \(0x", done.stdout))
-    ends_threads = {str(Path(each).with_name("libgcc_s.so.1")) for each in linked}
-    return linked | set(filter(os.path.exists, ends_threads))
+    result = subprocess.run(
+        ["ldd", *map(str, binaries)], capture_output=True, text=True, check=False
+    )
+    linked = set(re.findall(r"(/[^\s:()]+\.so[^\s:()]*) \(0x", result.stdout))
+    libgcc = {str(Path(each).with_name("libgcc_s.so.1")) for each in linked}
+    return linked | set(filter(os.path.exists, libgcc))

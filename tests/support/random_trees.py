@@ -105,11 +105,11 @@ def _form(type_: Type, random: Random, density: float, depth: int) -> Any:
             return random.random() < 0.5
         case "schema_or_bool" | "schema_or_array" | "schema_or_strings":
             schema = next(field.type for field in type_.own_fields if field.type is not None)
-            made = [
+            schemas = [
                 _message(schema, random, density, depth + 1)
                 for _ in range(random.randint(1, ITEMS_MAX))
             ]
             is_list = type_.json == "schema_or_array" and random.random() < 0.5
-            return made if is_list else made[0]
+            return schemas if is_list else schemas[0]
         case other:
             raise NotImplementedError(other)

@@ -83,7 +83,7 @@ class Bench:
         """Start the runtime, as a node agent does."""
         await self.runtime.start(lambda _uid: self.changed.set())
 
-    async def told_while(self, act: Callable[[], Any]) -> None:
+    async def wait_for_exit_event(self, act: Callable[[], Any]) -> None:
         """Run `act`, then wait until runtime events report that the pod has stopped running."""
         async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:
             follower = tasks.create_task(self.runtime.run_events())
@@ -130,21 +130,21 @@ class Bench:
 
         `more` are extra ContainerConfig fields.
         """
-        await self._begin(script, more)
-        return await self.said(more.get("name", "main"))
+        await self._start_script(script, more)
+        return await self.final_logs(more.get("name", "main"))
 
-    async def until_it_speaks(self, script: str, **more: Any) -> None:
+    async def start_until_output(self, script: str, **more: Any) -> None:
         """Start a shell script and wait for its first log line."""
-        await self._begin(script, more)
+        await self._start_script(script, more)
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(more.get("name"))) as lines:
             await anext(lines)
 
-    async def said_so_far(self) -> list[str]:
+    async def logs_so_far(self) -> list[str]:
         """Return the container's log lines so far."""
         lines = self.runtime.logs(self.uid, "main", self._attempts, follow=False)
         return [line.text.decode().rstrip("\n") async for line in lines]
 
-    async def said(self, name: str = "main") -> list[str]:
+    async def final_logs(self, name: str = "main") -> list[str]:
         """Wait until the latest container attempt exits; return its log lines."""
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(name)) as lines:
             return [line.text.decode().rstrip("\n") async for line in lines]
@@ -152,7 +152,7 @@ class Bench:
     def _lines(self, name: str | None) -> AsyncGenerator[LogLine, None]:
         return self.runtime.logs(self.uid, name or "main", self._attempts, follow=True)
 
-    async def _begin(self, script: str, more: dict[str, Any]) -> None:
+    async def _start_script(self, script: str, more: dict[str, Any]) -> None:
         self._attempts += 1
         settings = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], **more}
         config = ContainerConfig(attempt=self._attempts, **settings)
@@ -164,9 +164,9 @@ class Bench:
         session = await self.runtime.exec(self.uid, "main", command, tty=False, stdin=False)
         try:
             async with asyncio.timeout(WITHIN_S):
-                said = b"".join([data async for _, data in session.output()])
+                output = b"".join([data async for _, data in session.output()])
                 await session.wait()
-            return said.decode().splitlines()
+            return output.decode().splitlines()
         finally:
             await session.close()
 
@@ -174,9 +174,9 @@ class Bench:
         """Wait until the container has exited; return the pod's observed state."""
         async with asyncio.timeout(WITHIN_S):
             while True:
-                seen = await self.runtime.inspect(self.uid)
-                if (run := seen.newest("main")) is not None and run.phase is Phase.EXITED:
-                    return seen
+                observed = await self.runtime.inspect(self.uid)
+                if (run := observed.newest("main")) is not None and run.phase is Phase.EXITED:
+                    return observed
                 self.changed.clear()
                 await asyncio.sleep(0.02)
 
@@ -211,13 +211,13 @@ async def running(
     if kind == "plain":
         settings = replace(settings, node_ip="127.77.1.1", pod_cidr="127.77.1.0/24")
         address = "127.77.1.2"
-    made = Bench(kind, settings, makers[kind], address)
+    bench = Bench(kind, settings, makers[kind], address)
     try:
-        await made.start()
-        yield made
+        await bench.start()
+        yield bench
     finally:
-        await made.runtime.remove_sandbox(made.uid)
-        await made.runtime.close()
+        await bench.runtime.remove_sandbox(bench.uid)
+        await bench.runtime.close()
         if kind == "process":
             await process.cleanup(settings, clock)
         elif kind == "docker":

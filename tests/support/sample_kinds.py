@@ -42,20 +42,20 @@ class SampleKind:
         return f"/{'apis' if '/' in self.group_version else 'api'}/{self.group_version}"
 
     @property
-    def everywhere(self) -> str:
+    def all_namespaces(self) -> str:
         """The collection path across all namespaces."""
         return f"{self.root}/{self.plural}"
 
     def collection(self, namespace: str) -> str:
         """Return the collection path, within the namespace if the kind is namespaced."""
-        within = f"namespaces/{namespace}/" if self.namespaced else ""
-        return f"{self.root}/{within}{self.plural}"
+        scope = f"namespaces/{namespace}/" if self.namespaced else ""
+        return f"{self.root}/{scope}{self.plural}"
 
     def make(self, number: int, namespace: str, **labels: str) -> dict[str, Any]:
         """Return a valid manifest."""
-        words = {"n": str(number), "namespace": namespace, "request": certificate_request()}
+        variables = {"n": str(number), "namespace": namespace, "request": certificate_request()}
         tree: dict[str, Any] = yaml.load(
-            Template(self.template).substitute(words), yaml.CSafeLoader
+            Template(self.template).substitute(variables), yaml.CSafeLoader
         )
         metadata = {
             "name": tree.pop("name", f"{namespace}-{number}"),

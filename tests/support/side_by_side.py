@@ -10,8 +10,8 @@ from .etcdctl import Transcript
 from .local_etcd import local_etcd
 from .local_store import local_store
 
-Story = Callable[[Transcript], None]
-Compare = Callable[[Story], None]
+Scenario = Callable[[Transcript], None]
+Compare = Callable[[Scenario], None]
 
 
 @contextmanager
@@ -23,23 +23,23 @@ def side_by_side(directory: Path, *, members: int = 1) -> Iterator[Compare]:
     for name in ("ours", "etcd"):
         (directory / name).mkdir()
     with (
-        local_store(directory / "ours", members=members) as ours,
-        local_etcd(directory / "etcd", members=members) as theirs,
+        local_store(directory / "ours", members=members) as store,
+        local_etcd(directory / "etcd", members=members) as etcd,
     ):
         endpoints = (
-            [member.listen for member in ours.members],
-            [member.listen for member in theirs],
+            [member.listen for member in store.members],
+            [member.listen for member in etcd],
         )
 
-        def compare(story: Story) -> None:
-            mine, reference = [_told(story, each, directory) for each in endpoints]
-            differing = list(unified_diff(reference, mine, "etcd", "ours", lineterm=""))
+        def compare(scenario: Scenario) -> None:
+            actual, reference = [_run_scenario(scenario, each, directory) for each in endpoints]
+            differing = list(unified_diff(reference, actual, "etcd", "ours", lineterm=""))
             assert not differing, "\n".join(differing)
 
         yield compare
 
 
-def _told(story: Story, endpoints: list[str], directory: Path) -> list[str]:
+def _run_scenario(scenario: Scenario, endpoints: list[str], directory: Path) -> list[str]:
     transcript = Transcript(endpoints, Path(tempfile.mkdtemp(dir=directory)))
-    story(transcript)
+    scenario(transcript)
     return transcript.text().splitlines()

@@ -15,7 +15,7 @@ from websocket import ABNF, WebSocket, WebSocketBadStatusException, create_conne
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
-from tests.support.played_node import PODS, played_node
+from tests.support.played_node import PODS, fake_node
 
 pytestmark = [
     # The official client leaves its websockets to the collector.
@@ -56,7 +56,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 @pytest.fixture
 async def agent(api: ApiServerProcess) -> AsyncIterator[Logging]:
     played = Logging()
-    async with played_node(api, played):
+    async with fake_node(api, played):
         yield played
 
 

@@ -15,7 +15,7 @@ from tests.support.apiserver_process import (
     engines,
     running_apiserver,
 )
-from tests.support.played_node import PODS, played_node
+from tests.support.played_node import PODS, fake_node
 
 pytestmark = pytest.mark.usefixtures("kubectl")
 
@@ -68,7 +68,7 @@ def api(
 @pytest.fixture
 async def pod(api: ApiServerProcess) -> AsyncIterator[str]:
     """A pod on a node whose agent we are."""
-    async with played_node(api, PlayedAgent()) as name:
+    async with fake_node(api, PlayedAgent()) as name:
         yield name
 
 

@@ -15,7 +15,7 @@ import pytest
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
-from tests.support.played_node import NODE, PODS, played_node
+from tests.support.played_node import NODE, PODS, fake_node
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 PAGE = b'<html><a href="/rewriteme">test</a></html>'
@@ -113,7 +113,7 @@ def port() -> Iterator[int]:
 @pytest.fixture
 async def ours(api: ApiServerProcess, port: int) -> AsyncIterator[str]:
     """The path of the pod's proxy subresource."""
-    async with played_node(api, Forwarding(), pod_ip="127.0.0.1") as pod:
+    async with fake_node(api, Forwarding(), pod_ip="127.0.0.1") as pod:
         yield f"{PODS}/{pod}:{port}/proxy"
 
 

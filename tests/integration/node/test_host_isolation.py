@@ -63,10 +63,10 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
     async with running(kind, top / "own/nodes") as bench:
         await bench.sandbox()
         said = await bench.run(f"{top}/venv/bin/python {script} 2>&1", mounts=mounts)
-        await bench.until_it_speaks(WAIT, name="neighbour", env={"TOKEN": "secret"})
+        await bench.start_until_output(WAIT, name="neighbour", env={"TOKEN": "secret"})
         neighbour = (await bench.runtime.inspect(bench.uid)).newest("neighbour").pid
         named = " ".join(map(str, secrets.values()))  # naming a path must not reveal it
-        await bench.until_it_speaks(f": {project} {top} {named}; {WAIT}", mounts=mounts)
+        await bench.start_until_output(f": {project} {top} {named}; {WAIT}", mounts=mounts)
         secrets["later-in-project"] = cluster(project / "later")
         secrets["through-proc"] = Path(f"/proc/{os.getpid()}/root{secrets['own']}")
         secrets["neighbour"] = Path(f"/proc/{neighbour}/environ")
@@ -142,7 +142,7 @@ async def test_root_of_a_container_reads_only_what_every_user_may(tmp_path: Path
         top.chmod(0o755)
         async with running("process", tmp_path) as bench:
             await bench.sandbox()
-            await bench.until_it_speaks(WAIT)
+            await bench.start_until_output(WAIT)
             write(top / "public", "public").chmod(0o644)
             write(top / "private").chmod(0o600)
             write(top / "closed" / "inside").parent.chmod(0o700)

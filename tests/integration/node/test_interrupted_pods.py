@@ -98,7 +98,7 @@ async def test_a_pod_that_is_cancelled_at_any_await_leaves_nothing(node: Config)
                     ended = [tasks.create_task(end_at(first + more)) for more in range(AT_ONCE)]
                 if not all(task.result() for task in ended):
                     break
-            assert one_node.left(node) == []
+            assert one_node.leaked_resources(node) == []
     finally:
         await cleanup(node, SystemClock())
 
@@ -151,7 +151,9 @@ def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node
     try:
         files = [FOLDER / name for name in OWN[node.runtime]]
         first = agent_of(0)
-        moments = changes_of(lambda: asyncio.run(one_life(0)), files, lambda: one_node.left(first))
+        moments = changes_of(
+            lambda: asyncio.run(one_life(0)), files, lambda: one_node.leaked_resources(first)
+        )
         assert len(moments) > 5
         in_turn(
             partial(killed_at, moment, lambda number=number: asyncio.run(one_life(number)))
@@ -159,7 +161,9 @@ def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node
         )
         for number in range(len(moments)):
             asyncio.run(clean_up(agent_of(number)))
-        found = {each: one_node.left(agent_of(number)) for number, each in enumerate(moments)}
+        found = {
+            each: one_node.leaked_resources(agent_of(number)) for number, each in enumerate(moments)
+        }
         assert {each: what for each, what in found.items() if what} == {}
     finally:
         for path in node.data_dir.iterdir():

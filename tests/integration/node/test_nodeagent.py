@@ -23,9 +23,9 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.testing.ports import free_port
 from tests.support.builders import pod_tree
-from tests.support.object_store import Where
+from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
-from tests.support.one_node import left
+from tests.support.one_node import leaked_resources
 
 pytestmark = pytest.mark.needs("root")
 
@@ -165,7 +165,7 @@ async def test_a_pod_runs_talks_and_is_deleted(agent: Agent) -> None:
     await until(agent.ready)
     assert agent.pod().status.pod_ip.startswith("10.195.1.")
     assert await agent.log(follow=False) == b"hello\n"
-    agent.api.store.delete(Where("", "pods", "default", "web"), {})
+    agent.api.store.delete(ObjectRef("", "pods", "default", "web"), {})
     await until(agent.is_gone)
     said = {each.message for each in agent.api.list(Event)}
     assert {"Container created", "Container started"} <= said
@@ -189,7 +189,7 @@ async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> No
 async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await until(lambda: agent.ready("steady"))
-    steady = left(agent.config)
+    steady = leaked_resources(agent.config)
     for wave, lives_s in enumerate((0.05, 0.1, 0.05, 0.1)):
         names = [f"wave-{wave}-{number}" for number in range(ADDRESSES - 1)]
         for name in names:
@@ -198,12 +198,12 @@ async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None
         if is_killed := wave == 1:
             await agent.end(signal.SIGKILL)
         for name in names:
-            where = Where("", "pods", "default", name)
+            where = ObjectRef("", "pods", "default", name)
             agent.api.store.delete(where, {"gracePeriodSeconds": wave % 2})
         if is_killed:
             await agent.come_back()
     await until(lambda: len(agent.api.list(Pod)) == 1, 60)
-    await until(lambda: left(agent.config) == steady, 60)
+    await until(lambda: leaked_resources(agent.config) == steady, 60)
     names = [f"last-{number}" for number in range(ADDRESSES - 1)]
     for name in names:
         agent.run(name, SLEEP)

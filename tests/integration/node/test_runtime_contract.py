@@ -100,7 +100,7 @@ async def test_a_pod_that_is_done_keeps_what_it_said_without_a_network(bench: Be
 
 async def test_a_container_that_ends_is_told(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.told_while(lambda: bench.begin("says"))
+    await bench.wait_for_exit_event(lambda: bench.begin("says"))
     assert (await bench.until_ended()).running() == []
 
 

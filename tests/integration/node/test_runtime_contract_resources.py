@@ -93,7 +93,7 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
         yield made
         await runtime.remove_sandbox(made.uid)
         groups.remove(made.uid)
-        assert one_node.left(node) == []
+        assert one_node.leaked_resources(node) == []
     finally:
         following.cancel()
         await runtime.close()

@@ -69,7 +69,7 @@ def has_every_capability() -> bool:
 async def test_a_command_is_as_confined_as_its_container(confined: Bench) -> None:
     await confined.sandbox()
     security = Security(drop=("ALL",), no_new_privileges=True, seccomp=RUNTIME_DEFAULT)
-    await confined.until_it_speaks(WAIT, security=security, user=1000, env={"SAID": "yes"})
+    await confined.start_until_output(WAIT, security=security, user=1000, env={"SAID": "yes"})
     assert status(await confined.command(STATUS)) == (0, 1, 2)
     assert await confined.command("id -u; echo $SAID") == ["1000", "yes"]
 
@@ -141,7 +141,7 @@ async def test_containers_share_memory_and_if_they_want_processes(confined: Benc
     count = "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -c 'sleep [1]000'"
     for shares in (False, True):
         await confined.sandbox(share_processes=shares)
-        await confined.until_it_speaks(f"echo hello > /dev/shm/word; {WAIT}")
+        await confined.start_until_output(f"echo hello > /dev/shm/word; {WAIT}")
         said = await confined.run(f"cat /dev/shm/word; {count}", name="other")
         assert said == ["hello", "1" if shares else "0"]
         await confined.runtime.remove_sandbox(confined.uid)
@@ -149,7 +149,7 @@ async def test_containers_share_memory_and_if_they_want_processes(confined: Benc
 
 async def test_what_a_container_leaves_running_ends_with_it(confined: Bench) -> None:
     await confined.sandbox(share_processes=True)
-    await confined.until_it_speaks(WAIT, name="other")
+    await confined.start_until_output(WAIT, name="other")
     assert await confined.run("sleep 1000 & echo started") == ["started"]
     seen = await confined.runtime.inspect(confined.uid)
     assert [run.name for run in seen.running()] == ["other"]
@@ -187,7 +187,7 @@ async def test_mounts_below_a_volume_are_read_only_or_seen_later_as_it_says(
             deep = replace(flat, recursive_read_only=True)
             assert len(await confined.run(write, mounts=[deep])) == 3
         open_ = BoundMount(str(volume), "/volume", propagation="HostToContainer")
-        await confined.until_it_speaks(WAIT, mounts=[open_])
+        await confined.start_until_output(WAIT, mounts=[open_])
         mount("-t", "tmpfs", "later", volume / "later")
         (volume / "later" / "word").write_text("hello\n")
         assert await confined.command("cat /volume/later/word") == ["hello"]
@@ -206,7 +206,7 @@ async def test_a_terminal_is_one_for_the_programs_in_it(confined: Bench) -> None
 async def test_a_user_may_open_its_output_again(confined: Bench) -> None:
     await confined.sandbox()
     assert await confined.run("echo hello > /dev/stdout", user=1000) == ["hello"]
-    await confined.until_it_speaks(WAIT, user=1000)
+    await confined.start_until_output(WAIT, user=1000)
     assert await confined.command("echo hello > /dev/stdout") == ["hello"]
 
 
@@ -219,7 +219,7 @@ async def test_root_of_a_pod_with_its_own_users_is_nobody_on_the_node(
     await confined.sandbox(host_users=False)
     volume = {"mounts": [BoundMount(str(tmp_path / "volume"), "/volume")]}
     write = "echo hello > /volume/word; echo hello > /new; chown 7:8 /new; ls -ln /new"
-    await confined.until_it_speaks(f"{write}; {WAIT}", **volume)
+    await confined.start_until_output(f"{write}; {WAIT}", **volume)
     tell = "id -u; cat /new /volume/word; cat /proc/self/uid_map"
     *said, users = await confined.command(tell)
     inside, outside, size = map(int, users.split())
@@ -228,15 +228,15 @@ async def test_root_of_a_pod_with_its_own_users_is_nobody_on_the_node(
     assert run is not None
     assert Path(f"/proc/{run.pid}").stat().st_uid == outside > 0
     assert (tmp_path / "volume" / "word").stat().st_uid == 0
-    assert (await confined.said_so_far())[0].split()[2:4] == ["7", "8"]
+    assert (await confined.logs_so_far())[0].split()[2:4] == ["7", "8"]
 
 
 async def test_a_container_hears_the_signal_that_it_wants(confined: Bench) -> None:
     await confined.sandbox()
     script = "trap 'echo interrupted; exit 0' INT; echo ready; while true; do sleep 0.1; done"
-    await confined.until_it_speaks(script, stop_signal="SIGINT")
+    await confined.start_until_output(script, stop_signal="SIGINT")
     await confined.runtime.stop_container(confined.uid, "main", 10)
-    assert await confined.said() == ["ready", "interrupted"]
+    assert await confined.final_logs() == ["ready", "interrupted"]
 
 
 async def test_a_container_cannot_change_the_hosts_device_nodes(confined: Bench) -> None:
@@ -249,7 +249,7 @@ async def test_a_container_cannot_change_the_hosts_device_nodes(confined: Bench)
 
 async def test_a_container_and_its_commands_get_its_oom_score(confined: Bench) -> None:
     await confined.sandbox()
-    await confined.until_it_speaks(WAIT, oom_score=1000)
+    await confined.start_until_output(WAIT, oom_score=1000)
     script = "cat /proc/1/oom_score_adj /proc/self/oom_score_adj"
     assert await confined.command(script) == ["1000", "1000"]
 

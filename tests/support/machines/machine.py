@@ -96,8 +96,8 @@ class Machine:
             try:
                 out, errors = process.communicate(stdin, timeout_s)
             except subprocess.TimeoutExpired as error:
-                said = ((error.stdout or b"") + (error.stderr or b"")).decode(errors="replace")
-                raise AssertionError(f"{self.name}: {command} timed out:\n{said}") from None
+                output = ((error.stdout or b"") + (error.stderr or b"")).decode(errors="replace")
+                raise AssertionError(f"{self.name}: {command} timed out:\n{output}") from None
             finally:
                 process.kill()
         return subprocess.CompletedProcess(command, process.returncode, out, errors)
@@ -111,13 +111,13 @@ class Machine:
         """
         assert self.is_on, f"{self.name} is powered off"
         enter = ("nsenter", f"-t{self._init_pid}", "-m", "-n", "-u", "-i", "-w", "--")
-        with ExitStack() as held:
+        with ExitStack() as stack:
             if "stdout" not in options:
                 log = self.directory / f"{Path(command[0]).name}.log"
-                file = held.enter_context(log.open("a"))
+                file = stack.enter_context(log.open("a"))
                 options = {"stdout": file, "stderr": file, **options}
             options.setdefault("stdin", subprocess.DEVNULL)
-            held.enter_context(entered(self._pids, "pid_for_children"))
+            stack.enter_context(entered(self._pids, "pid_for_children"))
             process: subprocess.Popen[str] = subprocess.Popen(
                 [*enter, *command], env=self._environment(env or {}), text=True, **options
             )
@@ -211,17 +211,17 @@ class Machine:
     def boot(self) -> None:
         """Boot with the same disk and address but no processes; the caller runs `pybernetes up`."""
         assert not self.is_on, f"{self.name} is already on"
-        with ExitStack() as held:
-            cgroups = held.enter_context(_cgroups(f"/pybernetes-lab-{self._id[:10]}"))
-            init = held.enter_context(self._start_init(cgroups))
+        with ExitStack() as stack:
+            cgroups = stack.enter_context(_cgroups(f"/pybernetes-lab-{self._id[:10]}"))
+            init = stack.enter_context(self._start_init(cgroups))
             self._net = os.open(f"/proc/{self._init_pid}/ns/net", os.O_RDONLY)
-            held.callback(os.close, self._net)
+            stack.callback(os.close, self._net)
             self._pids = os.open(f"/proc/{self._init_pid}/ns/pid", os.O_RDONLY)
-            held.callback(os.close, self._pids)
+            stack.callback(os.close, self._pids)
             self._router.plug(self.port, self._init_pid)
-            held.callback(self._router.remove, self.port)
-            held.callback(self._end_processes, init)
-            held.callback(self._router.unplug, self.port)
+            stack.callback(self._router.remove, self.port)
+            stack.callback(self._end_processes, init)
+            stack.callback(self._router.unplug, self.port)
             setup = (
                 "link set lo up",
                 f"address add {self.address}/24 dev {INTERFACE}",
@@ -229,7 +229,7 @@ class Machine:
                 f"route add default via {self.port.gateway}",
             )
             run_in(self._net, self.name, "ip", "-batch", "-", stdin="\n".join(setup))
-            self._power = held.pop_all()
+            self._power = stack.pop_all()
 
     def power_off(self) -> None:
         """Take the link down, so that peers get no FIN or RST, then kill all processes and pods.
@@ -263,9 +263,11 @@ class Machine:
             settings = {"hostname": self.name, "cgroups": cgroups, "files": files}
             init.stdin.write(json.dumps(settings) + "\n")
             init.stdin.flush()
-            said = init.stdout.readline()
-            assert said.strip().isdigit(), f"{self.name} did not boot: {said}{init.stdout.read()}"
-            self._init_pid = int(said)
+            output = init.stdout.readline()
+            assert output.strip().isdigit(), (
+                f"{self.name} did not boot: {output}{init.stdout.read()}"
+            )
+            self._init_pid = int(output)
             yield init
 
     def _end_processes(self, init: "subprocess.Popen[str]") -> None:
@@ -292,11 +294,11 @@ def _cgroups(root: str) -> Iterator[dict[str, str]]:
     """
     mountinfo = Path("/proc/self/mountinfo").read_text()
     hierarchy = find(mountinfo)
-    held = leftovers.hold(hierarchy, root)
+    lock_fd = leftovers.hold(hierarchy, root)
     try:
         leftovers.clear(hierarchy)
         points = [line.split()[4] for line in mountinfo.splitlines() if " - cgroup" in line]
         yield {point: point + root for point in points if os.path.isdir(point + root)}
     finally:
         hierarchy.remove(root)
-        os.close(held)
+        os.close(lock_fd)

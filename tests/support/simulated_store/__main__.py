@@ -16,16 +16,16 @@ from .run import Failed, run
 
 def attempt(seed: int, *, has_operator: bool) -> tuple[bool, str]:
     """Run one seed; return whether it passed, and its summary or failure."""
-    began_s = time.perf_counter()
+    started_s = time.perf_counter()
     try:
-        it = run(seed, has_operator=has_operator)
+        outcome = run(seed, has_operator=has_operator)
     except Failed as failure:
         return False, str(failure)
-    took_s = time.perf_counter() - began_s
+    elapsed_s = time.perf_counter() - started_s
     return True, (
-        f"seed {seed}: {it.written} written, {it.read} read, {it.failed} refused,"
-        f" {it.unknown} unknown, {it.events} events, {it.compacted} compacted,"
-        f" {it.changes} changes, {took_s:.2f} s"
+        f"seed {seed}: {outcome.written} written, {outcome.read} read, {outcome.failed} refused,"
+        f" {outcome.unknown} unknown, {outcome.events} events, {outcome.compacted} compacted,"
+        f" {outcome.changes} changes, {elapsed_s:.2f} s"
     )
 
 
@@ -37,12 +37,12 @@ def main(arguments: Iterable[str]) -> int:
     parsed = parser.parse_args(list(arguments))
     first, _, last = parsed.seeds.partition("-")
     seeds = range(int(first), int(last or first) + 1)
-    wanted = partial(attempt, has_operator=parsed.operator)
+    run_seed = partial(attempt, has_operator=parsed.operator)
     failed = 0
     with ProcessPoolExecutor(parsed.jobs) as pool:
-        for is_good, told in pool.map(wanted, seeds):
-            failed += not is_good
-            sys.stdout.write(f"{told}\n")
+        for passed, summary in pool.map(run_seed, seeds):
+            failed += not passed
+            sys.stdout.write(f"{summary}\n")
             sys.stdout.flush()
     sys.stdout.write(f"{len(seeds)} seeds, {failed} failed\n")
     return int(failed > 0)

@@ -107,14 +107,14 @@ class Client:
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / THINK_S))
             (action,) = self._rng.choices(list(actions), list(actions.values()))
-            asked_s = self._world.loop.now_s()
+            sent_s = self._world.loop.now_s()
             try:
                 await action()
             except (*REFUSED, *UNKNOWN) as error:
                 self._traffic.failed += isinstance(error, REFUSED)
                 self._traffic.unknown += isinstance(error, UNKNOWN)
-                what = f"{self._name} {action.__name__} since {asked_s:.3f}: {error!r}"
-                self._traffic.last_failure = what
+                description = f"{self._name} {action.__name__} since {sent_s:.3f}: {error!r}"
+                self._traffic.last_failure = description
 
     # Key-value operations.
 
@@ -128,14 +128,14 @@ class Client:
         key, value, before = self._key(), self._value(), self._traffic.revision
         found, revision = await self._read(Range(key))
         self._check_read(found, revision, before, key)
-        seen = found.kvs[0].mod_revision if found.kvs else 0
-        condition = Compare(CompareResult.EQUAL, CompareTarget.MOD, key, seen)
+        mod_revision = found.kvs[0].mod_revision if found.kvs else 0
+        condition = Compare(CompareResult.EQUAL, CompareTarget.MOD, key, mod_revision)
         result, revision = await self._write(
             Txn((condition,), (Put(key, value),), (Range(key),)), value
         )
         assert isinstance(result, TxnResult)
-        stood = self._truth.at(key, revision - result.succeeded)
-        if result.succeeded != ((stood.mod_revision if stood else 0) == seen):
+        previous = self._truth.at(key, revision - result.succeeded)
+        if result.succeeded != ((previous.mod_revision if previous else 0) == mod_revision):
             self._truth.fail(f"I1: {self._name} compared {key!r} wrongly at {revision}")
 
     async def _delete(self) -> None:
@@ -163,14 +163,14 @@ class Client:
 
     async def _get_old(self) -> None:
         key = self._key()
-        at = self._rng.randint(1, max(1, self._traffic.revision))
+        old_revision = self._rng.randint(1, max(1, self._traffic.revision))
         try:
-            found, _ = await self._read(Range(key, revision=at))
+            found, _ = await self._read(Range(key, revision=old_revision))
         except Compacted:
-            if at >= self._truth.state.mvcc.compact_revision:
-                self._truth.fail(f"revision {at} is said to be compacted")
+            if old_revision >= self._truth.state.mvcc.compact_revision:
+                self._truth.fail(f"revision {old_revision} is said to be compacted")
             return
-        self._check_read(found, at, 0, key)
+        self._check_read(found, old_revision, 0, key)
 
     async def _compact(self) -> None:
         revision = self._traffic.revision - self._rng.randint(0, 60)
@@ -190,7 +190,7 @@ class Client:
             await self._lease_write(LeaseRenew(self._lease))
 
     async def _lease_write(self, command: LeaseGrant | LeaseRenew) -> None:
-        asked_s = self._world.loop.now_s()
+        sent_s = self._world.loop.now_s()
         try:
             await self._write(command)
         except LeaseExists:
@@ -200,7 +200,7 @@ class Client:
             return
         if command.id in self._truth.state.leases:
             ttl_s = self._truth.state.leases.get(command.id).ttl_s
-            self._truth.leased_until_s[command.id] = asked_s + ttl_s * LEASED_SHARE
+            self._truth.leased_until_s[command.id] = sent_s + ttl_s * LEASED_SHARE
 
     async def _put_leased(self) -> None:
         try:
@@ -232,23 +232,23 @@ class Client:
                 self._traffic.refused.append(value)
             raise
         self._traffic.written += 1
-        self._learn(revision, before)
+        self._observe_revision(revision, before)
         return result, revision
 
     async def _read(
         self, request: Range, *, is_serializable: bool = False
     ) -> tuple[RangeResult, int]:
-        def ask(life: Life) -> Coroutine[Any, Any, tuple[RangeResult, int]]:
+        def read(life: Life) -> Coroutine[Any, Any, tuple[RangeResult, int]]:
             return life.store.range(request, is_serializable=is_serializable)
 
         before = 0 if is_serializable else self._traffic.revision
-        result, revision = await self._world.call(self._member(), ask)
+        result, revision = await self._world.call(self._member(), read)
         self._traffic.read += 1
         if not is_serializable:
-            self._learn(revision, before)
+            self._observe_revision(revision, before)
         return result, revision
 
-    def _learn(self, revision: int, before: int) -> None:
+    def _observe_revision(self, revision: int, before: int) -> None:
         if revision < before:
             self._truth.fail(f"I1: {self._name} is told revision {revision} after {before}")
         self._traffic.revision = max(self._traffic.revision, revision)

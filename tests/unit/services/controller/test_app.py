@@ -27,7 +27,7 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
 from pybernetes.services.controller.shell import COOLDOWN_S_PER_OBJECT
-from tests.support.object_store import Where
+from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
 
 KINDS = (ConfigMap, Deployment, EndpointSlice, Endpoints, Namespace, Node, Pod, ReplicaSet, Service)
@@ -95,7 +95,7 @@ def make_ready(fake: FakeObjects) -> None:
 
 def patch(fake: FakeObjects, kind: Any, name: str, change: dict[str, Any]) -> None:
     namespace = "default" if kind.resource.namespaced else ""
-    where = Where(kind.resource.group, kind.resource.plural, namespace, name)
+    where = ObjectRef(kind.resource.group, kind.resource.plural, namespace, name)
     subresource = "status" if "status" in change else ""
     fake.store.patch(where, change, "merge", subresource)
 
@@ -212,7 +212,9 @@ async def test_nodes_get_no_noexecute_taint_while_all_are_not_ready(fake: FakeOb
 
     def report(name: str, ready: str) -> None:
         status = {"conditions": [{"type": "Ready", "status": ready}]}
-        fake.store.patch(Where("", "nodes", "", name), {"status": status}, "strategic", "status")
+        fake.store.patch(
+            ObjectRef("", "nodes", "", name), {"status": status}, "strategic", "status"
+        )
 
     for name in "ab":
         fake.put(Node, {"metadata": {"name": name, "uid": name}})

@@ -25,7 +25,7 @@ from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver
 from tests.support import builders
-from tests.support.object_store import Where
+from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
 
 NAME = "names.example.com"
@@ -148,7 +148,9 @@ async def test_a_recreated_claim_waits_until_the_old_one_is_unprepared(bench: Be
     async with following(bench):
         await bench.names(pod("web"))
         tree = msgspec.to_builtins(bench.api.get(ResourceClaim, "shared", "default"))
-        bench.api.store.delete(Where("resource.k8s.io", "resourceclaims", "default", "shared"), {})
+        bench.api.store.delete(
+            ObjectRef("resource.k8s.io", "resourceclaims", "default", "shared"), {}
+        )
         tree["metadata"] = {"name": "shared", "namespace": "default", "uid": "new"}
         bench.api.put(ResourceClaim, tree)
         with pytest.raises(ConfigError, match="same name shared and different UID c still exists"):

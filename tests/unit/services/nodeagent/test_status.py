@@ -17,7 +17,7 @@ from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan
 from pybernetes.services.nodeagent.core.pods.probes import Health
 from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
 from tests.support.builders import pod_tree
-from tests.support.object_store import Where
+from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -91,7 +91,7 @@ def test_a_terminal_status_stays_even_if_the_runtime_loses_the_containers(code: 
 
 @pytest.mark.parametrize("known", ["Pending", "Running"])
 async def test_a_late_status_patch_does_not_undo_a_terminal_phase(known: str) -> None:
-    api, where = FakeObjects(), Where("", "pods", "default", "web")
+    api, where = FakeObjects(), ObjectRef("", "pods", "default", "web")
     api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": known}})
     stale = api.get(Pod, "web", "default")
     late = guard_phase(stale, status_patch(stale, interim_status(stale, run("main", code=0))))

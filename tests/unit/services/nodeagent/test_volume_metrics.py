@@ -22,7 +22,7 @@ from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from pybernetes.services.nodeagent.volumes.metrics import ACTUAL, DESIRED, VolumeMetrics
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
 from tests.support.builders import pod_tree
-from tests.support.one_node import NOWHERE
+from tests.support.one_node import UNUSED_APISERVER
 from tests.support.scrapes import Scrape
 
 EMPTY, SETTINGS = {"emptyDir": {}}, {"configMap": {"name": "settings"}}
@@ -35,7 +35,7 @@ NewAgent = Callable[[], PodVolumes]
 @pytest.fixture
 async def new_agent(tmp_path: Path) -> AsyncIterator[NewAgent]:
     config, clock = Config(node_name="n", data_dir=tmp_path), SystemClock()
-    async with dial(NOWHERE, None) as channel:
+    async with dial(UNUSED_APISERVER, None) as channel:
         client = ObjectsClient(channel, field_manager="test")
         recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
         yield lambda: PodVolumes(config, client, FakeRuntime(config, clock), recorder)

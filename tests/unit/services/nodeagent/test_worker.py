@@ -22,7 +22,7 @@ async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_
     await runtime.start(lambda _uid: None)
     tree = pod_tree(uid="u")
     tree["metadata"]["resourceVersion"] = "1"
-    async with dial(one_node.NOWHERE, None) as channel, asyncio.TaskGroup() as tasks:
+    async with dial(one_node.UNUSED_APISERVER, None) as channel, asyncio.TaskGroup() as tasks:
         client = ObjectsClient(channel, field_manager="test")
         worker = PodWorker(
             msgspec.convert(tree, Pod), one_node.actions(config, runtime), client, clock
