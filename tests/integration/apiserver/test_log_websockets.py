@@ -15,7 +15,7 @@ from websocket import ABNF, WebSocket, WebSocketBadStatusException, create_conne
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
-from tests.support.played_node import PODS, fake_node
+from tests.support.fake_node import PODS, fake_node
 
 pytestmark = [
     # The official client leaves its websockets to the collector.

@@ -15,7 +15,7 @@ from tests.support.apiserver_process import (
     engines,
     running_apiserver,
 )
-from tests.support.played_node import PODS, fake_node
+from tests.support.fake_node import PODS, fake_node
 
 pytestmark = pytest.mark.usefixtures("kubectl")
 

@@ -15,7 +15,7 @@ import pytest
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
-from tests.support.played_node import NODE, PODS, fake_node
+from tests.support.fake_node import NODE, PODS, fake_node
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 PAGE = b'<html><a href="/rewriteme">test</a></html>'
