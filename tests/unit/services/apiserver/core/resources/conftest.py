@@ -19,7 +19,7 @@ class Validator:
         obj = _changed({"metadata": {"name": "x"}, **good}, changes or {})
         return writes.create(obj.pop("kind"), obj.pop("apiVersion"), **obj)
 
-    def updated(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> Tree:
+    def update(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> Tree:
         """Return a stored object after an update. Raises Invalid."""
         new = _changed(old, changes)
 
@@ -29,7 +29,7 @@ class Validator:
 
         return writes.update(old, change, subresource=subresource)
 
-    def faults(self, good: Tree, changes: Mapping[str, Any]) -> list[str]:
+    def create_errors(self, good: Tree, changes: Mapping[str, Any]) -> list[str]:
         """Return the validation errors of a create."""
         return writes.said_of(lambda: self.create(good, changes))
 
@@ -37,11 +37,13 @@ class Validator:
         self, good: Tree, changes: Mapping[str, Any], subresource: str = ""
     ) -> list[str]:
         """Create a valid object, and return the validation errors of an update to it."""
-        return self.refusal(self.create(good), changes, subresource)
+        return self.stored_update_errors(self.create(good), changes, subresource)
 
-    def refusal(self, old: Tree, changes: Mapping[str, Any], subresource: str = "") -> list[str]:
+    def stored_update_errors(
+        self, old: Tree, changes: Mapping[str, Any], subresource: str = ""
+    ) -> list[str]:
         """Return the validation errors of an update to a stored object."""
-        return writes.said_of(lambda: self.updated(old, changes, subresource))
+        return writes.said_of(lambda: self.update(old, changes, subresource))
 
 
 @pytest.fixture

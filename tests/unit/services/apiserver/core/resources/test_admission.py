@@ -183,13 +183,13 @@ CONFIG = f"{HOOK}.clientConfig"
 def test_invalid_object_reports_all_errors_in_order(
     validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == messages
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == messages
 
 
 def test_update_requires_a_resource_version(validator: Validator) -> None:
     with pytest.raises(Exception, match="must be specified for an update") as caught:
-        validator.updated(validator.create(WEBHOOKS), {"metadata.resourceVersion": None})
+        validator.update(validator.create(WEBHOOKS), {"metadata.resourceVersion": None})
     assert str(caught.value) == (
         'validatingwebhookconfigurations.admissionregistration.k8s.io "x" is invalid: '
         "metadata.resourceVersion: Invalid value: 0: must be specified for an update"

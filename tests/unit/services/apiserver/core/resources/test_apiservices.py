@@ -48,4 +48,4 @@ SERVICE: Tree = {
 def test_invalid_api_service_reports_all_errors(
     validator: Validator, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.faults(SERVICE, changes) == messages
+    assert validator.create_errors(SERVICE, changes) == messages

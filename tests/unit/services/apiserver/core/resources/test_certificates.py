@@ -66,7 +66,7 @@ CONDITION_TIMES: Tree = {"lastUpdateTime": NOW, "lastTransitionTime": NOW}
 def test_invalid_csr_reports_all_errors_in_order(
     validator: Validator, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.faults(CSR, changes) == messages
+    assert validator.create_errors(CSR, changes) == messages
 
 
 def test_approval_sets_conditions_and_status_sets_the_certificate(
@@ -74,11 +74,11 @@ def test_approval_sets_conditions_and_status_sets_the_certificate(
 ) -> None:
     csr = validator.create(CSR)
     decision = {"status": {"conditions": [APPROVED], "certificate": "QUJD"}, "spec.usages": []}
-    approved = validator.updated(csr, decision, "approval")
+    approved = validator.update(csr, decision, "approval")
     assert approved["status"] == {"conditions": [APPROVED | CONDITION_TIMES]}
     assert approved["spec"] == csr["spec"]
     chain = base64.b64encode(issuer.make_ca(tmp_path).file.read_bytes()).decode()
-    issued = validator.updated(approved, {"status.certificate": chain}, "status")
+    issued = validator.update(approved, {"status.certificate": chain}, "status")
     assert issued["status"] == {"conditions": [APPROVED | CONDITION_TIMES], "certificate": chain}
 
 
@@ -116,7 +116,7 @@ def test_approval_sets_conditions_and_status_sets_the_certificate(
 def test_invalid_condition_or_certificate_update_is_rejected(
     validator: Validator, status: Tree, subresource: str, messages: list[str]
 ) -> None:
-    approved = validator.updated(
+    approved = validator.update(
         validator.create(CSR), {"status": {"conditions": [APPROVED]}}, "approval"
     )
-    assert validator.refusal(approved, {"status": status}, subresource) == messages
+    assert validator.stored_update_errors(approved, {"status": status}, subresource) == messages

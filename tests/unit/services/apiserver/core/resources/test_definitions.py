@@ -145,14 +145,14 @@ SHOWN = "spec.validation.openAPIV3Schema"
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(LAMPS, {}) == []
-    assert validator.faults(LAMPS, changes) == said
+    assert validator.create_errors(LAMPS, {}) == []
+    assert validator.create_errors(LAMPS, changes) == said
 
 
 def test_what_versions_do_not_share_is_named_by_version(validator: Validator) -> None:
     first = LAMPS["spec"]["versions"][0]
     second = {**first, "name": "v2", "storage": False, "schema": {"openAPIV3Schema": {}}}
-    assert validator.faults(LAMPS, {"spec.versions": [first, second]}) == [
+    assert validator.create_errors(LAMPS, {"spec.versions": [first, second]}) == [
         "spec.versions[1].schema.openAPIV3Schema.type: Required value: must not be empty at the "
         "root"
     ]
@@ -161,10 +161,10 @@ def test_what_versions_do_not_share_is_named_by_version(validator: Validator) ->
 def test_an_established_resource_stays_of_its_kind(validator: Validator) -> None:
     made = validator.create(LAMPS)
     changes = {"spec.scope": "Cluster"}
-    assert validator.refusal(made, changes) == []
+    assert validator.stored_update_errors(made, changes) == []
     established = {"type": "Established", "status": "True"}
-    served = validator.updated(made, {"status.conditions": [established]}, "status")
-    assert validator.refusal(served, changes) == [
+    served = validator.update(made, {"status.conditions": [established]}, "status")
+    assert validator.stored_update_errors(served, changes) == [
         'spec.scope: Invalid value: "Cluster": field is immutable'
     ]
 

@@ -184,27 +184,29 @@ IS_NO_REQUEST = (
 def test_bad_ones_are_refused_with_all_that_is_wrong(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, changes) == said
 
 
 def test_what_is_claimed_and_what_was_given_stay(validator: Validator) -> None:
     given = {"allocation": {"devices": {"results": []}}}
     user = {"resource": "pods", "name": "web", "uid": "1"}
     made = validator.create(CLAIM)
-    assert validator.refusal(made, {"status.reservedFor": [user]}, "status") == [
+    assert validator.stored_update_errors(made, {"status.reservedFor": [user]}, "status") == [
         "status.reservedFor: Forbidden: may not be specified when `allocated` is not set"
     ]
-    taken = validator.updated(made, {"status": {**given, "reservedFor": [user]}}, "status")
+    taken = validator.update(made, {"status": {**given, "reservedFor": [user]}}, "status")
     other = {"nodeSelector": {"nodeSelectorTerms": [{}]}}
-    assert validator.refusal(taken, {"status.allocation": other}, "status")
-    [said] = validator.refusal(taken, {f"{REQUEST}.name": "b"})
+    assert validator.stored_update_errors(taken, {"status.allocation": other}, "status")
+    [said] = validator.stored_update_errors(taken, {f"{REQUEST}.name": "b"})
     assert said.startswith("spec: Invalid value: ")
 
 
 def test_only_what_was_asked_for_is_given(validator: Validator) -> None:
     given = {"request": "b", "driver": "example.com", "pool": "n", "device": "gpu-0"}
     status = {"allocation": {"devices": {"results": [given]}}, "devices": [given | {"pool": "m"}]}
-    assert validator.refusal(validator.create(CLAIM), {"status": status}, "status") == [
+    assert validator.stored_update_errors(
+        validator.create(CLAIM), {"status": status}, "status"
+    ) == [
         f'status.allocation.devices.results[0].request: Invalid value: "b": {IS_NO_REQUEST}',
         'status.devices[0]: Invalid value: "example.com/m/gpu-0": must be an allocated device in '
         "the claim",
@@ -228,7 +230,7 @@ def test_a_driver_speaks_only_of_devices_that_are_still_given(validator: Validat
     )
     results = [{**device, "request": "a"} for device in (gpu, disk)]
     status = {"allocation": {"devices": {"results": results}}, "devices": [gpu, disk]}
-    taken = validator.updated(validator.create(CLAIM), {"status": status}, "status")
+    taken = validator.update(validator.create(CLAIM), {"status": status}, "status")
     assert taken["status"]["devices"] == [gpu, disk]
-    returned = validator.updated(taken, {"status.allocation": None}, "status")
+    returned = validator.update(taken, {"status.allocation": None}, "status")
     assert "devices" not in returned["status"]

@@ -78,13 +78,13 @@ FIRST = "endpoints[0]"
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == said
 
 
 def test_another_label_makes_another_generation_of_a_slice(validator: Validator) -> None:
     made = validator.create(SLICE)
     assert (
-        validator.updated(made, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"] == 1
+        validator.update(made, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"] == 1
     )
-    assert validator.updated(made, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2
+    assert validator.update(made, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2

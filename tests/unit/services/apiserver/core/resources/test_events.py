@@ -58,8 +58,8 @@ NEW: Tree = {
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == said
 
 
 def test_a_new_event_may_go_on_but_not_say_something_else(validator: Validator) -> None:

@@ -77,5 +77,5 @@ QUEUING = "spec.limited.limitResponse.queuing"
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == said

@@ -83,8 +83,8 @@ BUDGET: Tree = {
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == said
 
 
 def test_a_binding_keeps_its_role(validator: Validator) -> None:

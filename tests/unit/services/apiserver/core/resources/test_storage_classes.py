@@ -98,8 +98,8 @@ NODE: Tree = {
 def test_a_bad_one_hears_all_that_is_wrong_in_order(
     validator: Validator, good: Tree, changes: Tree, said: list[str]
 ) -> None:
-    assert validator.faults(good, {}) == []
-    assert validator.faults(good, changes) == said
+    assert validator.create_errors(good, {}) == []
+    assert validator.create_errors(good, changes) == said
 
 
 @pytest.mark.parametrize(
@@ -152,4 +152,4 @@ def test_what_volumes_were_made_with_cannot_change(
 def test_a_drivers_generation_counts_changes_only(validator: Validator) -> None:
     driver = validator.create(DRIVER)
     assert "generation" not in driver["metadata"]
-    assert validator.updated(driver, {"spec.podInfoOnMount": True})["metadata"]["generation"] == 1
+    assert validator.update(driver, {"spec.podInfoOnMount": True})["metadata"]["generation"] == 1
