@@ -121,7 +121,7 @@ class Datagrams:
 
     def _refused(self, flow: _Flow) -> None:
         """Eject a backend that refused a datagram; the client's next one picks a new backend."""
-        self._outliers.refused(flow.backend, self._loop.time())
+        self._outliers.record_failure(flow.backend, self._loop.time())
         self._close_flow(flow)
 
     def _flow(self, front: socket.socket, client: Address) -> _Flow | None:

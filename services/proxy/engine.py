@@ -264,7 +264,7 @@ class Engine:
         assert backend is not None
         self._close_side(side)
         if code not in _LOCAL_ERRORS:
-            self._outliers.refused(backend, self._loop.time())
+            self._outliers.record_failure(backend, self._loop.time())
         log.debug(
             "backend refused", backend=f"{backend.address}:{backend.port}", error=os.strerror(code)
         )

@@ -95,7 +95,7 @@ class Endpoints:
                 backend=f"{backend.address}:{backend.port}",
                 error=repr(error),
             )
-        self.outliers.refused(backend, now_s)
+        self.outliers.record_failure(backend, now_s)
 
     def _resolve(self, service: ServicePortRef) -> _ServicePort:
         key = f"{service.namespace}/{service.name}"

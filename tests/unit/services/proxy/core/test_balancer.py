@@ -65,14 +65,14 @@ def test_a_tried_backend_is_never_picked_again() -> None:
 
 def test_failed_backend_is_ejected_until_its_deadline() -> None:
     world = Harness(A, B)
-    until_s = world.outliers.refused(A, 10.0)
+    until_s = world.outliers.record_failure(A, 10.0)
     assert set(world.picks(50, 10.1)) == {B}
     assert set(world.picks(50, until_s)) == {A, B}
 
 
 def test_ejected_backend_is_picked_as_a_last_resort() -> None:
     world = Harness(A)
-    world.outliers.refused(A, 10.0)
+    world.outliers.record_failure(A, 10.0)
     assert world.balancer.pick("client", 10.1) == A
 
 
@@ -80,7 +80,7 @@ def test_ejection_time_doubles_per_failure_up_to_a_limit() -> None:
     outliers = Outliers()
     now_s, ejections = 0.0, []
     for _ in range(12):
-        until_s = outliers.refused(A, now_s)
+        until_s = outliers.record_failure(A, now_s)
         ejections.append(until_s - now_s)
         now_s = until_s
     assert ejections[:3] == [EJECTION_INITIAL_S, 2 * EJECTION_INITIAL_S, 4 * EJECTION_INITIAL_S]
@@ -91,12 +91,12 @@ def test_ejection_time_doubles_per_failure_up_to_a_limit() -> None:
 
 def test_concurrent_failures_count_as_one() -> None:
     outliers = Outliers()
-    assert [outliers.refused(A, 1.0) for _ in range(4)] == [1.0 + EJECTION_INITIAL_S] * 4
+    assert [outliers.record_failure(A, 1.0) for _ in range(4)] == [1.0 + EJECTION_INITIAL_S] * 4
 
 
 def test_outlier_state_of_removed_backends_is_dropped() -> None:
     outliers = Outliers()
-    outliers.refused(A, 0.0)
+    outliers.record_failure(A, 0.0)
     outliers.retain({B})
     assert not outliers
 
