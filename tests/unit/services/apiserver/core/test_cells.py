@@ -1,4 +1,4 @@
-"""What kubectl's tables show of objects in less usual states."""
+"""Table cells of objects in less common states."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -18,7 +18,7 @@ WAITING: Tree = {"name": "c", "state": {"waiting": {"reason": "PodInitializing"}
 
 
 def pod(*containers: Tree, inits: tuple[Tree, ...] = (), **status: Any) -> Tree:
-    """Return a pod with a sidecar called `side`, if its status tells of one."""
+    """Return a pod with these container statuses; an init container named `side` is a sidecar."""
     specs = [
         {"name": each["name"], **({"restartPolicy": "Always"} if each["name"] == "side" else {})}
         for each in inits

@@ -1,4 +1,4 @@
-"""Nodes, namespaces, quotas, limits and autoscalers: what they may say, and what stays."""
+"""Validation of Nodes, Namespaces and HPAs."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""What a Lease says of the component that holds it, or does not."""
+"""ComponentStatus health, derived from Leases and store members."""
 
 from datetime import UTC, datetime
 from typing import Any

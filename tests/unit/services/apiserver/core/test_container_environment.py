@@ -1,4 +1,4 @@
-"""What containers may take their environment from."""
+"""Validation of a container's env and envFrom."""
 
 import pytest
 

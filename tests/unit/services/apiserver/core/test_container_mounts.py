@@ -1,4 +1,4 @@
-"""Where containers may see the volumes of their pod."""
+"""Validation of a container's volumeMounts and volumeDevices."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""How containers may be probed, and told that they start or stop."""
+"""Validation of container probes, lifecycle hooks and stop signals."""
 
 import pytest
 

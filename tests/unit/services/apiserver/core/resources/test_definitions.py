@@ -1,4 +1,4 @@
-"""What is said to bad CustomResourceDefinitions, and above all to their schemas."""
+"""Validation and defaulting of CRDs, especially of their schemas."""
 
 from typing import Any
 

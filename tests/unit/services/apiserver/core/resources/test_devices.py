@@ -1,4 +1,4 @@
-"""What is said to bad claims to devices, and to bad lists of devices."""
+"""Validation of DRA ResourceClaims, DeviceClasses and ResourceSlices."""
 
 from typing import Any
 

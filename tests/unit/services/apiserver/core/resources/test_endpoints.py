@@ -1,4 +1,4 @@
-"""What is said to bad EndpointSlices and Endpoints."""
+"""Validation of EndpointSlices and Endpoints."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What is said to bad events, of the old version and of the new one."""
+"""Validation of core/v1 and events.k8s.io/v1 Events."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What is said to bad flow schemas and priority levels."""
+"""Validation of FlowSchemas and PriorityLevelConfigurations."""
 
 from typing import Any
 

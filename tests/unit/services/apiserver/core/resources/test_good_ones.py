@@ -1,4 +1,4 @@
-"""One good object of every kind is taken as it is."""
+"""A valid example of every kind is accepted and has a table row."""
 
 import pytest
 
@@ -17,7 +17,7 @@ FITTED = {
     "networking.v1.IPAddress": {"metadata.name": "192.0.2.9"},
     "core.v1.Event": {"metadata.name": "x", "involvedObject.namespace": "default"},
 }
-"""What an example needs to stand in the namespace and under the name that it gets."""
+"""The changes that make an example valid for its name and namespace."""
 
 STORED = [served for served in scheme.load().resources() if template(served.type) is not None]
 

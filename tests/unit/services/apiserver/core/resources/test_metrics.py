@@ -1,4 +1,4 @@
-"""How figures are told: objects, and their rows."""
+"""PodMetrics and NodeMetrics objects, and their table rows."""
 
 from datetime import UTC, datetime
 

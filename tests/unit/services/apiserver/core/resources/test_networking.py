@@ -1,4 +1,4 @@
-"""What is said to bad Ingresses, IngressClasses, NetworkPolicies, IPAddresses and ServiceCIDRs."""
+"""Validation of Ingresses, IngressClasses, NetworkPolicies, IPAddresses and ServiceCIDRs."""
 
 from typing import Any
 

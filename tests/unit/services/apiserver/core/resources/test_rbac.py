@@ -1,4 +1,4 @@
-"""What is said to bad roles, bindings and disruption budgets."""
+"""Validation of RBAC roles and bindings, and of PodDisruptionBudgets."""
 
 from typing import Any
 

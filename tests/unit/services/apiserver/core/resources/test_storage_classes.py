@@ -1,4 +1,4 @@
-"""What is said to bad StorageClasses, drivers and attachments."""
+"""Validation of StorageClasses, CSIDrivers, CSINodes and VolumeAttachments."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What a VerticalPodAutoscaler is made of, and what is said to bad ones."""
+"""Defaulting, validation and table columns of VerticalPodAutoscalers."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""How addresses and ranges may be spelled, and how they should be."""
+"""Validation of IP addresses and CIDRs, and warnings about non-canonical forms."""
 
 from collections.abc import Callable, Iterable
 from typing import Any

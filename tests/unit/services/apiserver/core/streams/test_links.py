@@ -1,4 +1,4 @@
-"""Links in pages that come through the proxy subresource lead through it again."""
+"""The proxy subresource rewrites links in HTML so that they go through the proxy."""
 
 from html.parser import HTMLParser
 from itertools import pairwise
@@ -81,7 +81,7 @@ def test_nothing_is_lost_of_any_text(page: bytes) -> None:
 
 
 class Read(HTMLParser):
-    """The URLs that a browser would find."""
+    """Collects the URLs that an HTML parser finds."""
 
     def __init__(self, page: str) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Pages are rewritten whatever they are compressed with, and go on in the same form."""
+"""Proxied HTML is rewritten in every supported Content-Encoding, which is preserved."""
 
 import gzip
 import zlib

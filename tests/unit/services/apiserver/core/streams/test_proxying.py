@@ -1,4 +1,4 @@
-"""How requests and answers change on their way through the proxy subresource."""
+"""How the proxy subresource rewrites requests and responses."""
 
 import pytest
 
