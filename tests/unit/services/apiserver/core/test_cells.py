@@ -34,7 +34,7 @@ def pod(*containers: Tree, inits: tuple[Tree, ...] = (), **status: Any) -> Tree:
     }
 
 
-def scaled(*metrics: Tree, current: tuple[Tree, ...] = (), **spec: Any) -> Tree:
+def hpa(*metrics: Tree, current: tuple[Tree, ...] = (), **spec: Any) -> Tree:
     return {
         "apiVersion": "autoscaling/v2",
         "spec": {"metrics": list(metrics), **spec},
@@ -50,11 +50,13 @@ SIDECAR: Tree = {**UP, "name": "side", "restartCount": 2}
 IS_READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 WAS_INITIALIZED = {"conditions": [{"type": "Initialized", "status": "True"}]}
 SERVICE: Tree = {"type": "LoadBalancer", "externalIPs": ["10.1.1.1"]}
-POINTS: Tree = {"loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb.example"}]}}
+LOAD_BALANCER_STATUS: Tree = {
+    "loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb.example"}]}
+}
 
 
 @pytest.mark.parametrize(
-    ("resource", "obj", "shown"),
+    ("resource", "obj", "expected"),
     [
         ("pods", pod(DONE, UP, **IS_READY), {"Status": "Running", "Ready": "1/2"}),
         ("pods", pod(DONE, UP), {"Status": "NotReady"}),
@@ -92,7 +94,7 @@ POINTS: Tree = {"loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb
         ("services", {"spec": {"type": "LoadBalancer"}}, {"External-IP": "<pending>"}),
         (
             "services",
-            {"spec": SERVICE, "status": POINTS},
+            {"spec": SERVICE, "status": LOAD_BALANCER_STATUS},
             {"External-IP": "9.9.9.9,lb.example,10.1.1.1"},
         ),
         (
@@ -119,12 +121,12 @@ POINTS: Tree = {"loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb
         ),
         (
             "autoscaling/horizontalpodautoscalers",
-            scaled(on_cpu(averageUtilization=80), on_cpu(averageValue="2"), on_cpu()),
+            hpa(on_cpu(averageUtilization=80), on_cpu(averageValue="2"), on_cpu()),
             {"Targets": "cpu: <unknown>/80%, cpu: <unknown>/2 + 1 more...", "MinPods": "<unset>"},
         ),
         (
             "autoscaling/horizontalpodautoscalers",
-            scaled(
+            hpa(
                 {"type": "Pods", "pods": {"target": {"averageValue": "5"}}},
                 {"type": "External", "external": {"target": {"averageValue": "7"}}},
                 current=({"type": "Pods", "pods": {"current": {"averageValue": "4"}}},),
@@ -135,7 +137,7 @@ POINTS: Tree = {"loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb
             "networking.k8s.io/ingresses",
             {
                 "spec": {"rules": [{"host": f"{n}.example"} for n in "abcde"], "tls": [{}]},
-                "status": POINTS,
+                "status": LOAD_BALANCER_STATUS,
             },
             {
                 "Hosts": "a.example,b.example,c.example + 2 more...",
@@ -177,19 +179,19 @@ POINTS: Tree = {"loadBalancer": {"ingress": [{"ip": "9.9.9.9"}, {"hostname": "lb
         ),
     ],
 )
-def test_a_row_shows_what_matters(resource: str, obj: Tree, shown: Tree) -> None:
+def test_row_has_the_expected_cells(resource: str, obj: Tree, expected: Tree) -> None:
     group, _, plural = resource.rpartition("/")
-    made = table.of([{"metadata": {}, **obj}], strategies.for_resource(group, plural), NOW)
-    names = [column["name"] for column in made["columnDefinitions"]]
-    cells = dict(zip(names, made["rows"][0]["cells"], strict=True))
-    assert {name: cells[name] for name in shown} == shown
+    result = table.of([{"metadata": {}, **obj}], strategies.for_resource(group, plural), NOW)
+    names = [column["name"] for column in result["columnDefinitions"]]
+    cells = dict(zip(names, result["rows"][0]["cells"], strict=True))
+    assert {name: cells[name] for name in expected} == expected
 
 
-def test_the_row_of_a_pod_that_is_over_says_so() -> None:
+def test_row_of_a_terminal_pod_has_a_completed_condition() -> None:
     strategy = strategies.for_resource("", "pods")
     assert "conditions" not in table.row(pod(UP), strategy, NOW, include="None")
-    [said] = table.row(pod(DONE, phase="Failed"), strategy, NOW, include="None")["conditions"]
-    assert said == {
+    [condition] = table.row(pod(DONE, phase="Failed"), strategy, NOW, include="None")["conditions"]
+    assert condition == {
         "type": "Completed",
         "status": "True",
         "reason": "Failed",

@@ -12,11 +12,11 @@ TAINT = {"key": "a", "value": "b", "effect": "NoSchedule"}
 KINDS = '"ContainerResource", "External", "Object", "Pods", "Resource"'
 
 
-def changed(**spec: Any) -> Callable[[Json], None]:
+def set_spec(**spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(spec)
 
 
-def test_a_nodes_taints_are_distinct() -> None:
+def test_node_taints_must_be_unique() -> None:
     assert refused("Node", spec={"taints": [TAINT, {**TAINT, "effect": "NoExecute"}]}) == []
     assert refused("Node", spec={"taints": [TAINT, {"key": "c"}, TAINT]}) == [
         "metadata.taints[1].effect: Required value",
@@ -25,11 +25,11 @@ def test_a_nodes_taints_are_distinct() -> None:
     ]
 
 
-def test_a_nodes_ranges_and_provider_stay_once_they_are_known() -> None:
+def test_node_pod_cidrs_and_provider_id_are_immutable_once_set() -> None:
     node = create("Node", spec={"podCIDR": "10.0.0.0/24"})
     assert node["spec"]["podCIDRs"] == ["10.0.0.0/24"]
-    known = update(node, changed(providerID="a://b"))
-    assert refused_update(known, changed(providerID="a://c", podCIDR="10.0.1.0/24")) == [
+    with_provider = update(node, set_spec(providerID="a://b"))
+    assert refused_update(with_provider, set_spec(providerID="a://c", podCIDR="10.0.1.0/24")) == [
         'spec.podCIDRs: Forbidden: node updates may not change podCIDR except from "" to valid',
         'spec.providerID: Forbidden: node updates may not change providerID except from "" to '
         "valid",
@@ -40,15 +40,15 @@ def test_a_nodes_ranges_and_provider_stay_once_they_are_known() -> None:
     ]
 
 
-def test_a_node_that_is_given_a_range_later_is_judged_as_a_new_one() -> None:
+def test_pod_cidr_set_by_an_update_is_validated() -> None:
     node = create("Node")
-    assert refused_update(node, changed(podCIDRs=["10.0.0.0"])) == [
+    assert refused_update(node, set_spec(podCIDRs=["10.0.0.0"])) == [
         'spec.podCIDRs[0]: Invalid value: "10.0.0.0": must be a valid CIDR value, '
         "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
     ]
 
 
-def test_a_namespaces_phase_follows_its_deletion() -> None:
+def test_namespace_phase_must_match_its_deletion_timestamp() -> None:
     def report(new: Json) -> None:
         new["status"] = {"phase": "Terminating"}
 
@@ -58,15 +58,17 @@ def test_a_namespaces_phase_follows_its_deletion() -> None:
     ]
 
 
-def test_a_namespace_is_held_by_qualified_names() -> None:
-    held = changed(finalizers=["kubernetes", "a.io/b", "mine"])
-    assert refused_update(create("Namespace", name="team"), held, subresource="finalize") == [
+def test_namespace_finalizers_must_be_qualified_names() -> None:
+    set_finalizers = set_spec(finalizers=["kubernetes", "a.io/b", "mine"])
+    assert refused_update(
+        create("Namespace", name="team"), set_finalizers, subresource="finalize"
+    ) == [
         'spec.finalizers[2]: Invalid value: "mine": name is neither a standard finalizer name nor '
         "is it fully qualified"
     ]
 
 
-def autoscaler(**spec: Any) -> list[str]:
+def hpa_errors(**spec: Any) -> list[str]:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     base = {"scaleTargetRef": target, "maxReplicas": 5}
     return refused("HorizontalPodAutoscaler", "autoscaling/v2", spec={**base, **spec})
@@ -76,7 +78,7 @@ HALF = {"type": "Utilization", "averageUtilization": 50}
 
 
 @pytest.mark.parametrize(
-    ("metric", "said"),
+    ("metric", "messages"),
     [
         ({"type": "Resource", "resource": {"name": "cpu", "target": HALF}}, []),
         ({"type": "Load"}, [f'.type: Unsupported value: "Load": supported values: {KINDS}']),
@@ -105,19 +107,19 @@ HALF = {"type": "Utilization", "averageUtilization": 50}
         ]),
     ],
 )  # fmt: skip
-def test_an_autoscaler_follows_metrics_of_known_kinds(metric: Json, said: list[str]) -> None:
-    assert autoscaler(metrics=[metric]) == [f"spec.metrics[0]{each}" for each in said]
+def test_hpa_metric_sources_are_validated(metric: Json, messages: list[str]) -> None:
+    assert hpa_errors(metrics=[metric]) == [f"spec.metrics[0]{each}" for each in messages]
 
 
-def test_an_autoscaler_moves_within_bounds_and_in_steps() -> None:
-    assert autoscaler(minReplicas=0, maxReplicas=0) == [
+def test_hpa_replica_bounds_and_behavior_are_validated() -> None:
+    assert hpa_errors(minReplicas=0, maxReplicas=0) == [
         "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
         "spec.maxReplicas: Invalid value: 0: must be greater than 0",
     ]
     policy = {"type": "Some", "value": 0, "periodSeconds": 1801}
     up = {"stabilizationWindowSeconds": 3601, "policies": [policy]}
     path = "spec.behavior.scaleUp"
-    assert autoscaler(behavior={"scaleUp": up}) == [
+    assert hpa_errors(behavior={"scaleUp": up}) == [
         f"{path}.stabilizationWindowSeconds: Invalid value: 3601: must be less than or equal to "
         "3600",
         f'{path}.policies[0].type: Unsupported value: "Some": supported values: "Percent", "Pods"',

@@ -28,20 +28,20 @@ RENEWED = "2026-01-02T03:04:00.000000Z"
         (None, "Unknown", "the Lease kube-system/kube-scheduler does not exist"),
     ],
 )
-def test_who_renews_its_lease_is_healthy(
+def test_component_is_healthy_while_its_lease_is_renewed(
     spec: dict[str, Any] | None, status: str, message: str
 ) -> None:
-    told = of_lease("scheduler", None if spec is None else {"spec": spec}, NOW)
-    assert told["metadata"] == {"name": "scheduler"}
-    assert told["conditions"] == [{"type": "Healthy", "status": status, "message": message}]
+    component = of_lease("scheduler", None if spec is None else {"spec": spec}, NOW)
+    assert component["metadata"] == {"name": "scheduler"}
+    assert component["conditions"] == [{"type": "Healthy", "status": status, "message": message}]
 
 
-def test_a_member_of_the_store_is_healthy_when_nothing_is_wrong_with_it() -> None:
+def test_store_member_is_healthy_without_an_error() -> None:
     assert of_member(0, "")["conditions"][0] == {
         "type": "Healthy",
         "status": "True",
         "message": "ok",
     }
-    ill = of_member(1, "10.0.0.1:2379: refused")
-    assert ill["metadata"]["name"] == "etcd-1"
-    assert ill["conditions"][0]["status"] == "False"
+    unhealthy = of_member(1, "10.0.0.1:2379: refused")
+    assert unhealthy["metadata"]["name"] == "etcd-1"
+    assert unhealthy["conditions"][0]["status"] == "False"

@@ -37,11 +37,11 @@ KEY = {"name": "settings", "key": "colour"}
 FILE = {"volumeName": "out", "path": "result/env", "key": "COLOUR"}
 
 
-def named(field: str, value: str, rule: checks.NameRule) -> Cause:
+def invalid_name(field: str, value: str, rule: checks.NameRule) -> Cause:
     return checks.invalid(field, value, *rule(value))
 
 
-def faults(variable: Json) -> list[Cause]:
+def errors(variable: Json) -> list[Cause]:
     return list(validate_environment({"env": [{"name": "X", **variable}]}, "c"))
 
 
@@ -51,11 +51,11 @@ def faults(variable: Json) -> list[Cause]:
         ("PATH", []),
         ("1 odd-but.printable!", []),
         ("", [checks.required("c.env[0].name")]),
-        ("a=b", [named("c.env[0].name", "a=b", names.env_var_name)]),
+        ("a=b", [invalid_name("c.env[0].name", "a=b", names.env_var_name)]),
     ],
 )
 def test_a_variable_has_a_printable_name(name: str, expected: list[Cause]) -> None:
-    assert faults({"name": name}) == expected
+    assert errors({"name": name}) == expected
 
 
 @pytest.mark.parametrize(
@@ -75,13 +75,13 @@ def test_a_variable_has_a_printable_name(name: str, expected: list[Cause]) -> No
         (
             {"valueFrom": {"secretKeyRef": {}}},
             [
-                named(f"{V}.secretKeyRef.name", "", names.dns1123_subdomain),
+                invalid_name(f"{V}.secretKeyRef.name", "", names.dns1123_subdomain),
                 checks.required(f"{V}.secretKeyRef.key"),
             ],
         ),
         (
             {"valueFrom": {"configMapKeyRef": {"name": "a", "key": "b c"}}},
-            [named(f"{V}.configMapKeyRef.key", "b c", names.config_key)],
+            [invalid_name(f"{V}.configMapKeyRef.key", "b c", names.config_key)],
         ),
         ({"valueFrom": {"fileKeyRef": FILE}}, []),
         (
@@ -95,15 +95,15 @@ def test_a_variable_has_a_printable_name(name: str, expected: list[Cause]) -> No
         (
             {"valueFrom": {"fileKeyRef": {"volumeName": "A", "path": "../a", "key": "="}}},
             [
-                named(f"{V}.fileKeyRef.key", "=", names.env_var_name),
-                named(f"{V}.fileKeyRef.volumeName", "A", names.dns1123_label),
+                invalid_name(f"{V}.fileKeyRef.key", "=", names.env_var_name),
+                invalid_name(f"{V}.fileKeyRef.volumeName", "A", names.dns1123_label),
                 checks.invalid(f"{V}.fileKeyRef.path", "../a", "must not contain '..'"),
             ],
         ),
     ],
 )
-def test_a_value_is_given_or_taken_from_one_source(variable: Json, expected: list[Cause]) -> None:
-    assert faults(variable) == expected
+def test_env_var_has_a_value_or_exactly_one_source(variable: Json, expected: list[Cause]) -> None:
+    assert errors(variable) == expected
 
 
 def unconvertible(path: str, problem: str) -> Cause:
@@ -137,7 +137,7 @@ def unconvertible(path: str, problem: str) -> Cause:
         ),
         (
             {"fieldPath": "metadata.labels['a b']"},
-            [named(f"{V}.fieldRef", "a b", names.qualified_name)],
+            [invalid_name(f"{V}.fieldRef", "a b", names.qualified_name)],
         ),
         (
             {"fieldPath": "metadata.labels"},
@@ -149,8 +149,8 @@ def unconvertible(path: str, problem: str) -> Cause:
         ),
     ],
 )
-def test_a_field_of_the_pod_is_one_of_few(reference: Json, expected: list[Cause]) -> None:
-    assert faults({"valueFrom": {"fieldRef": reference}}) == expected
+def test_field_ref_must_be_a_supported_field(reference: Json, expected: list[Cause]) -> None:
+    assert errors({"valueFrom": {"fieldRef": reference}}) == expected
 
 
 @pytest.mark.parametrize(
@@ -197,13 +197,15 @@ def test_a_field_of_the_pod_is_one_of_few(reference: Json, expected: list[Cause]
         ),
     ],
 )
-def test_an_amount_is_shown_in_known_units(reference: Json, expected: list[Cause]) -> None:
+def test_resource_field_ref_needs_a_supported_resource_and_divisor(
+    reference: Json, expected: list[Cause]
+) -> None:
     assert list(validate_resource_reference(reference, "f")) == expected
-    placed = faults({"valueFrom": {"resourceFieldRef": reference}})
-    assert [each.message for each in placed] == [each.message for each in expected]
+    in_env = errors({"valueFrom": {"resourceFieldRef": reference}})
+    assert [each.message for each in in_env] == [each.message for each in expected]
 
 
-def test_a_file_says_whose_amount_it_shows() -> None:
+def test_resource_field_ref_in_a_volume_needs_a_container_name() -> None:
     found = validate_resource_reference({"resource": "limits.cpu"}, "f", is_file=True)
     assert list(found) == [checks.required("f.containerName")]
 
@@ -215,7 +217,7 @@ def test_a_file_says_whose_amount_it_shows() -> None:
         ({"secretRef": {"name": "prefix-"}}, []),
         (
             {"prefix": "=", "secretRef": {"name": "a"}},
-            [named("c.envFrom[0].prefix", "=", names.env_var_name)],
+            [invalid_name("c.envFrom[0].prefix", "=", names.env_var_name)],
         ),
         (
             {},
@@ -225,30 +227,30 @@ def test_a_file_says_whose_amount_it_shows() -> None:
             {"configMapRef": {}, "secretRef": {"name": "A"}},
             [
                 checks.required("c.envFrom[0].configMapRef.name"),
-                named("c.envFrom[0].secretRef.name", "A", names.dns1123_subdomain),
+                invalid_name("c.envFrom[0].secretRef.name", "A", names.dns1123_subdomain),
                 checks.invalid("c.envFrom", "", TOO_MANY),
             ],
         ),
     ],
 )
-def test_all_values_of_one_object_are_taken(source: Json, expected: list[Cause]) -> None:
+def test_env_from_needs_exactly_one_valid_source(source: Json, expected: list[Cause]) -> None:
     assert list(validate_environment({"envFrom": [source]}, "c")) == expected
 
 
-def test_files_with_variables_lie_in_empty_directories() -> None:
-    def taking(volume: str) -> Json:
+def test_file_key_ref_must_name_an_empty_dir_volume() -> None:
+    def container_reading(volume: str) -> Json:
         source = {"fileKeyRef": {**FILE, "volumeName": volume}}
         return {"name": volume, "env": [{"name": "X", "valueFrom": source}]}
 
     spec = {
         "volumes": [{"name": "out", "emptyDir": {}}, {"name": "host", "hostPath": {"path": "/"}}],
-        "containers": [taking("out"), taking("host")],
-        "initContainers": [taking("none")],
+        "containers": [container_reading("out"), container_reading("host")],
+        "initContainers": [container_reading("none")],
     }
-    place = "env[0].valueFrom.fileKeyRef.volumeName"
+    path = "env[0].valueFrom.fileKeyRef.volumeName"
     assert list(validate_files(spec, "spec")) == [
-        checks.not_found(f"spec.initContainers[0].{place}", "none"),
+        checks.not_found(f"spec.initContainers[0].{path}", "none"),
         checks.invalid(
-            f"spec.containers[1].{place}", "host", "referenced volume must be of type emptyDir"
+            f"spec.containers[1].{path}", "host", "referenced volume must be of type emptyDir"
         ),
     ]

@@ -15,11 +15,13 @@ VOLUMES: dict[str, Json] = {
     "new": {"name": "new", "ephemeral": {}},
 }
 BASE = {"name": "data", "mountPath": "/data"}
-RELATIVE, CLIMBS = "must be a relative path", "must not contain '..'"
-ONLY = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
+RELATIVE, NO_BACKSTEPS = "must be a relative path", "must not contain '..'"
+BLOCK_SOURCE_ONLY = (
+    "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
+)
 
 
-def faults(**container: object) -> list[Cause]:
+def errors(**container: object) -> list[Cause]:
     return list(validate_mounts(dict(container), "c", VOLUMES))
 
 
@@ -41,7 +43,7 @@ def faults(**container: object) -> list[Cause]:
             [checks.invalid(f"{M}[1].mountPath", "/data", "must be unique")],
         ),
         ([{**BASE, "subPath": "/a"}], [checks.invalid(f"{M}.subPath", "/a", RELATIVE)]),
-        ([{**BASE, "subPath": "a/../b"}], [checks.invalid(f"{M}.subPath", "a/../b", CLIMBS)]),
+        ([{**BASE, "subPath": "a/../b"}], [checks.invalid(f"{M}.subPath", "a/../b", NO_BACKSTEPS)]),
         ([{**BASE, "subPath": "a..b"}], []),
         ([{**BASE, "subPathExpr": "$(NAME)/x"}], []),
         (
@@ -51,7 +53,7 @@ def faults(**container: object) -> list[Cause]:
                     f"{M}[0].subPathExpr", "/../a", "subPathExpr and subPath are mutually exclusive"
                 ),
                 checks.invalid(f"{M}.subPathExpr", "/../a", RELATIVE),
-                checks.invalid(f"{M}.subPathExpr", "/../a", CLIMBS),
+                checks.invalid(f"{M}.subPathExpr", "/../a", NO_BACKSTEPS),
             ],
         ),
         ([{**BASE, "mountPropagation": "HostToContainer"}], []),
@@ -96,15 +98,13 @@ def faults(**container: object) -> list[Cause]:
         ),
     ],
 )
-def test_a_volume_is_mounted_at_a_place_of_its_own(
-    mounts: list[Json], expected: list[Cause]
-) -> None:
-    assert faults(volumeMounts=mounts) == expected
+def test_volume_mounts_are_validated(mounts: list[Json], expected: list[Cause]) -> None:
+    assert errors(volumeMounts=mounts) == expected
 
 
-def test_a_privileged_container_may_share_what_it_mounts() -> None:
+def test_privileged_container_may_use_bidirectional_propagation() -> None:
     mounts = [{**BASE, "mountPropagation": "Bidirectional"}]
-    assert faults(volumeMounts=mounts, securityContext={"privileged": True}) == []
+    assert errors(volumeMounts=mounts, securityContext={"privileged": True}) == []
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,7 @@ def test_a_privileged_container_may_share_what_it_mounts() -> None:
         ),
         (
             [{"name": "data", "devicePath": "/dev/a"}],
-            [checks.invalid(f"{D}[0].name", "data", ONLY)],
+            [checks.invalid(f"{D}[0].name", "data", BLOCK_SOURCE_ONLY)],
         ),
         (
             [{"name": "disk", "devicePath": "/dev/a"}, {"name": "disk", "devicePath": "/dev/a"}],
@@ -136,12 +136,14 @@ def test_a_privileged_container_may_share_what_it_mounts() -> None:
         ),
     ],
 )
-def test_a_device_is_a_claimed_volume(devices: list[Json], expected: list[Cause]) -> None:
-    assert faults(volumeDevices=devices) == expected
+def test_volume_device_must_be_a_pvc_or_ephemeral_volume(
+    devices: list[Json], expected: list[Cause]
+) -> None:
+    assert errors(volumeDevices=devices) == expected
 
 
 def test_a_volume_is_either_mounted_or_a_device() -> None:
-    found = faults(
+    found = errors(
         volumeMounts=[{"name": "disk", "mountPath": "/x"}],
         volumeDevices=[{"name": "disk", "devicePath": "/x"}],
     )

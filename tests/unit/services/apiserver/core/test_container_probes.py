@@ -16,10 +16,10 @@ EXEC = {"exec": {"command": ["true"]}}
 RANGE = "must be between 1 and 65535, inclusive"
 NEGATIVE = "must be greater than or equal to 0"
 NO_HANDLER = "must specify a handler type"
-ONE = "may not specify more than 1 handler type"
+ONE_HANDLER = "may not specify more than 1 handler type"
 
 
-def faults(probe: Json, kind: str = "livenessProbe") -> list[Cause]:
+def errors(probe: Json, kind: str = "livenessProbe") -> list[Cause]:
     return list(validate_probe(probe, "p", kind))
 
 
@@ -35,11 +35,11 @@ def faults(probe: Json, kind: str = "livenessProbe") -> list[Cause]:
         ({"exec": {}}, [checks.required("p.exec.command")]),
         (
             {"grpc": {"port": 1}, "httpGet": {"port": 0}, "exec": {"command": ["a"]}},
-            [checks.forbidden("p.httpGet", ONE), checks.forbidden("p.grpc", ONE)],
+            [checks.forbidden("p.httpGet", ONE_HANDLER), checks.forbidden("p.grpc", ONE_HANDLER)],
         ),
         (
             {"tcpSocket": {"port": 0}, "grpc": {"port": 0}},
-            [checks.invalid("p.tcpSocket.port", 0, RANGE), checks.forbidden("p.grpc", ONE)],
+            [checks.invalid("p.tcpSocket.port", 0, RANGE), checks.forbidden("p.grpc", ONE_HANDLER)],
         ),
         (
             {"tcpSocket": {"port": "a--b"}},
@@ -81,23 +81,23 @@ def faults(probe: Json, kind: str = "livenessProbe") -> list[Cause]:
         ),
     ],
 )
-def test_a_probe_asks_in_one_way(probe: Json, expected: list[Cause]) -> None:
-    assert faults(probe) == expected
+def test_probe_needs_exactly_one_valid_handler(probe: Json, expected: list[Cause]) -> None:
+    assert errors(probe) == expected
 
 
 @pytest.mark.parametrize("kind", PROBES)
-def test_only_readiness_takes_more_than_one_success(kind: str) -> None:
-    wrong = [checks.invalid("p.successThreshold", 2, "must be 1")]
-    expected = [] if kind == "readinessProbe" else wrong
-    assert faults({**EXEC, "successThreshold": 2}, kind) == expected
+def test_only_readiness_probe_allows_success_threshold_above_one(kind: str) -> None:
+    causes = [checks.invalid("p.successThreshold", 2, "must be 1")]
+    expected = [] if kind == "readinessProbe" else causes
+    assert errors({**EXEC, "successThreshold": 2}, kind) == expected
 
 
 @pytest.mark.parametrize("kind", PROBES)
-def test_readiness_ends_nothing(kind: str) -> None:
+def test_readiness_probe_forbids_termination_grace_period(kind: str) -> None:
     text = "must not be set for readinessProbes"
-    wrong = [checks.invalid("p.terminationGracePeriodSeconds", 3, text)]
-    expected = wrong if kind == "readinessProbe" else []
-    assert faults({**EXEC, "terminationGracePeriodSeconds": 3}, kind) == expected
+    causes = [checks.invalid("p.terminationGracePeriodSeconds", 3, text)]
+    expected = causes if kind == "readinessProbe" else []
+    assert errors({**EXEC, "terminationGracePeriodSeconds": 3}, kind) == expected
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_readiness_ends_nothing(kind: str) -> None:
         ({"postStart": {"grpc": {"port": 1}}}, [checks.required("l.postStart", NO_HANDLER)]),
         (
             {"preStop": {**EXEC, "sleep": {"seconds": 90}}},
-            [checks.forbidden("l.preStop.sleep", ONE)],
+            [checks.forbidden("l.preStop.sleep", ONE_HANDLER)],
         ),
         *[
             (
@@ -126,7 +126,9 @@ def test_readiness_ends_nothing(kind: str) -> None:
         ],
     ],
 )
-def test_a_hook_acts_in_one_way(lifecycle: Json, expected: list[Cause]) -> None:
+def test_lifecycle_hook_needs_exactly_one_valid_handler(
+    lifecycle: Json, expected: list[Cause]
+) -> None:
     assert list(validate_lifecycle(lifecycle, "l", 30, None)) == expected
 
 
@@ -153,13 +155,13 @@ def test_a_hook_acts_in_one_way(lifecycle: Json, expected: list[Cause]) -> None:
         ),
     ],
 )
-def test_a_stop_signal_is_one_of_the_operating_system(
+def test_stop_signal_must_exist_on_the_pod_os(
     signal: str, system: str | None, expected: list[Cause]
 ) -> None:
     assert list(validate_lifecycle({"stopSignal": signal}, "l", 30, system)) == expected
 
 
-def test_linux_knows_sixty_five_signals() -> None:
+def test_linux_supports_65_stop_signals() -> None:
     (found,) = validate_lifecycle({"stopSignal": "SIGNONE"}, "l", 30, "linux")
     supported = found.message.split(": supported values: ")[1].split(", ")
     assert len(supported) == 65

@@ -68,11 +68,11 @@ LAMPS: Tree = {
 }
 VERSION = "spec.versions[0]"
 PROPERTIES = f"{VERSION}.schema.openAPIV3Schema.properties"
-SHOWN = "spec.validation.openAPIV3Schema"
+ERROR_PATH = "spec.validation.openAPIV3Schema"
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "messages"),
     [
         (
             {"metadata.name": "x.example.com", f"{VERSION}.schema": None, "spec.scope": "World"},
@@ -86,7 +86,7 @@ SHOWN = "spec.validation.openAPIV3Schema"
         (
             {f"{PROPERTIES}.spec.properties.color": {}},
             [
-                f"{SHOWN}.properties[spec].properties[color].type: Required value: must not be "
+                f"{ERROR_PATH}.properties[spec].properties[color].type: Required value: must not be "
                 "empty for specified object fields"
             ],
         ),
@@ -96,24 +96,24 @@ SHOWN = "spec.validation.openAPIV3Schema"
                 f"{VERSION}.schema.openAPIV3Schema.not": {"properties": {"size": {"title": "S"}}},
             },
             [
-                f"{SHOWN}.not.properties[size].title: Forbidden: must be empty to be structural",
-                f"{SHOWN}.properties[size]: Required value: because it is defined in "
-                f"{SHOWN}.not.properties[size]",
+                f"{ERROR_PATH}.not.properties[size].title: Forbidden: must be empty to be structural",
+                f"{ERROR_PATH}.properties[size]: Required value: because it is defined in "
+                f"{ERROR_PATH}.not.properties[size]",
             ],
         ),
         (
             {f"{PROPERTIES}.metadata": {"type": "object", "properties": {"labels": {}}}},
             [
-                f"{SHOWN}.properties[metadata].properties[labels].type: Required value: must not "
+                f"{ERROR_PATH}.properties[metadata].properties[labels].type: Required value: must not "
                 "be empty for specified object fields",
-                f"{SHOWN}.properties[metadata]: Forbidden: must not specify anything other than "
+                f"{ERROR_PATH}.properties[metadata]: Forbidden: must not specify anything other than "
                 "name and generateName, but metadata is implicitly specified",
             ],
         ),
         (
             {f"{PROPERTIES}.spec.properties.ports.items.required": None},
             [
-                f"{SHOWN}.properties[spec].properties[ports].items.properties[name].default: "
+                f"{ERROR_PATH}.properties[spec].properties[ports].items.properties[name].default: "
                 "Required value: this property is in x-kubernetes-list-map-keys, so it must have a "
                 "default or be a required property"
             ],
@@ -142,14 +142,14 @@ SHOWN = "spec.validation.openAPIV3Schema"
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, changes: Tree, said: list[str]
+def test_invalid_crd_reports_all_errors_in_order(
+    validator: Validator, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(LAMPS, {}) == []
-    assert validator.create_errors(LAMPS, changes) == said
+    assert validator.create_errors(LAMPS, changes) == messages
 
 
-def test_what_versions_do_not_share_is_named_by_version(validator: Validator) -> None:
+def test_errors_in_per_version_schemas_name_the_version(validator: Validator) -> None:
     first = LAMPS["spec"]["versions"][0]
     second = {**first, "name": "v2", "storage": False, "schema": {"openAPIV3Schema": {}}}
     assert validator.create_errors(LAMPS, {"spec.versions": [first, second]}) == [
@@ -158,29 +158,29 @@ def test_what_versions_do_not_share_is_named_by_version(validator: Validator) ->
     ]
 
 
-def test_an_established_resource_stays_of_its_kind(validator: Validator) -> None:
-    made = validator.create(LAMPS)
+def test_scope_is_immutable_once_established(validator: Validator) -> None:
+    crd = validator.create(LAMPS)
     changes = {"spec.scope": "Cluster"}
-    assert validator.stored_update_errors(made, changes) == []
+    assert validator.stored_update_errors(crd, changes) == []
     established = {"type": "Established", "status": "True"}
-    served = validator.update(made, {"status.conditions": [established]}, "status")
+    served = validator.update(crd, {"status.conditions": [established]}, "status")
     assert validator.stored_update_errors(served, changes) == [
         'spec.scope: Invalid value: "Cluster": field is immutable'
     ]
 
 
-def test_versions_that_were_stored_cannot_go(validator: Validator) -> None:
+def test_stored_version_cannot_be_removed(validator: Validator) -> None:
     (only,) = LAMPS["spec"]["versions"]
-    said = validator.update_errors(LAMPS, {"spec.versions": [{**only, "name": "v2"}]})
-    assert [line.partition(": missing")[0] for line in said] == [
+    messages = validator.update_errors(LAMPS, {"spec.versions": [{**only, "name": "v2"}]})
+    assert [line.partition(": missing")[0] for line in messages] == [
         'status.storedVersions[0]: Invalid value: "v1"'
     ]
 
 
-def test_a_definition_gets_the_names_that_follow_from_its_kind(validator: Validator) -> None:
-    made = validator.create(LAMPS)
-    names = made["spec"]["names"]
+def test_crd_defaults_singular_list_kind_and_conversion(validator: Validator) -> None:
+    crd = validator.create(LAMPS)
+    names = crd["spec"]["names"]
     kind = names["kind"]
     assert (names["singular"], names["listKind"]) == (kind.lower(), f"{kind}List")
-    assert made["spec"]["conversion"] == {"strategy": "None"}
-    assert made["status"]["storedVersions"] == ["v1"]
+    assert crd["spec"]["conversion"] == {"strategy": "None"}
+    assert crd["status"]["storedVersions"] == ["v1"]

@@ -31,14 +31,14 @@ def capacity(value: str, **policy: Any) -> Tree:
 
 
 REQUEST = "spec.devices.requests[0]"
-IS_NO_REQUEST = (
+UNKNOWN_REQUEST = (
     "must be the name of a request in the claim or the name of a request and a subrequest "
     "separated by '/'"
 )
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             CLAIM,
@@ -64,10 +64,10 @@ IS_NO_REQUEST = (
                 "spec.devices.config": [{"requests": ["a/b"]}],
             },
             [
-                f'spec.devices.constraints[0].requests[0]: Invalid value: "b": {IS_NO_REQUEST}',
+                f'spec.devices.constraints[0].requests[0]: Invalid value: "b": {UNKNOWN_REQUEST}',
                 'spec.devices.constraints[0].matchAttribute: Invalid value: "model": must include '
                 "a domain",
-                f'spec.devices.config[0].requests[0]: Invalid value: "a/b": {IS_NO_REQUEST}',
+                f'spec.devices.config[0].requests[0]: Invalid value: "a/b": {UNKNOWN_REQUEST}',
                 "spec.devices.config[0].opaque: Required value",
             ],
         ),
@@ -181,56 +181,61 @@ IS_NO_REQUEST = (
         ),
     ],
 )
-def test_bad_ones_are_refused_with_all_that_is_wrong(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
-def test_what_is_claimed_and_what_was_given_stay(validator: Validator) -> None:
-    given = {"allocation": {"devices": {"results": []}}}
+def test_claim_spec_and_allocation_are_immutable(validator: Validator) -> None:
+    allocation = {"allocation": {"devices": {"results": []}}}
     user = {"resource": "pods", "name": "web", "uid": "1"}
-    made = validator.create(CLAIM)
-    assert validator.stored_update_errors(made, {"status.reservedFor": [user]}, "status") == [
+    created = validator.create(CLAIM)
+    assert validator.stored_update_errors(created, {"status.reservedFor": [user]}, "status") == [
         "status.reservedFor: Forbidden: may not be specified when `allocated` is not set"
     ]
-    taken = validator.update(made, {"status": {**given, "reservedFor": [user]}}, "status")
+    allocated = validator.update(
+        created, {"status": {**allocation, "reservedFor": [user]}}, "status"
+    )
     other = {"nodeSelector": {"nodeSelectorTerms": [{}]}}
-    assert validator.stored_update_errors(taken, {"status.allocation": other}, "status")
-    [said] = validator.stored_update_errors(taken, {f"{REQUEST}.name": "b"})
-    assert said.startswith("spec: Invalid value: ")
+    assert validator.stored_update_errors(allocated, {"status.allocation": other}, "status")
+    [message] = validator.stored_update_errors(allocated, {f"{REQUEST}.name": "b"})
+    assert message.startswith("spec: Invalid value: ")
 
 
-def test_only_what_was_asked_for_is_given(validator: Validator) -> None:
-    given = {"request": "b", "driver": "example.com", "pool": "n", "device": "gpu-0"}
-    status = {"allocation": {"devices": {"results": [given]}}, "devices": [given | {"pool": "m"}]}
+def test_allocation_must_match_the_requests(validator: Validator) -> None:
+    allocation = {"request": "b", "driver": "example.com", "pool": "n", "device": "gpu-0"}
+    status = {
+        "allocation": {"devices": {"results": [allocation]}},
+        "devices": [allocation | {"pool": "m"}],
+    }
     assert validator.stored_update_errors(
         validator.create(CLAIM), {"status": status}, "status"
     ) == [
-        f'status.allocation.devices.results[0].request: Invalid value: "b": {IS_NO_REQUEST}',
+        f'status.allocation.devices.results[0].request: Invalid value: "b": {UNKNOWN_REQUEST}',
         'status.devices[0]: Invalid value: "example.com/m/gpu-0": must be an allocated device in '
         "the claim",
     ]
 
 
-def test_a_taint_says_since_when_it_is_there(validator: Validator) -> None:
+def test_device_taint_gets_time_added(validator: Validator) -> None:
     taint = {"key": "broken", "effect": "NoSchedule"}
-    made = validator.create(SLICE, {"spec.devices[0]": {"name": "a", "taints": [taint]}})
-    assert made["spec"]["devices"][0]["taints"][0]["timeAdded"] == "2026-01-02T03:04:05Z"
+    created = validator.create(SLICE, {"spec.devices[0]": {"name": "a", "taints": [taint]}})
+    assert created["spec"]["devices"][0]["taints"][0]["timeAdded"] == "2026-01-02T03:04:05Z"
 
 
-def test_a_claim_asks_for_one_device_unless_it_says_otherwise(validator: Validator) -> None:
+def test_request_defaults_to_one_device(validator: Validator) -> None:
     [request] = validator.create(CLAIM)["spec"]["devices"]["requests"]
     assert (request["exactly"]["allocationMode"], request["exactly"]["count"]) == ("ExactCount", 1)
 
 
-def test_a_driver_speaks_only_of_devices_that_are_still_given(validator: Validator) -> None:
+def test_device_status_is_dropped_on_deallocation(validator: Validator) -> None:
     gpu, disk = (
         {"driver": "example.com", "pool": "n", "device": name} for name in ("gpu-0", "disk-0")
     )
     results = [{**device, "request": "a"} for device in (gpu, disk)]
     status = {"allocation": {"devices": {"results": results}}, "devices": [gpu, disk]}
-    taken = validator.update(validator.create(CLAIM), {"status": status}, "status")
-    assert taken["status"]["devices"] == [gpu, disk]
-    returned = validator.update(taken, {"status.allocation": None}, "status")
-    assert "devices" not in returned["status"]
+    allocated = validator.update(validator.create(CLAIM), {"status": status}, "status")
+    assert allocated["status"]["devices"] == [gpu, disk]
+    deallocated = validator.update(allocated, {"status.allocation": None}, "status")
+    assert "devices" not in deallocated["status"]

@@ -24,7 +24,7 @@ FIRST = "endpoints[0]"
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             SLICE,
@@ -75,16 +75,17 @@ FIRST = "endpoints[0]"
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
-def test_another_label_makes_another_generation_of_a_slice(validator: Validator) -> None:
-    made = validator.create(SLICE)
+def test_label_change_increments_the_endpoint_slice_generation(validator: Validator) -> None:
+    created = validator.create(SLICE)
     assert (
-        validator.update(made, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"] == 1
+        validator.update(created, {"metadata.annotations": {"a": "b"}})["metadata"]["generation"]
+        == 1
     )
-    assert validator.update(made, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2
+    assert validator.update(created, {"metadata.labels": {"a": "b"}})["metadata"]["generation"] == 2

@@ -8,13 +8,13 @@ from .conftest import Validator
 
 Tree = dict[str, Any]
 
-OLD: Tree = {
+CORE_EVENT: Tree = {
     "apiVersion": "v1",
     "kind": "Event",
     "involvedObject": {"kind": "Pod", "name": "web", "namespace": "default"},
     "reason": "Pulled",
 }
-NEW: Tree = {
+EVENTS_V1_EVENT: Tree = {
     "apiVersion": "events.k8s.io/v1",
     "kind": "Event",
     "regarding": {"kind": "Pod", "name": "web", "namespace": "default"},
@@ -28,22 +28,22 @@ NEW: Tree = {
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
-            OLD,
+            CORE_EVENT,
             {"involvedObject.namespace": "other"},
             [
                 'involvedObject.namespace: Invalid value: "other": does not match event.namespace',
             ],
         ),
         (
-            OLD,
+            CORE_EVENT,
             {"eventTime": "2026-01-01T00:00:00.000000Z", "reportingComponent": "agent"},
             ["reportingInstance: Required value", "action: Required value"],
         ),
         (
-            NEW,
+            EVENTS_V1_EVENT,
             {"type": "Odd", "note": "x" * 1025, "series": {"count": 1}, "deprecatedCount": 3},
             [
                 'message: Invalid value: "": can have at most 1024 characters',
@@ -55,22 +55,24 @@ NEW: Tree = {
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_event_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
-def test_a_new_event_may_go_on_but_not_say_something_else(validator: Validator) -> None:
-    again = {"count": 2, "lastObservedTime": "2026-01-01T00:01:00.000000Z"}
-    assert validator.update_errors(NEW, {"series": again}) == []
-    assert validator.update_errors(NEW, {"regarding.name": "api", "note": "oh"}) == [
+def test_events_v1_update_may_change_only_the_series(validator: Validator) -> None:
+    series = {"count": 2, "lastObservedTime": "2026-01-01T00:01:00.000000Z"}
+    assert validator.update_errors(EVENTS_V1_EVENT, {"series": series}) == []
+    assert validator.update_errors(EVENTS_V1_EVENT, {"regarding.name": "api", "note": "oh"}) == [
         'involvedObject: Invalid value: {"Kind":"Pod","Namespace":"default","Name":"api",'
         '"UID":"","APIVersion":"","ResourceVersion":"","FieldPath":""}: field is immutable',
         'message: Invalid value: "oh": field is immutable',
     ]
 
 
-def test_an_old_event_may_say_anything_else(validator: Validator) -> None:
-    assert validator.update_errors(OLD, {"involvedObject.name": "api", "reason": "Other"}) == []
+def test_core_event_fields_are_mutable(validator: Validator) -> None:
+    assert (
+        validator.update_errors(CORE_EVENT, {"involvedObject.name": "api", "reason": "Other"}) == []
+    )

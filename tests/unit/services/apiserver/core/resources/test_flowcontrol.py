@@ -30,7 +30,7 @@ QUEUING = "spec.limited.limitResponse.queuing"
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             SCHEMA,
@@ -74,8 +74,8 @@ QUEUING = "spec.limited.limitResponse.queuing"
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages

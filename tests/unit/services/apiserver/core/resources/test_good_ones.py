@@ -11,7 +11,7 @@ from tests.support.writes import NOW
 
 from .conftest import Validator
 
-FITTED = {
+OVERRIDES = {
     "apiextensions.v1.CustomResourceDefinition": {"metadata.name": "things.a.b"},
     "apiregistration.v1.APIService": {"metadata.name": "v1.a.b"},
     "networking.v1.IPAddress": {"metadata.name": "192.0.2.9"},
@@ -23,9 +23,9 @@ STORED = [served for served in scheme.load().resources() if template(served.type
 
 
 @pytest.mark.parametrize("served", STORED, ids=lambda served: served.type.name)
-def test_a_good_one_is_taken_and_shown(validator: Validator, served: ResourceType) -> None:
-    changes = FITTED.get(served.type.name, {"metadata.name": "x"})
-    made = validator.create(template(served.type), changes)
+def test_valid_example_is_accepted_and_printed(validator: Validator, served: ResourceType) -> None:
+    changes = OVERRIDES.get(served.type.name, {"metadata.name": "x"})
+    created = validator.create(template(served.type), changes)
     strategy = strategies.for_resource(served.resource.group, served.resource.plural)
-    cells = table.row(made, strategy, NOW, include="None")["cells"]
-    assert made["metadata"]["name"] in cells
+    cells = table.row(created, strategy, NOW, include="None")["cells"]
+    assert created["metadata"]["name"] in cells

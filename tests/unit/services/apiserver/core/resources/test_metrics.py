@@ -14,11 +14,11 @@ NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 WINDOW = Window(NOW, 12.5)
 
 
-def test_a_pod_tells_of_each_container_and_its_row_of_all() -> None:
+def test_pod_metrics_list_containers_and_the_row_sums_them() -> None:
     pod = {"metadata": {"name": "web", "namespace": "default", "labels": {"a": "b"}, "uid": "1"}}
-    taken = {"side": ResourceUsage(250_000_000, 3 << 20), "main": ResourceUsage(1_234_567, 1 << 20)}
-    told = of_pod(pod, WINDOW, taken)
-    assert told == {
+    usage = {"side": ResourceUsage(250_000_000, 3 << 20), "main": ResourceUsage(1_234_567, 1 << 20)}
+    metrics = of_pod(pod, WINDOW, usage)
+    assert metrics == {
         "kind": "PodMetrics",
         "apiVersion": "metrics.k8s.io/v1beta1",
         "metadata": {
@@ -34,11 +34,11 @@ def test_a_pod_tells_of_each_container_and_its_row_of_all() -> None:
             {"name": "side", "usage": {"cpu": "250m", "memory": "3Mi"}},
         ],
     }
-    row = [column.value(told, NOW) for column in PodMetrics.columns]
+    row = [column.value(metrics, NOW) for column in PodMetrics.columns]
     assert row == ["web", "251234567n", "4Mi", "12.5s"]
 
 
-def test_a_node_tells_of_itself() -> None:
-    told = of_node({"metadata": {"name": "node-1"}}, WINDOW, ResourceUsage(0, 512))
-    assert told["usage"] == {"cpu": "0", "memory": "0"}
-    assert "namespace" not in told["metadata"]
+def test_node_metrics_have_usage_and_no_namespace() -> None:
+    metrics = of_node({"metadata": {"name": "node-1"}}, WINDOW, ResourceUsage(0, 512))
+    assert metrics["usage"] == {"cpu": "0", "memory": "0"}
+    assert "namespace" not in metrics["metadata"]

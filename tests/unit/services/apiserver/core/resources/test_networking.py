@@ -53,7 +53,7 @@ LABEL = (
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             INGRESS,
@@ -176,15 +176,15 @@ LABEL = (
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             INGRESS_CLASS,
@@ -207,15 +207,15 @@ def test_a_bad_one_hears_all_that_is_wrong_in_order(
         ),
     ],
 )
-def test_what_others_rely_on_cannot_change(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_immutable_fields_cannot_change(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.update_errors(good, changes) == said
+    assert validator.update_errors(good, changes) == messages
 
 
-def test_an_ingress_is_reached_by_addresses_and_names(validator: Validator) -> None:
-    points = [{"ip": "010.0.0.1"}, {"hostname": "10.0.0.1"}, {"ip": "10.0.0.1"}]
-    changes = {"status": {"loadBalancer": {"ingress": points}}}
+def test_ingress_status_ips_and_hostnames_are_validated(validator: Validator) -> None:
+    ingress_points = [{"ip": "010.0.0.1"}, {"hostname": "10.0.0.1"}, {"ip": "10.0.0.1"}]
+    changes = {"status": {"loadBalancer": {"ingress": ingress_points}}}
     assert validator.update_errors(INGRESS, changes, "status") == [
         'status.loadBalancer.ingress[0].ip: Invalid value: "010.0.0.1": must not have leading 0s',
         'status.loadBalancer.ingress[1].hostname: Invalid value: "10.0.0.1": must be a DNS name, '

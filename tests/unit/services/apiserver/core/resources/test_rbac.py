@@ -20,7 +20,7 @@ BINDING: Tree = {
     "roleRef": {"kind": "ClusterRole", "name": "view"},
     "subjects": [{"kind": "User", "name": "ann"}],
 }
-BUDGET: Tree = {
+PDB: Tree = {
     "apiVersion": "policy/v1",
     "kind": "PodDisruptionBudget",
     "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}},
@@ -28,7 +28,7 @@ BUDGET: Tree = {
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             ROLE,
@@ -69,7 +69,7 @@ BUDGET: Tree = {
             ],
         ),
         (
-            BUDGET,
+            PDB,
             {"spec.maxUnavailable": "101%"},
             [
                 'spec: Invalid value: {"MinAvailable":1,"Selector":{"matchLabels":{"app":"web"}},'
@@ -80,25 +80,25 @@ BUDGET: Tree = {
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
-def test_a_binding_keeps_its_role(validator: Validator) -> None:
+def test_role_ref_is_immutable(validator: Validator) -> None:
     assert validator.update_errors(BINDING, {"roleRef.name": "edit"}) == [
         f'roleRef: Invalid value: {{"APIGroup":"{GROUP}","Kind":"ClusterRole","Name":"edit"}}: '
         "cannot change roleRef"
     ]
 
 
-def test_a_budgets_status_counts_pods_and_dates_conditions(validator: Validator) -> None:
+def test_pdb_status_counts_and_conditions_are_validated(validator: Validator) -> None:
     condition = {"type": "DisruptionAllowed", "status": "Maybe", "reason": "no reason"}
     changes = {"status": {"conditions": [condition], "currentHealthy": -1}}
-    said = validator.update_errors(BUDGET, changes, "status")
-    assert [line.partition(": ")[0] for line in said] == [
+    messages = validator.update_errors(PDB, changes, "status")
+    assert [line.partition(": ")[0] for line in messages] == [
         "status.conditions[0].status",
         "status.conditions[0].lastTransitionTime",
         "status.conditions[0].reason",

@@ -38,7 +38,7 @@ NODE: Tree = {
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (
             CLASS,
@@ -95,15 +95,15 @@ NODE: Tree = {
         ),
     ],
 )
-def test_a_bad_one_hears_all_that_is_wrong_in_order(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_invalid_object_reports_all_errors_in_order(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
     assert validator.create_errors(good, {}) == []
-    assert validator.create_errors(good, changes) == said
+    assert validator.create_errors(good, changes) == messages
 
 
 @pytest.mark.parametrize(
-    ("good", "changes", "said"),
+    ("good", "changes", "messages"),
     [
         (CLASS, {"mountOptions": ["ro"], "allowVolumeExpansion": True}, []),
         (
@@ -143,13 +143,13 @@ def test_a_bad_one_hears_all_that_is_wrong_in_order(
         ),
     ],
 )
-def test_what_volumes_were_made_with_cannot_change(
-    validator: Validator, good: Tree, changes: Tree, said: list[str]
+def test_immutable_fields_cannot_change(
+    validator: Validator, good: Tree, changes: Tree, messages: list[str]
 ) -> None:
-    assert validator.update_errors(good, changes) == said
+    assert validator.update_errors(good, changes) == messages
 
 
-def test_a_drivers_generation_counts_changes_only(validator: Validator) -> None:
+def test_csi_driver_generation_starts_at_the_first_change(validator: Validator) -> None:
     driver = validator.create(DRIVER)
     assert "generation" not in driver["metadata"]
     assert validator.update(driver, {"spec.podInfoOnMount": True})["metadata"]["generation"] == 1

@@ -11,17 +11,17 @@ VERSION = "autoscaling.k8s.io/v1"
 TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
 
 
-def said(**spec: Any) -> list[str]:
+def spec_errors(**spec: Any) -> list[str]:
     return list(refused("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET, **spec}))
 
 
-def test_without_a_policy_pods_are_made_anew() -> None:
-    made = create("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET})
-    assert made["spec"]["updatePolicy"] == {"updateMode": "Recreate"}
+def test_update_mode_defaults_to_recreate() -> None:
+    vpa = create("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET})
+    assert vpa["spec"]["updatePolicy"] == {"updateMode": "Recreate"}
 
 
 @pytest.mark.parametrize(
-    ("bounds", "complaint"),
+    ("bounds", "message"),
     [
         ({}, "containerName: Required value: containerPolicies.ContainerName is required"),
         (
@@ -40,30 +40,30 @@ def test_without_a_policy_pods_are_made_anew() -> None:
         ),
     ],
 )
-def test_bounds_must_make_sense(bounds: dict[str, Any], complaint: str) -> None:
-    found = said(resourcePolicy={"containerPolicies": [bounds]})
-    assert found == [f"spec.resourcePolicy.containerPolicies[0].{complaint}"]
+def test_container_policy_is_validated(bounds: dict[str, Any], message: str) -> None:
+    found = spec_errors(resourcePolicy={"containerPolicies": [bounds]})
+    assert found == [f"spec.resourcePolicy.containerPolicies[0].{message}"]
 
 
-def test_modes_and_numbers_are_checked() -> None:
-    assert said(updatePolicy={}) == [
+def test_update_mode_and_min_replicas_are_validated() -> None:
+    assert spec_errors(updatePolicy={}) == [
         "spec.updatePolicy.updateMode: Required value: "
         "updateMode is required if UpdatePolicy is used"
     ]
-    (mode,) = said(updatePolicy={"updateMode": "Never"})
+    (mode,) = spec_errors(updatePolicy={"updateMode": "Never"})
     assert mode.startswith('spec.updatePolicy.updateMode: Unsupported value: "Never"')
-    (least,) = said(updatePolicy={"updateMode": "Off", "minReplicas": 0})
-    assert least.endswith("minReplicas has to be positive, got 0")
+    (min_replicas_error,) = spec_errors(updatePolicy={"updateMode": "Off", "minReplicas": 0})
+    assert min_replicas_error.endswith("minReplicas has to be positive, got 0")
 
 
-def test_people_see_the_mode_and_what_is_recommended() -> None:
+def test_table_shows_the_mode_and_recommendation() -> None:
     strategy = strategies.for_resource("autoscaling.k8s.io", "verticalpodautoscalers")
     target = {"cpu": "25m", "memory": "262144k"}
-    told = {
+    status = {
         "recommendation": {"containerRecommendations": [{"target": target}]},
         "conditions": [{"type": "RecommendationProvided", "status": "True"}],
     }
-    made = create("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET}) | {"status": told}
+    vpa = create("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET}) | {"status": status}
     cells = {column.name: column.value for column in strategy.columns}
-    shown = [cells[name](made, None) for name in ("Mode", "CPU", "Mem", "Provided")]
-    assert shown == ["Recreate", "25m", "262144k", "True"]
+    row = [cells[name](vpa, None) for name in ("Mode", "CPU", "Mem", "Provided")]
+    assert row == ["Recreate", "25m", "262144k", "True"]

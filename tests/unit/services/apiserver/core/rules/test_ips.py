@@ -12,7 +12,7 @@ NOT_A_RANGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 
 
 @pytest.mark.parametrize(
-    ("rule", "text", "said"),
+    ("rule", "text", "message"),
     [
         (ips.address, "10.0.0.1", ""),
         (ips.address, "2001:DB8::0:1", ""),
@@ -37,15 +37,15 @@ NOT_A_RANGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
         ),
     ],
 )
-def test_an_address_is_refused_unless_all_read_it_alike(
-    rule: Callable[[str, str], Iterable[Any]], text: str, said: str
+def test_invalid_or_ambiguous_address_is_rejected(
+    rule: Callable[[str, str], Iterable[Any]], text: str, message: str
 ) -> None:
-    wanted = [f'Invalid value: "{text}": {said}'] if said else []
+    wanted = [f'Invalid value: "{text}": {message}'] if message else []
     assert [cause.message for cause in rule("ip", text)] == wanted
 
 
 @pytest.mark.parametrize(
-    ("rule", "text", "said"),
+    ("rule", "text", "message"),
     [
         (ips.warnings, "10.0.0.1", ""),
         (ips.warnings, "2001:DB8::1", "should be in RFC 5952 canonical format"),
@@ -57,15 +57,15 @@ def test_an_address_is_refused_unless_all_read_it_alike(
         (ips.cidr_warnings, "2001:DB8::/64", 'IPv6 CIDR value "2001:DB8::/64" should be'),
     ],
 )
-def test_whoever_spells_an_address_oddly_is_told_the_usual_way(
-    rule: Callable[[str, str], Iterable[str]], text: str, said: str
+def test_non_canonical_address_gets_a_warning(
+    rule: Callable[[str, str], Iterable[str]], text: str, message: str
 ) -> None:
     found = list(rule("ip", text))
-    assert len(found) == bool(said)
-    assert all(said in warning for warning in found)
+    assert len(found) == bool(message)
+    assert all(message in warning for warning in found)
 
 
-def test_dual_means_one_of_each_family() -> None:
+def test_dual_stack_means_one_address_of_each_family() -> None:
     assert ips.are_dual(["10.0.0.1", "fd00::1"])
     assert ips.are_dual(["10.0.0.0/8", "fd00::/8"])
     assert not ips.are_dual(["10.0.0.1", "10.0.0.2"])

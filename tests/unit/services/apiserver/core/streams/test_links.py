@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from pybernetes.services.apiserver.core.streams.links import KEPT_BYTES_MAX, URLS, Links
 
 
-def through(url: str) -> str:
+def add_prefix(url: str) -> str:
     return "/ours" + url if url.startswith("/") else url
 
 
-def rewritten(*pieces: bytes) -> bytes:
-    links = Links(through)
-    return b"".join([*map(links.feed, pieces), links.finish()])
+def rewritten(*chunks: bytes) -> bytes:
+    links = Links(add_prefix)
+    return b"".join([*map(links.feed, chunks), links.finish()])
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_only_urls_change(page: str, expected: str) -> None:
         "\x00\xff<\xe4>",
     ],
 )
-def test_all_else_stays_as_it_came(page: str) -> None:
+def test_other_content_is_unchanged(page: str) -> None:
     assert rewritten(page.encode("latin-1")) == page.encode("latin-1")
 
 
@@ -67,20 +67,20 @@ PAGE = (
 
 
 @given(st.lists(st.integers(0, len(PAGE)), max_size=12))
-def test_pages_may_come_in_any_pieces(cuts: list[int]) -> None:
-    places = sorted({0, len(PAGE), *cuts})
-    pieces = [PAGE[start:end] for start, end in pairwise(places)]
-    assert rewritten(*pieces) == rewritten(PAGE)
+def test_result_does_not_depend_on_chunk_boundaries(cuts: list[int]) -> None:
+    offsets = sorted({0, len(PAGE), *cuts})
+    chunks = [PAGE[start:end] for start, end in pairwise(offsets)]
+    assert rewritten(*chunks) == rewritten(PAGE)
     assert rewritten(PAGE).count(b'"/ours/') == 6
 
 
 @given(st.text("<>/!-=\"' ahrefscipt&;", max_size=60).map(str.encode))
-def test_nothing_is_lost_of_any_text(page: bytes) -> None:
+def test_identity_rewrite_preserves_any_input(page: bytes) -> None:
     links = Links(lambda url: url)
     assert b"".join([links.feed(page[:9]), links.feed(page[9:]), links.finish()]) == page
 
 
-class Read(HTMLParser):
+class UrlCollector(HTMLParser):
     """Collects the URLs that an HTML parser finds."""
 
     def __init__(self, page: str) -> None:
@@ -98,19 +98,21 @@ URL = st.text("/a?&;=\"'<>#ä% ", min_size=1, max_size=12).map("/{}".format)
 
 
 @given(st.lists(URL, max_size=5))
-def test_browsers_find_the_new_urls(urls: list[str]) -> None:
+def test_html_parser_finds_the_rewritten_urls(urls: list[str]) -> None:
     escaped = [url.replace("&", "&amp;").replace('"', "&quot;") for url in urls]
     page = "".join(f'<p title="/t"><img src="{url}">' for url in escaped)
-    assert Read(rewritten(page.encode()).decode()).found == [through(url) for url in urls]
+    assert UrlCollector(rewritten(page.encode()).decode()).found == [
+        add_prefix(url) for url in urls
+    ]
 
 
-def test_an_endless_attribute_is_not_kept() -> None:
-    links = Links(through)
+def test_oversized_attribute_is_not_buffered() -> None:
+    links = Links(add_prefix)
     start = b'<img src="data:' + b"A" * KEPT_BYTES_MAX
     assert links.feed(start) == start
     assert links.feed(b'A=="><a href="/x">') == b'A=="><a href="/ours/x">'
 
 
-def test_an_endless_comment_goes_on() -> None:
-    links = Links(through)
+def test_unterminated_comment_is_streamed() -> None:
+    links = Links(add_prefix)
     assert len(links.feed(b"<!--" + b"-" * 1_000)) > 900

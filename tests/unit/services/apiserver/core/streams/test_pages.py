@@ -13,11 +13,11 @@ PAGE = b'<a href="/x">' + b"text " * 200 + b"</a"
 EXPECTED = PAGE.replace(b"/x", b"/ours/x")
 
 
-def bare(data: bytes) -> bytes:
+def raw_deflate(data: bytes) -> bytes:
     return zlib.compress(data, wbits=-15)
 
 
-def unbare(data: bytes) -> bytes:
+def raw_inflate(data: bytes) -> bytes:
     return zlib.decompress(data, wbits=-15)
 
 
@@ -29,8 +29,8 @@ def page(encoding: str = "", kind: str = "text/html; charset=utf-8", status: int
     return found
 
 
-def passed(page: Page, *pieces: bytes) -> bytes:
-    return b"".join([*(b"".join(page.feed(piece)) for piece in pieces), page.finish()])
+def rewrite(page: Page, *chunks: bytes) -> bytes:
+    return b"".join([*(b"".join(page.feed(piece)) for piece in chunks), page.finish()])
 
 
 @pytest.mark.parametrize(
@@ -41,46 +41,48 @@ def passed(page: Page, *pieces: bytes) -> bytes:
         ("gzip", gzip.compress, gzip.decompress),
         ("X-Gzip", gzip.compress, gzip.decompress),
         ("deflate", zlib.compress, zlib.decompress),
-        ("deflate", bare, unbare),
+        ("deflate", raw_deflate, raw_inflate),
     ],
 )
-def test_links_change_in_every_encoding(encoding: str, encode: object, decode: object) -> None:
+def test_links_are_rewritten_in_every_encoding(
+    encoding: str, encode: object, decode: object
+) -> None:
     assert callable(encode)
     assert callable(decode)
     sent = encode(PAGE)
-    assert decode(passed(page(encoding), sent)) == EXPECTED
-    assert decode(passed(page(encoding), *(sent[at : at + 1] for at in range(len(sent))))) == (
+    assert decode(rewrite(page(encoding), sent)) == EXPECTED
+    assert decode(rewrite(page(encoding), *(sent[at : at + 1] for at in range(len(sent))))) == (
         EXPECTED
     )
-    assert passed(page(encoding)) == b""
+    assert rewrite(page(encoding)) == b""
 
 
 def test_gzip_may_have_several_members_and_padding() -> None:
     sent = gzip.compress(PAGE[:50]) + gzip.compress(PAGE[50:]) + bytes(8)
-    assert gzip.decompress(passed(page("gzip"), sent)) == EXPECTED
+    assert gzip.decompress(rewrite(page("gzip"), sent)) == EXPECTED
 
 
-def test_a_reader_sees_at_once_what_has_come() -> None:
+def test_output_is_flushed_after_each_chunk() -> None:
     sender = zlib.compressobj(wbits=31)
     sent = sender.compress(PAGE) + sender.flush(zlib.Z_SYNC_FLUSH)
-    got = b"".join(page("gzip").feed(sent))
-    assert zlib.decompressobj(31).decompress(got) == EXPECTED
+    output = b"".join(page("gzip").feed(sent))
+    assert zlib.decompressobj(31).decompress(output) == EXPECTED
 
 
-def test_little_that_stands_for_much_comes_in_pieces() -> None:
+def test_highly_compressed_input_is_expanded_in_chunks() -> None:
     sent = gzip.compress(bytes(10 * PIECE_BYTES))
     assert len(list(page("gzip").feed(sent))) == 10
 
 
 @given(st.binary(min_size=1, max_size=40))
-def test_what_is_not_compressed_is_refused(data: bytes) -> None:
+def test_malformed_gzip_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="malformed compressed page"):
-        passed(page("gzip"), data)
+        rewrite(page("gzip"), data)
 
 
-def test_half_a_page_is_refused() -> None:
+def test_truncated_gzip_is_rejected() -> None:
     with pytest.raises(ValueError, match="truncated"):
-        passed(page("gzip"), gzip.compress(PAGE)[:-9])
+        rewrite(page("gzip"), gzip.compress(PAGE)[:-9])
 
 
 @pytest.mark.parametrize(
@@ -93,5 +95,5 @@ def test_half_a_page_is_refused() -> None:
         (206, [("Content-Type", "text/html")]),
     ],
 )
-def test_all_else_is_left_alone(status: int, headers: list[tuple[str, str]]) -> None:
+def test_other_responses_are_not_rewritten(status: int, headers: list[tuple[str, str]]) -> None:
     assert page_of(status, headers, str) is None

@@ -6,7 +6,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.services.apiserver.core.streams import proxying
 from pybernetes.services.apiserver.core.streams.proxying import Named
 
-OURS = "/api/v1/namespaces/d/pods/web/proxy"
+PROXY_PATH = "/api/v1/namespaces/d/pods/web/proxy"
 
 
 @pytest.mark.parametrize(
@@ -25,13 +25,13 @@ def test_a_name_may_have_scheme_and_port(text: str, expected: Named) -> None:
 
 
 @pytest.mark.parametrize("text", ["", ":80", "ftp:web:21", "a:b:c:d"])
-def test_other_names_are_refused(text: str) -> None:
+def test_malformed_proxy_name_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest, match="invalid service request"):
         proxying.parse_name(text, "service")
 
 
 @pytest.mark.parametrize("text", ["0", "65536", "-1", "http", "", "１"])
-def test_a_port_is_a_number_of_one(text: str) -> None:
+def test_invalid_port_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest):
         proxying.parse_port(text)
 
@@ -39,25 +39,25 @@ def test_a_port_is_a_number_of_one(text: str) -> None:
 @pytest.mark.parametrize(
     ("target", "expected"),
     [
-        (f"{OURS}", (OURS, "", "")),
-        (f"{OURS}/?a=/b", (OURS, "/", "?a=/b")),
-        (f"{OURS}/a%2Fb/../c", (OURS, "/a%2Fb/../c", "")),
+        (f"{PROXY_PATH}", (PROXY_PATH, "", "")),
+        (f"{PROXY_PATH}/?a=/b", (PROXY_PATH, "/", "?a=/b")),
+        (f"{PROXY_PATH}/a%2Fb/../c", (PROXY_PATH, "/a%2Fb/../c", "")),
         ("/api/v1/nodes/n:9/proxy/x?y", ("/api/v1/nodes/n:9/proxy", "/x", "?y")),
     ],
 )
-def test_the_path_behind_us_stays_as_it_came(target: str, expected: tuple[str, ...]) -> None:
+def test_backend_path_is_passed_on_unchanged(target: str, expected: tuple[str, ...]) -> None:
     assert proxying.split_target(target) == expected
 
 
-def sent(received: dict[str, str], *, is_upgrade: bool = False) -> dict[str, str]:
+def forwarded_headers(received: dict[str, str], *, is_upgrade: bool = False) -> dict[str, str]:
     fields = proxying.request_fields(
         received, peer="10.0.0.9", uri="/u", scheme="https", is_upgrade=is_upgrade
     )
     return {name.lower(): value for name, value in fields}
 
 
-def test_credentials_and_what_is_between_neighbours_stay_with_us() -> None:
-    found = sent(
+def test_credentials_and_hop_by_hop_headers_are_not_forwarded() -> None:
+    found = forwarded_headers(
         {
             "authorization": "Bearer x",
             "impersonate-user": "root",
@@ -81,36 +81,38 @@ def test_credentials_and_what_is_between_neighbours_stay_with_us() -> None:
     }
 
 
-def test_who_asked_before_us_is_kept() -> None:
-    assert sent({"x-forwarded-for": "1.2.3.4"})["x-forwarded-for"] == "1.2.3.4, 10.0.0.9"
+def test_x_forwarded_for_is_appended_to() -> None:
+    assert (
+        forwarded_headers({"x-forwarded-for": "1.2.3.4"})["x-forwarded-for"] == "1.2.3.4, 10.0.0.9"
+    )
 
 
-def test_an_upgrade_goes_on_as_one() -> None:
-    found = sent({"connection": "upgrade", "upgrade": "websocket"}, is_upgrade=True)
+def test_upgrade_headers_are_forwarded() -> None:
+    found = forwarded_headers({"connection": "upgrade", "upgrade": "websocket"}, is_upgrade=True)
     assert (found["connection"], found["upgrade"]) == ("Upgrade", "websocket")
 
 
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
-        ("/there?a=1#b", f"{OURS}/there?a=1#b"),
-        ("http://10.0.0.2:80/there", f"{OURS}/there"),
+        ("/there?a=1#b", f"{PROXY_PATH}/there?a=1#b"),
+        ("http://10.0.0.2:80/there", f"{PROXY_PATH}/there"),
         ("http://elsewhere/there", "http://elsewhere/there"),
         ("beside", "beside"),
-        (f"{OURS}/already", f"{OURS}/already"),
+        (f"{PROXY_PATH}/already", f"{PROXY_PATH}/already"),
         ("http://[broken", "http://[broken"),
-        (f"http://10.0.0.2{OURS}/already", f"{OURS}/already"),
-        ("//10.0.0.2", f"{OURS}/"),
-        ("/a/../../b/.", f"{OURS}/b/"),
-        ("/..", f"{OURS}/"),
+        (f"http://10.0.0.2{PROXY_PATH}/already", f"{PROXY_PATH}/already"),
+        ("//10.0.0.2", f"{PROXY_PATH}/"),
+        ("/a/../../b/.", f"{PROXY_PATH}/b/"),
+        ("/..", f"{PROXY_PATH}/"),
         ("file:///there", "file:///there"),
     ],
 )
-def test_a_redirection_leads_through_us_again(value: str, expected: str) -> None:
-    assert proxying.location(value, OURS, ("10.0.0.2", "10.0.0.2:80")) == expected
+def test_redirect_location_is_rewritten_to_the_proxy(value: str, expected: str) -> None:
+    assert proxying.location(value, PROXY_PATH, ("10.0.0.2", "10.0.0.2:80")) == expected
 
 
-def test_the_framing_of_an_answer_is_ours() -> None:
+def test_response_framing_and_hop_by_hop_headers_are_dropped() -> None:
     received = [
         ("Connection", "close, X-Hop"),
         ("X-Hop", "1"),
@@ -119,17 +121,17 @@ def test_the_framing_of_an_answer_is_ours() -> None:
         ("Set-Cookie", "a"),
         ("Set-Cookie", "b"),
     ]
-    found = proxying.answer_fields(received, OURS, ())
+    found = proxying.answer_fields(received, PROXY_PATH, ())
     assert found == [("Set-Cookie", "a"), ("Set-Cookie", "b")]
 
 
-def test_a_browsers_token_is_not_for_who_is_behind_us() -> None:
+def test_bearer_token_subprotocol_is_not_forwarded() -> None:
     token = "base64url.bearer.authorization.k8s.io.c2VjcmV0"
-    found = sent({"sec-websocket-protocol": f"{token}, chat,v2"}, is_upgrade=True)
+    found = forwarded_headers({"sec-websocket-protocol": f"{token}, chat,v2"}, is_upgrade=True)
     assert found["sec-websocket-protocol"] == "chat, v2"
-    assert "sec-websocket-protocol" not in sent({"sec-websocket-protocol": token})
+    assert "sec-websocket-protocol" not in forwarded_headers({"sec-websocket-protocol": token})
 
 
-def test_no_program_behind_us_opens_the_api_to_other_pages() -> None:
+def test_backend_cors_allow_origin_is_dropped() -> None:
     received = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Max-Age", "5")]
-    assert proxying.answer_fields(received, OURS, ()) == [("Access-Control-Max-Age", "5")]
+    assert proxying.answer_fields(received, PROXY_PATH, ()) == [("Access-Control-Max-Age", "5")]

@@ -12,7 +12,7 @@ MINUTE, HOUR, DAY = 60, 3600, 86400
 
 
 @pytest.mark.parametrize(
-    ("seconds", "shown"),
+    ("seconds", "expected"),
     [
         (-5, "<invalid>"),
         (-1, "0s"),
@@ -32,24 +32,24 @@ MINUTE, HOUR, DAY = 60, 3600, 86400
         (9 * 365 * DAY + 5 * DAY, "9y"),
     ],
 )
-def test_ages_are_printed_as_kubectl_prints_them(seconds: int, shown: str) -> None:
-    assert columns.human_duration(seconds) == shown
+def test_ages_are_printed_as_kubectl_prints_them(seconds: int, expected: str) -> None:
+    assert columns.human_duration(seconds) == expected
 
 
 def cells(group: str, plural: str, obj: dict[str, Any]) -> dict[str, Any]:
-    made = table.of([obj], strategies.for_resource(group, plural), NOW)
-    names = [column["name"] for column in made["columnDefinitions"]]
-    return dict(zip(names, made["rows"][0]["cells"], strict=True))
+    result = table.of([obj], strategies.for_resource(group, plural), NOW)
+    names = [column["name"] for column in result["columnDefinitions"]]
+    return dict(zip(names, result["rows"][0]["cells"], strict=True))
 
 
 def test_every_resource_has_a_table_even_of_an_empty_object() -> None:
     for served in scheme.load().resources():
-        shown = cells(served.resource.group, served.resource.plural, {"metadata": {"name": "x"}})
-        assert "Name" in shown or "Last Seen" in shown
-        assert all(cell is None or isinstance(cell, str | int) for cell in shown.values())
+        row = cells(served.resource.group, served.resource.plural, {"metadata": {"name": "x"}})
+        assert "Name" in row or "Last Seen" in row
+        assert all(cell is None or isinstance(cell, str | int) for cell in row.values())
 
 
-def test_a_deployment_shows_ready_of_wanted() -> None:
+def test_deployment_shows_ready_and_desired_replicas() -> None:
     obj = {
         "metadata": {
             "name": "web",
@@ -84,12 +84,12 @@ def test_a_service_shows_its_addresses_and_ports() -> None:
             "selector": {"app": "web"},
         },
     }
-    shown = cells("", "services", obj)
-    assert shown["Cluster-IP"] == "10.96.0.7"
-    assert shown["External-IP"] == "<none>"
-    assert shown["Port(s)"] == "80:30080/TCP"
-    assert shown["Selector"] == "app=web"
-    assert shown["Age"] == "<unknown>"
+    row = cells("", "services", obj)
+    assert row["Cluster-IP"] == "10.96.0.7"
+    assert row["External-IP"] == "<none>"
+    assert row["Port(s)"] == "80:30080/TCP"
+    assert row["Selector"] == "app=web"
+    assert row["Age"] == "<unknown>"
 
 
 def test_a_cordoned_node_shows_its_roles() -> None:
@@ -101,10 +101,10 @@ def test_a_cordoned_node_shows_its_roles() -> None:
             "addresses": [{"type": "InternalIP", "address": "10.244.1.1"}],
         },
     }
-    shown = cells("", "nodes", obj)
-    assert shown["Status"] == "NotReady,SchedulingDisabled"
-    assert shown["Roles"] == "worker"
-    assert shown["Internal-IP"] == "10.244.1.1"
+    row = cells("", "nodes", obj)
+    assert row["Status"] == "NotReady,SchedulingDisabled"
+    assert row["Roles"] == "worker"
+    assert row["Internal-IP"] == "10.244.1.1"
 
 
 def test_an_endpoint_slice_shows_three_addresses_and_counts_the_rest() -> None:
@@ -114,12 +114,12 @@ def test_an_endpoint_slice_shows_three_addresses_and_counts_the_rest() -> None:
         "endpoints": [{"addresses": [f"10.0.0.{n}"]} for n in range(5)],
         "ports": [{"port": 80}],
     }
-    shown = cells("discovery.k8s.io", "endpointslices", obj)
-    assert shown["Endpoints"] == "10.0.0.0,10.0.0.1,10.0.0.2 + 2 more..."
-    assert shown["Ports"] == "80"
+    row = cells("discovery.k8s.io", "endpointslices", obj)
+    assert row["Endpoints"] == "10.0.0.0,10.0.0.1,10.0.0.2 + 2 more..."
+    assert row["Ports"] == "80"
 
 
-def test_a_row_carries_as_much_of_the_object_as_asked_for() -> None:
+def test_include_object_controls_the_object_in_a_row() -> None:
     obj = {"kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"k": "v"}}
     strategy = strategies.for_resource("", "configmaps")
     assert "object" not in table.row(obj, strategy, NOW, include="None")
@@ -141,7 +141,7 @@ DONE = container(state={"terminated": {"exitCode": 0, "reason": "Completed"}})
 
 
 @pytest.mark.parametrize(
-    ("status", "metadata", "shown"),
+    ("status", "metadata", "expected"),
     [
         ({"phase": "Pending"}, {}, "Pending"),
         ({"phase": "Running", "containerStatuses": [RUNNING]}, {}, "Running"),
@@ -199,18 +199,18 @@ DONE = container(state={"terminated": {"exitCode": 0, "reason": "Completed"}})
         ({"phase": "Failed", "reason": "Evicted"}, {}, "Evicted"),
     ],
 )
-def test_a_pods_status_says_the_most_important_thing(
-    status: dict[str, Any], metadata: dict[str, Any], shown: str
+def test_pod_status_column_shows_the_most_relevant_reason(
+    status: dict[str, Any], metadata: dict[str, Any], expected: str
 ) -> None:
     pod = {
         "metadata": {"name": "web", **metadata},
         "spec": {"containers": [{"name": "c"}], "initContainers": [{}, {}]},
         "status": status,
     }
-    assert cells("", "pods", pod)["Status"] == shown
+    assert cells("", "pods", pod)["Status"] == expected
 
 
-def test_a_pods_restarts_say_when_the_last_one_was() -> None:
+def test_restarts_column_shows_the_last_restart_time() -> None:
     crashed = {
         **CRASHING,
         "lastState": {"terminated": {"finishedAt": "2026-01-02T02:59:05Z", "exitCode": 1}},
@@ -220,7 +220,7 @@ def test_a_pods_restarts_say_when_the_last_one_was() -> None:
         "spec": {"containers": [{}, {}], "nodeName": "n1"},
         "status": {"containerStatuses": [crashed, RUNNING], "podIPs": [{"ip": "10.0.0.1"}]},
     }
-    shown = cells("", "pods", pod)
-    assert shown["Restarts"] == "4 (5m ago)"
-    assert shown["Ready"] == "1/2"
-    assert (shown["IP"], shown["Node"]) == ("10.0.0.1", "n1")
+    row = cells("", "pods", pod)
+    assert row["Restarts"] == "4 (5m ago)"
+    assert row["Ready"] == "1/2"
+    assert (row["IP"], row["Node"]) == ("10.0.0.1", "n1")
