@@ -4,7 +4,7 @@ import asyncio
 import datetime
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import cache
 from typing import Any, Final
@@ -25,6 +25,7 @@ from pybernetes.services.proxy.gateway.limits import GatewayLimits
 from pybernetes.services.proxy.gateway.server import Address, GatewayServer
 from pybernetes.services.proxy.sockets import Network
 from pybernetes.transport import key_pairs
+from tests.support.waiting import eventually
 
 from .objects import FakeObjects
 
@@ -32,7 +33,6 @@ HOST: Final = "127.0.0.1"
 OWNER: Final = "Ingress default/shop"
 GET: Final = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n"
 OK: Final = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-POLL_S: Final = 0.002
 TIMEOUT_S: Final = 50.0
 """Then all tasks are cancelled: uvloop swallows the exception of pytest-timeout."""
 
@@ -68,12 +68,6 @@ def client_context(*alpn: str) -> ssl.SSLContext:
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(alpn)
     return context
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for a condition."""
-    while not condition():  # noqa: ASYNC110  (there is no event for it)
-        await asyncio.sleep(POLL_S)
 
 
 class Wire:
@@ -186,7 +180,7 @@ class Lab:
         for each in self._objects.list(EndpointSlice, "default"):
             if each.metadata.labels == labels and each.metadata.name not in wanted:
                 self._objects.remove(EndpointSlice, each.metadata.name, "default")
-        await until(lambda: self._slices.revision >= self._objects.store.revision)
+        await eventually(lambda: self._slices.revision >= self._objects.store.revision)
 
     async def backend(self, service: str = "web", *, tls_name: str = "") -> ScriptedBackend:
         """Start a backend; it becomes the only endpoint of `service`, if that is not empty."""

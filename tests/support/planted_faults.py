@@ -12,21 +12,20 @@ writable cgroups. The image registry and the webhook are threads of this process
 import base64
 import json
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
 from pybernetes.machinery.resource import Json
+from tests.support.waiting import until
 
 from . import shop
 from .image_registry import ImageRegistry
 from .local_cluster import LocalCluster
 from .webhook_server import WebhookServer
 
-VISIBLE_S = 120.0
 POLL_S = 0.5
 _READY = '"ready": true'
 
@@ -87,7 +86,7 @@ def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
         _apply(cluster, [each for name in faults for each in objects[name]])
         if fault := faults.get("finalizer"):
             cluster.kubectl("-n", fault.namespace, "delete", fault.kind, fault.name, "--wait=false")
-        _until_none(lambda: _invisible(cluster, faults), "these faults did not show")
+        until(lambda: _invisible(cluster, faults), [], what="all faults to show")
         yield
 
 
@@ -108,7 +107,7 @@ def _start_webhook(cluster: LocalCluster, held: ExitStack) -> None:
         subprocess.run(command, env=cluster.environment, capture_output=True, check=False)
         return [] if server.asked else [server.url]
 
-    _until_none(inactive, "the API server did not call the webhook")
+    until(inactive, [], what="a call of the webhook")
 
 
 def _deny(_path: str, review: Json) -> Json:
@@ -126,10 +125,3 @@ def _invisible(cluster: LocalCluster, faults: dict[str, Fault]) -> list[str]:
         if fault.symptom
         and not any(of.startswith(fault.name) and fault.symptom in text for of, text in texts)
     ]
-
-
-def _until_none(remaining: Callable[[], list[str]], problem: str) -> None:
-    deadline = time.monotonic() + VISIBLE_S
-    while left := remaining():
-        assert time.monotonic() < deadline, f"{problem}: {', '.join(left)}"
-        time.sleep(POLL_S)

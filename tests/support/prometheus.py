@@ -4,7 +4,6 @@ import json
 import math
 import re
 import subprocess
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -18,12 +17,11 @@ import yaml
 
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.monitoring import configuration
+from tests.support.waiting import until
 
 from .requirements import require
 
 INTERVAL: Final = "2s"
-SEEN_S: Final = 120.0
-POLL_S: Final = 0.5
 REQUEST_S: Final = 30.0
 OF_LATENCY: Final = ("APIServerSlow", "StoreSlowDisk")
 """Alerts that a busy test machine can rightly raise."""
@@ -76,18 +74,8 @@ class Prometheus:
 
 
 def until_empty(problems: Callable[[], Any]) -> None:
-    """Poll until a function returns nothing; Prometheus has no events to wait for."""
-    __tracebackhide__ = True
-    deadline_s = time.monotonic() + SEEN_S
-    while True:
-        try:
-            left = problems()
-        except OSError as error:  # Prometheus is starting
-            left = [error]
-        if not left:
-            return
-        assert time.monotonic() < deadline_s, f"after {SEEN_S:g} s: {left}"
-        time.sleep(POLL_S)
+    """Wait for an empty collection. Prometheus may still be starting."""
+    until(lambda: problems() or None, None, ignoring=(OSError,))
 
 
 def shorten(directory: Path) -> None:

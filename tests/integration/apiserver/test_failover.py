@@ -2,9 +2,9 @@
 
 import asyncio
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
 
@@ -20,6 +20,7 @@ from pybernetes.services.apiserver.storage import etcd
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.local_etcd import local_etcd
 from tests.support.local_store import local_store
+from tests.support.waiting import eventually
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
@@ -85,11 +86,8 @@ def listing(*numbers):
     return servers, servers, [f"10.0.0.{number}:10259" for number in numbers]
 
 
-async def eventually(observe, expected):
-    deadline = time.monotonic() + WITHIN_S
-    while (seen := await asyncio.to_thread(observe)) != expected:
-        assert time.monotonic() < deadline, seen
-        await asyncio.sleep(0.1)
+async def wait_for(read, expected):
+    await eventually(partial(asyncio.to_thread, read), expected)
 
 
 async def create(client, name):
@@ -112,8 +110,8 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
         api_servers(tmp_path, [[each.listen] for each in store.members]) as servers,
     ):
         one, two, three = servers
-        await eventually(lambda: endpoints(two), listing(1, 2, 3))
-        await eventually(lambda: next_changes(two), [])  # the servers do not undo each other
+        await wait_for(lambda: endpoints(two), listing(1, 2, 3))
+        await wait_for(lambda: next_changes(two), [])  # the servers do not undo each other
         assert one.request("GET", "/api/v1/namespaces/default/services/kubernetes")[0] == 200
         target = ",".join(f"127.0.0.1:{each.grpc_port}" for each in servers)
         async with (
@@ -129,32 +127,30 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             await informers.wait_synced()
 
             store.members[0].pause()
-            await eventually(
+            await wait_for(
                 lambda: two.request("POST", MAPS, {"metadata": {"name": "a"}})[0] in (201, 409),
                 True,
             )
-            await eventually(lambda: added, ["a"])
-            await eventually(
-                lambda: one.request("GET", f"{MAPS}/a")[1]["message"], errors.NO_QUORUM
-            )
+            await wait_for(lambda: added, ["a"])
+            await wait_for(lambda: one.request("GET", f"{MAPS}/a")[1]["message"], errors.NO_QUORUM)
             assert one.request("GET", "/readyz")[0] == 500
             assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
             assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
             stranger = {"Impersonate-User": "stranger"}  # who may have been given a role since
             assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=stranger)[0] == 503
             await create(client, "b")
-            await eventually(lambda: endpoints(two), listing(2, 3))
+            await wait_for(lambda: endpoints(two), listing(2, 3))
             store.members[0].resume()
-            await eventually(lambda: endpoints(two), listing(1, 2, 3))
+            await wait_for(lambda: endpoints(two), listing(1, 2, 3))
 
             two.signal("apiserver", signal.SIGSTOP)
             await create(client, "c")
-            await eventually(lambda: added, ["a", "b", "c"])
+            await wait_for(lambda: added, ["a", "b", "c"])
             two.signal("apiserver", signal.SIGCONT)
             assert await asyncio.to_thread(three.stop, "apiserver") == 0
             await create(client, "d")
-            await eventually(lambda: added, ["a", "b", "c", "d"])
-            await eventually(lambda: endpoints(one), listing(1, 2))
+            await wait_for(lambda: added, ["a", "b", "c", "d"])
+            await wait_for(lambda: endpoints(one), listing(1, 2))
             informers.stop()
 
         ahead = int(one.request("GET", MAPS)[1]["metadata"]["resourceVersion"]) + 1_000
@@ -191,7 +187,7 @@ async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault
         local_etcd(tmp_path, members=3) as members,
         api_servers(tmp_path, [[each.listen for each in members]] * 3) as servers,
     ):
-        await eventually(lambda: endpoints(servers[0]), listing(1, 2, 3))
+        await wait_for(lambda: endpoints(servers[0]), listing(1, 2, 3))
         since = servers[0].request("GET", MAPS)[1]["metadata"]["resourceVersion"]
         members[0].process.send_signal(fault)
         for number in range(9):
@@ -202,7 +198,7 @@ async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault
             names = [next(events)[1]["metadata"]["name"] for _ in range(9)]
         assert names == [f"m{number}" for number in range(9)]
         servers[2].kill("apiserver")
-        await eventually(lambda: endpoints(servers[0]), listing(1, 2))
+        await wait_for(lambda: endpoints(servers[0]), listing(1, 2))
 
 
 @pytest.mark.parametrize(

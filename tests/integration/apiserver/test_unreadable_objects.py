@@ -1,8 +1,7 @@
 """An unreadable object is reported and can be deleted by an admin; everything else is served."""
 
 import base64
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +22,7 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
 from tests.support.local_cluster import LocalCluster
+from tests.support.waiting import until
 
 OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 UNSAFE = {OPTION: True}
@@ -58,13 +58,6 @@ def read_error(server: ApiServerProcess, method: str, path: str, body: Any = Non
     status, answer = server.request(method, path, body)
     assert (status, answer.get("reason")) == (500, "StorageReadError"), answer
     return answer["message"]
-
-
-def eventually(holds: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 60
-    while not holds():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.05)
 
 
 def restart(server: ApiServerProcess) -> None:
@@ -176,7 +169,7 @@ def test_the_server_starts_with_every_object_damaged(server: ApiServerProcess, d
     server.flags = ("--enable-priority-and-fairness=true",)
     restart(server)
     schemas = b"/registry/flowcontrol.apiserver.k8s.io/flowschemas/"
-    eventually(lambda: bool(stored(server, schemas)), "there are FlowSchemas")
+    until(lambda: bool(stored(server, schemas)), what="there are FlowSchemas")
     ok(server, "POST", CRDS, crd("all", "v1"))
     config_maps(server, "other", "a")
 
@@ -224,13 +217,13 @@ def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory:
         cluster.kill("controller")
         absent = {"apiVersion": "v1", "kind": "Secret", "name": "absent", "uid": "1"}
         create("ConfigMap", "garbage", ownerReferences=owned_by(absent))
-        eventually(lambda: "configmap/garbage" not in names(), "the garbage collector works")
+        until(lambda: "configmap/garbage" not in names(), what="the garbage collector works")
         assert "configmap/dependent" in names()
 
         cluster.kubectl(
             "delete", "--raw", f"/api/v1/namespaces/default/secrets/owner?{OPTION}=true"
         )
-        eventually(lambda: "configmap/dependent" not in names(), "the dependent is collected")
+        until(lambda: "configmap/dependent" not in names(), what="the dependent is collected")
 
 
 def encrypt_with(server: ApiServerProcess, *keys: str) -> None:
@@ -268,7 +261,7 @@ def test_key_rotation_and_a_key_that_was_removed_too_early(server: ApiServerProc
     assert "default/rotated" not in message + server.log("apiserver")
 
     encrypt_with(server, "k2", "k1")
-    eventually(lambda: server.request("GET", path)[0] == 200, "the key is used again")
+    until(lambda: server.request("GET", path)[0] == 200, what="the key is used again")
     assert [each["data"] for each in ok(server, "GET", path)["items"]] == [{"a": "Yg=="}] * 2
     version = rotated["metadata"]["resourceVersion"]
     old = f"{path}?resourceVersionMatch=Exact&resourceVersion={version}"
@@ -297,12 +290,12 @@ def wells(server: ApiServerProcess, group: str, *names: str) -> tuple[str, str]:
     definition = f"{CRDS}/wells.{group}.example.com"
     path = f"/apis/{group}.example.com/%s/namespaces/default/wells"
     ok(server, "POST", CRDS, crd(group, "v1"))
-    eventually(lambda: server.request("GET", path % "v1")[0] == 200, "the CRD is served")
+    until(lambda: server.request("GET", path % "v1")[0] == 200, what="the CRD is served")
     for name in names:
         well = {"apiVersion": f"{group}.example.com/v1", "kind": "Well", "depth": 12}
         ok(server, "POST", path % "v1", {**well, "metadata": {"name": name}})
     ok(server, "PATCH", definition, crd(group, "v1", "v2"))
-    eventually(lambda: server.request("GET", path % "v2")[0] == 200, "v2 is served")
+    until(lambda: server.request("GET", path % "v2")[0] == 200, what="v2 is served")
     return definition, path % "v2"
 
 
@@ -331,13 +324,13 @@ def test_crd_versions_are_migrated_and_a_removed_one_stops_nothing(
     ok(server, "DELETE", f"{path}/lost", UNSAFE)
     ok(server, "DELETE", definition)
     prefix = b"/registry/gone.example.com/"
-    eventually(lambda: len(stored(server, prefix)) == 1, "the readable objects are deleted")
+    until(lambda: len(stored(server, prefix)) == 1, what="the readable objects are deleted")
     condition = ok(server, "GET", definition)["status"]["conditions"][-1]
     assert condition["reason"] == "InstanceDeletionFailed"
     assert "wells/default/left" in condition["message"]
     restart(server)
     ok(server, "PATCH", definition, crd("gone", "v1", "v2"))
-    eventually(lambda: server.request("GET", definition)[0] == 404, "the CRD is deleted")
+    until(lambda: server.request("GET", definition)[0] == 404, what="the CRD is deleted")
     assert stored(server, prefix) == {}
 
 

@@ -3,7 +3,6 @@
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -14,11 +13,11 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.custom_resources import GROUP, define, resource, version
+from tests.support.waiting import until
 
 OPERATOR = Path(__file__).parent / "kopf_operator.py"
 NAMESPACE = "operated"
 REACTION_S = 20
-LOOK_S = 0.05
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 
 
@@ -62,27 +61,16 @@ def create(server: ApiServerProcess, path: str, kind: str, name: str, **more: An
     return made
 
 
-def eventually(look: Callable[[], Any]) -> Any:
-    """Look until there is something: the operator is another process, and tells nobody."""
-    deadline = time.monotonic() + REACTION_S
-    while time.monotonic() < deadline:
-        found = look()
-        if found:
-            return found
-        time.sleep(LOOK_S)
-    raise AssertionError("the operator did not do it")
-
-
 def annotation(server: ApiServerProcess, path: str, key: str) -> Callable[[], Any]:
     return lambda: server.request("GET", path)[1]["metadata"].get("annotations", {}).get(key)
 
 
 def test_a_new_object_is_handled_once_and_held_by_a_finalizer(operated: ApiServerProcess) -> None:
     create(operated, MAPS, "ConfigMap", "one", data={"colour": "red"})
-    eventually(annotation(operated, f"{MAPS}/one", "kopf.zalando.org/last-handled-configuration"))
+    until(annotation(operated, f"{MAPS}/one", "kopf.zalando.org/last-handled-configuration"))
     _, found = operated.request("GET", f"{MAPS}/one")
     assert found["metadata"]["finalizers"] == ["kopf.zalando.org/KopfFinalizerMarker"]
-    assert any(event["message"] == "hello one" for event in eventually(events(operated, "one")))
+    assert any(event["message"] == "hello one" for event in until(events(operated, "one")))
 
 
 def events(server: ApiServerProcess, name: str) -> Callable[[], Any]:
@@ -96,25 +84,25 @@ def test_a_changed_field_is_handled_with_its_old_and_new_value(
     operated: ApiServerProcess,
 ) -> None:
     create(operated, MAPS, "ConfigMap", "two", data={"colour": "red"})
-    eventually(annotation(operated, f"{MAPS}/two", "kopf.zalando.org/last-handled-configuration"))
+    until(annotation(operated, f"{MAPS}/two", "kopf.zalando.org/last-handled-configuration"))
     operated.request(
         "PATCH",
         f"{MAPS}/two",
         {"data": {"colour": "blue"}},
         headers={"Content-Type": "application/merge-patch+json"},
     )
-    assert eventually(annotation(operated, f"{MAPS}/two", "colours")) == "red-blue"
+    assert until(annotation(operated, f"{MAPS}/two", "colours")) == "red-blue"
 
 
 def test_a_deleted_object_goes_when_its_handler_is_done(operated: ApiServerProcess) -> None:
     create(operated, MAPS, "ConfigMap", "three", data={"colour": "red"})
-    eventually(annotation(operated, f"{MAPS}/three", "kopf.zalando.org/last-handled-configuration"))
+    until(annotation(operated, f"{MAPS}/three", "kopf.zalando.org/last-handled-configuration"))
     status, answer = operated.request("DELETE", f"{MAPS}/three")
     assert (status, answer["metadata"].get("deletionTimestamp") is not None) == (200, True)
-    eventually(lambda: operated.request("GET", f"{MAPS}/three")[0] == 404)
-    said = eventually(lambda: {each["message"] for each in events(operated, "three")()})
+    until(lambda: operated.request("GET", f"{MAPS}/three")[0] == 404)
+    said = until(lambda: {each["message"] for each in events(operated, "three")()})
     assert "hello three" in said
-    eventually(lambda: "goodbye three" in {each["message"] for each in events(operated, "three")()})
+    until(lambda: "goodbye three" in {each["message"] for each in events(operated, "three")()})
 
 
 def test_timers_and_daemons_work_on_other_kinds(operated: ApiServerProcess) -> None:
@@ -126,9 +114,9 @@ def test_timers_and_daemons_work_on_other_kinds(operated: ApiServerProcess) -> N
     create(operated, path, "Deployment", "web", spec=spec)
     services = f"/api/v1/namespaces/{NAMESPACE}/services"
     create(operated, services, "Service", "front", spec={"ports": [{"port": 80}]})
-    assert eventually(annotation(operated, f"{services}/front", "followed")) == "yes"
+    assert until(annotation(operated, f"{services}/front", "followed")) == "yes"
     ticks = annotation(operated, f"{path}/web", "ticks")
-    eventually(lambda: int(ticks() or "0") >= 2)
+    until(lambda: int(ticks() or "0") >= 2)
 
 
 def test_a_kind_of_its_own_tells_in_its_status_what_was_done(operated: ApiServerProcess) -> None:
@@ -139,18 +127,18 @@ def test_a_kind_of_its_own_tells_in_its_status_what_was_done(operated: ApiServer
     def arms() -> Any:
         return operated.request("GET", f"{path}/one")[1].get("status", {}).get("arms")
 
-    eventually(lambda: arms() == 2)
+    until(lambda: arms() == 2)
     operated.request(
         "PATCH",
         f"{path}/one",
         {"spec": {"arms": 3}},
         headers={"Content-Type": "application/merge-patch+json"},
     )
-    eventually(lambda: arms() == 3)
+    until(lambda: arms() == 3)
     found = operated.request("GET", f"{path}/one")[1]
     assert found["status"]["assembled"] == {"message": "assembled"}
     operated.request("DELETE", f"{path}/one")
-    eventually(lambda: operated.request("GET", f"{path}/one")[0] == 404)
+    until(lambda: operated.request("GET", f"{path}/one")[0] == 404)
 
 
 def test_admission_handlers_complete_and_refuse(operated: ApiServerProcess) -> None:
@@ -158,7 +146,7 @@ def test_admission_handlers_complete_and_refuse(operated: ApiServerProcess) -> N
     group = "/apis/admissionregistration.k8s.io/v1"
     for kind in ("validating", "mutating"):
         path = f"{group}/{kind}webhookconfigurations/auto.kopf.dev"
-        eventually(lambda path=path: operated.request("GET", path)[1].get("webhooks"))
+        until(lambda path=path: operated.request("GET", path)[1].get("webhooks"))
     made = create(operated, secrets, "Secret", "good")
     assert made["metadata"]["annotations"] == {"completed": "yes"}
     bad = {"kind": "Secret", "metadata": {"name": "bad", "labels": {"managed": "yes"}}}

@@ -7,7 +7,6 @@ configuration.
 import json
 import ssl
 import subprocess
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -27,8 +26,8 @@ from tests.support.local_cluster import LocalCluster
 from tests.support.paths import MANIFESTS
 from tests.support.requirements import require
 from tests.support.scrapes import Scrape
+from tests.support.waiting import until
 
-SEEN_S = 30.0
 ROLES = ("node", "pod", "service", "endpoints", "endpointslice", "ingress")
 WORLD = """
 apiVersion: v1
@@ -127,21 +126,13 @@ def running(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Itera
             process.wait(20)
 
 
-def until(url: str, read: Callable[[Any], Any], wanted: Callable[[Any], bool]) -> Any:
-    """Ask until the answer is as wanted: another process has no event for us."""
-    deadline = time.monotonic() + SEEN_S
-    seen: Any = None
-    while time.monotonic() < deadline:
-        try:
-            with urllib.request.urlopen(url, timeout=5) as answer:
-                seen = read(json.load(answer)["data"])
-        except OSError as error:  # it has only just been started
-            seen = error
-        else:
-            if wanted(seen):
-                return seen
-        time.sleep(0.1)
-    raise AssertionError(f"{url} still answers {seen}")
+def wait_for_data(url: str, read: Callable[[Any], Any], wanted: Callable[[Any], bool]) -> None:
+    def unmet() -> list[Any]:
+        with urllib.request.urlopen(url, timeout=5) as response:
+            data = read(json.load(response)["data"])
+        return [] if wanted(data) else [data]
+
+    until(unmet, [], what=url, ignoring=(OSError,))
 
 
 def healthy(targets: Any) -> set[tuple[str, str]]:
@@ -155,10 +146,12 @@ def test_prometheus_reads_our_metrics(kube: ApiServerProcess, tmp_path: Path) ->
     job |= {"static_configs": [{"targets": [server]}]}
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
     with running(tmp_path, [job], "prometheus", *flags) as api:
-        until(f"{api}/targets", healthy, lambda seen: seen == {("apiserver", server)})
+        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == {("apiserver", server)})
         query = urllib.parse.quote('sum(apiserver_request_total{resource="namespaces",code="201"})')
         kube.add_namespace("counted")
-        until(f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1)
+        wait_for_data(
+            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+        )
 
 
 def test_discovery_finds_every_role_and_follows_it(kube: ApiServerProcess, tmp_path: Path) -> None:
@@ -171,13 +164,13 @@ def test_discovery_finds_every_role_and_follows_it(kube: ApiServerProcess, tmp_p
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
     often = "-promscrape.kubernetesSDCheckInterval=1s"
     with running(tmp_path, jobs, "victoria-metrics", *flags, often) as api:
-        until(f"{api}/targets", healthy, lambda seen: seen == INSTANCES)
+        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == INSTANCES)
         kube.kubectl("delete", "ingress/web", "endpoints/web")
         moved = '{"status":{"podIP":"192.0.2.3","podIPs":[{"ip":"192.0.2.3"}]}}'
         kube.kubectl("patch", "pod/web", "--subresource=status", "--type=merge", "-p", moved)
         left = {(role, at) for role, at in INSTANCES if role not in ("ingress", "endpoints", "pod")}
         left |= {("pod", "192.0.2.3:80")}
-        until(f"{api}/targets", healthy, lambda seen: seen == left)
+        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == left)
 
 
 SCRAPED = ("", "/cadvisor", "/resource", "/probes")
@@ -225,9 +218,11 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
     jobs = [scraping(account, path) | static for path in SCRAPED]
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
     with running(account, jobs, "prometheus", *flags) as api:
-        until(f"{api}/targets", healthy, lambda seen: seen == expected)
+        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == expected)
         query = urllib.parse.quote(f"{CPU} > 0")
-        until(f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1)
+        wait_for_data(
+            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+        )
 
     jobs = []
     for path in SCRAPED:
@@ -238,7 +233,7 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
         )
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
     with running(account, jobs, "victoria-metrics", *flags) as api:
-        until(f"{api}/targets", healthy, lambda seen: len(seen) == len(SCRAPED))
+        wait_for_data(f"{api}/targets", healthy, lambda seen: len(seen) == len(SCRAPED))
 
 
 JOBS = MANIFESTS / "prometheus-jobs.yaml"
@@ -315,13 +310,15 @@ def test_kubernetes_discovery_finds_every_component_and_fills_its_dashboard(
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
     at_once = "-search.latencyOffset=0s"
     with running(tmp_path, monitor, "victoria-metrics", *flags, at_once) as api:
-        until(f"{api}/targets", lambda it: {job for job, _ in healthy(it)}, set(DASHBOARDS).__eq__)
+        wait_for_data(
+            f"{api}/targets", lambda it: {job for job, _ in healthy(it)}, set(DASHBOARDS).__eq__
+        )
         for job, queries in DASHBOARDS.items():
             for query in queries:
                 name, brace, rest = query.partition("{")
                 asked = f'{name}{{job="{job}",{rest}' if brace else _of_job(query, job)
                 url = f"{api}/query?query={urllib.parse.quote(asked)}"
-                until(url, lambda it: it["result"], bool)
+                wait_for_data(url, lambda it: it["result"], bool)
     small_cluster.kubectl("delete", "pod/seen", "service/seen", "--now")
 
 
@@ -361,7 +358,9 @@ def test_the_store_is_scraped_without_credentials(
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
     with running(tmp_path, [job], "prometheus", *flags) as api:
         query = urllib.parse.quote("etcd_server_has_leader == 1 and etcd_mvcc_put_total > 0")
-        until(f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1)
+        wait_for_data(
+            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+        )
 
 
 @pytest.fixture

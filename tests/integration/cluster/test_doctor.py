@@ -12,8 +12,9 @@ from tests.support.document_steps import steps
 from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
 from tests.support.local_cluster import PYBERNETES
-from tests.support.machines.endpoints import Endpoint, until
+from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 from ..network.test_rootless_network import NO_USER_NAMESPACES
 from ..node.test_rootless_runtime import NOBODY, somebody

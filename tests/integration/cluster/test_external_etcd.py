@@ -3,8 +3,8 @@
 import pytest
 
 from tests.support.machines.clusters import RUNTIME
-from tests.support.machines.endpoints import until
 from tests.support.machines.etcd import Etcd
+from tests.support.waiting import until
 
 from ..machines.test_join_and_leave import refusal
 

@@ -12,7 +12,7 @@ from pybernetes.cluster import run_dir
 from pybernetes.operations.in_docker import container
 from tests.support import base_image
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
-from tests.support.machines.endpoints import until
+from tests.support.waiting import until
 
 WITHOUT_LINUX = (sys.executable, "-m", "tests.support.without_linux")
 SITECUSTOMIZE = f"""

@@ -18,9 +18,10 @@ from pybernetes.cluster import launch
 from pybernetes.cluster.plan import HANDOVER_SOCKET
 from pybernetes.component.files import socket_address
 from tests.support.machines.clusters import IMAGE, RUNTIME, load_busybox
-from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.machines.ha_cluster import HaCluster
 from tests.support.routes import ingress
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(400)]
 

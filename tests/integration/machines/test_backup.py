@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import time
 
 import pytest
 
@@ -11,6 +10,7 @@ from pybernetes.machinery.errors import Forbidden
 from pybernetes.operations.machines import client as calls
 from pybernetes.rpc.machines import v1_pb2 as pb
 from tests.support.machines.clusters import form_cluster, join, wait_until_ready
+from tests.support.waiting import until
 
 from .test_join_and_leave import call
 
@@ -22,12 +22,6 @@ def refusal(machine, *arguments):
     done = machine.attempt("pybernetes", *arguments)
     assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
     return done.stdout + done.stderr
-
-
-def until(check):
-    """Poll; the test's timeout ends the wait."""
-    while not check():
-        time.sleep(0.1)
 
 
 def status(machine):

@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from tests.support.machines.clusters import wait_until_ready
-from tests.support.machines.endpoints import until
 from tests.support.machines.lab import Lab, Machine
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(240)]
 

@@ -12,10 +12,10 @@ import yaml
 from pybernetes.cli.main import build_parser
 from tests.support import base_image
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
-from tests.support.machines.endpoints import until
 from tests.support.machines.lab import Lab
 from tests.support.machines.systemd_machine import SystemdMachine
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 SERVERS = ("server-1", "server-2", "server-3")
 USER_ID = 1234

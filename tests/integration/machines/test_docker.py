@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, load_busybox
-from tests.support.machines.endpoints import until
 from tests.support.machines.lab import Lab, Machine
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.long,

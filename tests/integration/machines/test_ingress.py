@@ -5,8 +5,9 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support.machines.clusters import form_cluster
-from tests.support.machines.endpoints import Endpoint, until
+from tests.support.machines.endpoints import Endpoint
 from tests.support.routes import gateway_crd, gateway_object, ingress
+from tests.support.waiting import until
 
 from .test_pod_network import DEVICE, balancer_address, create, paths, service, start_pod
 

@@ -7,9 +7,9 @@ import pytest
 
 from tests.support import token_user
 from tests.support.machines.clusters import form_cluster, join, wait_until_ready
-from tests.support.machines.endpoints import until
 from tests.support.machines.lab import Lab
 from tests.support.machines.machine import Machine
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.long, pytest.mark.needs("kubectl")]
 

@@ -14,8 +14,9 @@ import pytest
 import yaml
 
 from pybernetes.services.proxy.core.firewall import tunnel_device, tunnel_id, tunnel_table
-from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.routes import ingress
+from tests.support.waiting import until
 
 from ..network.test_pod_dns import API_VERSION
 from .test_bootstrap_kubeconfig import PODS, Worker, assert_proxy_can_be_revoked, up

@@ -17,11 +17,11 @@ from tests.support.machines.clusters import (
     load_busybox,
     wait_until_ready,
 )
-from tests.support.machines.endpoints import until
 from tests.support.machines.lab import Lab
 from tests.support.machines.machine import Machine
 from tests.support.machines.systemd_machine import SystemdMachine
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("systemd", "busybox"), pytest.mark.timeout(600)]
 

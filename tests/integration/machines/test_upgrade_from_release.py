@@ -17,8 +17,9 @@ from tests.support.machines.clusters import (
     load_busybox,
     wait_until_ready,
 )
-from tests.support.machines.endpoints import Endpoint, until
+from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 

@@ -3,9 +3,8 @@
 import json
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from dnslib.server import DNSLogger, DNSServer
 
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("root", "ip", "kubectl"), pytest.mark.timeout(300)]
 
@@ -64,14 +64,6 @@ def dns_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalClust
             yield cluster
 
 
-def until(is_done: Callable[[], object]) -> None:
-    while True:
-        with suppress(OSError):  # the server is starting
-            if is_done():
-                return
-        time.sleep(0.05)
-
-
 def ask(server: str, name: str, qtype: str = "A", *, tcp: bool = False) -> dnslib.DNSRecord:
     query = dnslib.DNSRecord.question(name, qtype)
     return dnslib.DNSRecord.parse(query.send(server, tcp=tcp, timeout=10))
@@ -109,7 +101,7 @@ def test_the_configmap_chooses_servers_and_bad_content_changes_nothing(
         alias = {"type": "ExternalName", "externalName": "db.corp"}
         service = {"kind": "Service", "metadata": {"name": "alias"}, "spec": alias}
         configure({"corp": ["127.0.0.9", f"{STUB}:8600"], "loop": [LOOP]}, service)
-        until(lambda: answered_by("alias.default.svc.cluster.local") == [STUB])
+        until(lambda: answered_by("alias.default.svc.cluster.local") == [STUB], ignoring=(OSError,))
         assert answered_by("db.corp") == answered_by("db.corp", tcp=True) == [STUB]
         assert answered_by("example.org") == [UPSTREAM]
         assert warning("DNSForwardingLoop") == (
@@ -121,7 +113,7 @@ def test_the_configmap_chooses_servers_and_bad_content_changes_nothing(
         assert "stubDomains[corp]: 'nowhere' is not an IP address" in warning("InvalidDNSConfig")
         assert answered_by("db.corp") == [STUB]
         cluster.kill("proxy", signal.SIGKILL)
-        until(lambda: answered_by("db.corp", tcp=True) == [STUB])
+        until(lambda: answered_by("db.corp", tcp=True) == [STUB], ignoring=(OSError,))
 
         cluster.kubectl("delete", "configmap/kube-dns", "-n=kube-system")
         until(lambda: not (cluster.data_dir / "proxy" / "dns.json").exists())
@@ -180,7 +172,10 @@ def test_coredns_gives_the_same_answers(dns_cluster: LocalCluster, tmp_path: Pat
         command = ["coredns", "-quiet", "-conf", tmp_path / "Corefile"]
         held.callback(held.enter_context(subprocess.Popen(command)).kill)
         for server in (ours, COREDNS):
-            until(lambda s=server: ask(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr)
+            until(
+                lambda s=server: ask(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr,
+                ignoring=(OSError,),
+            )
         for name, qtype in queries:
             for tcp in (False, True):
                 found = [content(ask(each, name, qtype, tcp=tcp)) for each in (ours, COREDNS)]

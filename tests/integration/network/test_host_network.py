@@ -10,8 +10,9 @@ import yaml
 
 from pybernetes.cluster import host_network
 from pybernetes.services.proxy.core import wire
-from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.machines.namespaces import entered
+from tests.support.waiting import until
 
 from ..machines.test_bootstrap_kubeconfig import CLOSED, RUNTIME, Worker, up
 

@@ -5,7 +5,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.services.proxy import anyip
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 CLUSTER_IP = "127.96.77.20"
 NODE_IP = "127.244.77.1"
@@ -119,18 +120,11 @@ async def greeting(address: str, port: int) -> bytes:
         writer.close()
 
 
-async def eventually(is_so: Callable[[], Awaitable[bool]], within_s: float = WAIT_S) -> None:
-    """Look until it is so; another process cannot tell us."""
-    async with asyncio.timeout(within_s):
-        while not await is_so():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
-async def until(address: str, port: int, wanted: bytes, within_s: float = WAIT_S) -> None:
+async def wait_for_reply(address: str, port: int, wanted: bytes) -> None:
     async def answers() -> bool:
         return await greeting(address, port) == wanted
 
-    await eventually(answers, within_s)
+    await eventually(answers)
 
 
 def put_service(fake: FakeObjects, port: int, node_port: int, **more: Any) -> None:
@@ -188,13 +182,13 @@ async def test_a_service_is_reached_by_every_address_and_name_it_has(
         assert found == [CLUSTER_IP]
 
         put_endpoints(fake, two)
-        await until(CLUSTER_IP, proxy.port, b"pod-2")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-2")
         put_endpoints(fake)
-        await until(CLUSTER_IP, proxy.port, b"")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"")
         put_endpoints(fake, one)
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         fake.remove(Service, "web", "shop")
-        await until(CLUSTER_IP, proxy.port, b"")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"")
         assert await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local") == []
     assert await proxy.end(signal.SIGTERM) == 0
 
@@ -205,7 +199,7 @@ async def test_the_last_table_is_served_while_the_api_server_is_away(
     async with backend(b"pod-1") as one, backend(b"pod-2") as two:
         put_service(fake, proxy.port, free_port())
         put_endpoints(fake, one)
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         await eventually(proxy.has_saved)
         await fake.stop()
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
@@ -217,7 +211,7 @@ async def test_the_last_table_is_served_while_the_api_server_is_away(
         assert found == [CLUSTER_IP]
         put_endpoints(fake, two)
         await fake.start()
-        await until(CLUSTER_IP, proxy.port, b"pod-2")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-2")
         await proxy.serving()
 
 
@@ -234,7 +228,7 @@ async def test_a_truncated_table_and_a_full_disk_do_not_stop_the_proxy(
         held.callback(os.close, full)
         await proxy.start(stderr=full)
         held.push_async_callback(proxy.end, signal.SIGKILL)
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         await eventually(proxy.has_saved)
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
 
@@ -250,14 +244,14 @@ async def test_after_a_kill_the_proxy_binds_its_ports_again(
         clients.callback(writer.close)  # a connection in the way of binding the port again
         await proxy.end(signal.SIGKILL)
         await proxy.start()
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
 
 
 async def test_a_taken_port_is_an_event_and_not_the_end(fake: FakeObjects, proxy: Proxy) -> None:
     async with backend(b"pod-1") as one, backend(b"other") as holder:
         put_service(fake, proxy.port, holder[1])
         put_endpoints(fake, one)
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
 
         async def is_told() -> bool:
             return bool(fake.list(Event, "shop"))
@@ -287,7 +281,7 @@ async def test_a_host_port_comes_and_goes_with_its_pod_and_a_taken_one_is_its_ev
         taken = Claim(pod="shop/late", uid="b", port=holder[1], to=to, address="127.0.0.1")
         put_node(mine, taken)
         for address in (NODE_IP, "127.0.0.1"):
-            await until(address, port, b"pod-1")
+            await wait_for_reply(address, port, b"pod-1")
 
         async def is_told() -> bool:
             return bool(fake.list(Event, "shop"))
@@ -297,7 +291,7 @@ async def test_a_host_port_comes_and_goes_with_its_pod_and_a_taken_one_is_its_ev
         assert (event.involved_object.kind, event.involved_object.uid) == ("Pod", "b")
         assert event.message == f"cannot listen on 127.0.0.1:{holder[1]}: Address already in use"
         put_node()
-        await until(NODE_IP, port, b"")
+        await wait_for_reply(NODE_IP, port, b"")
         assert await greeting("127.0.0.1", port) == b""
 
 
@@ -348,7 +342,7 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         ]
         put_service(fake, proxy.port, node_port)
         put_endpoints(fake, pod, ("127.0.0.2", pod[1]))
-        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         for _ in range(2):  # the second goes to the idle backend first, which refuses
             reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
             held.callback(writer.close)

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from tests.support.local_cluster import LocalCluster, run
 from tests.support.local_containerd import LocalContainerd, containers
 from tests.support.requirements import require_runtime
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
+from tests.support.waiting import eventually
 
 ELSEWHERE = "10.99.0.7"
 PLUGIN = f"""#!/bin/sh
@@ -48,13 +49,6 @@ async def bench(engine: LocalContainerd, tmp_path: Path) -> AsyncIterator[Bench]
         yield made
 
 
-async def until(is_so: Callable[[], bool]) -> None:
-    while True:
-        if is_so():
-            return
-        await asyncio.sleep(0.05)
-
-
 async def test_a_pod_has_the_address_that_the_runtime_gave_it(bench: Bench) -> None:
     await bench.sandbox(hosts=f"{bench.address}\tweb\n")
     seen = await bench.runtime.inspect(bench.uid)
@@ -73,9 +67,9 @@ async def test_containers_outlive_their_runtime_and_are_followed_again(
     try:
         async with asyncio.timeout(WITHIN_S):
             engine.stop()
-            await until(lambda: bench.runtime.fault != "")
+            await eventually(lambda: bench.runtime.fault != "")
             engine.start()
-            await until(lambda: bench.runtime.fault == "")
+            await eventually(lambda: bench.runtime.fault == "")
             assert await bench.runtime.inspect(bench.uid) == before
             await bench.runtime.stop_container(bench.uid, "main", 0)
             bench.changed.clear()

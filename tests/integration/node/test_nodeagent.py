@@ -3,9 +3,8 @@
 import asyncio
 import signal
 import sys
-import time
 import uuid
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime
 from pathlib import Path
@@ -26,6 +25,7 @@ from tests.support.builders import pod_tree
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
 from tests.support.one_node import leaked_resources
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root")
 
@@ -33,7 +33,6 @@ PROGRAM = Path(sys.executable).with_name("pybernetes-nodeagent")
 NODE_IP = "10.195.1.1"
 ADDRESSES = 61
 """So many has its network for pods."""
-WITHIN_S = 20.0
 CALL_S = 10.0
 
 
@@ -75,7 +74,7 @@ class Agent:
         """Start again; return once that is seen."""
         before = self.renewed()
         await self.start()
-        await until(lambda: self.renewed() != before)
+        await eventually(lambda: self.renewed() != before)
 
     def renewed(self) -> datetime | None:
         return self.api.get(Lease, "node-1", "kube-node-lease").spec.renew_time
@@ -125,13 +124,6 @@ class Agent:
             return b"".join([chunk.data async for chunk in call])
 
 
-async def until(wanted: Callable[[], bool], within_s: float = WITHIN_S) -> None:
-    deadline_s = time.monotonic() + within_s
-    while not wanted():
-        assert time.monotonic() < deadline_s, "it did not come true in time"
-        await asyncio.sleep(0.01)
-
-
 @pytest.fixture
 async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
     async with FakeObjects(ids=SystemIds()) as api:
@@ -149,36 +141,36 @@ SLEEP = ["sh", "-c", "echo hello; exec sleep 1000"]
 
 
 async def test_a_node_registers_and_keeps_its_lease(agent: Agent) -> None:
-    await until(lambda: bool(agent.api.list(Lease, "kube-node-lease")))
-    await until(lambda: bool(agent.api.get(Node, "node-1").status.conditions))
+    await eventually(lambda: bool(agent.api.list(Lease, "kube-node-lease")))
+    await eventually(lambda: bool(agent.api.get(Node, "node-1").status.conditions))
     node = agent.api.get(Node, "node-1")
     assert {"Ready": "True"}.items() <= {
         each.type: each.status for each in node.status.conditions
     }.items()
     assert f"{NODE_IP}:{node.status.daemon_endpoints.kubelet_endpoint.port}" == agent.target
     first = agent.renewed()
-    await until(lambda: agent.renewed() != first)
+    await eventually(lambda: agent.renewed() != first)
 
 
 async def test_a_pod_runs_talks_and_is_deleted(agent: Agent) -> None:
     agent.run("web", SLEEP)
-    await until(agent.ready)
+    await eventually(agent.ready)
     assert agent.pod().status.pod_ip.startswith("10.195.1.")
     assert await agent.log(follow=False) == b"hello\n"
     agent.api.store.delete(ObjectRef("", "pods", "default", "web"), {})
-    await until(agent.is_gone)
+    await eventually(agent.is_gone)
     said = {each.message for each in agent.api.list(Event)}
     assert {"Container created", "Container started"} <= said
 
 
 async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> None:
     agent.run("web", SLEEP)
-    await until(agent.ready)
+    await eventually(agent.ready)
     before = agent.pod().status
     await agent.end(signal.SIGKILL)
     await agent.come_back()
     agent.run("next", SLEEP)
-    await until(lambda: agent.ready("next"))
+    await eventually(lambda: agent.ready("next"))
     after = agent.pod().status
     assert after.container_statuses == before.container_statuses
     assert after.pod_ip == before.pod_ip != agent.pod("next").status.pod_ip
@@ -188,7 +180,7 @@ async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> No
 @pytest.mark.timeout(180)
 async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None:
     agent.run("steady", SLEEP)
-    await until(lambda: agent.ready("steady"))
+    await eventually(lambda: agent.ready("steady"))
     steady = leaked_resources(agent.config)
     for wave, lives_s in enumerate((0.05, 0.1, 0.05, 0.1)):
         names = [f"wave-{wave}-{number}" for number in range(ADDRESSES - 1)]
@@ -202,12 +194,12 @@ async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None
             agent.api.store.delete(where, {"gracePeriodSeconds": wave % 2})
         if is_killed:
             await agent.come_back()
-    await until(lambda: len(agent.api.list(Pod)) == 1, 60)
-    await until(lambda: leaked_resources(agent.config) == steady, 60)
+    await eventually(lambda: len(agent.api.list(Pod)) == 1, 60)
+    await eventually(lambda: leaked_resources(agent.config) == steady, 60)
     names = [f"last-{number}" for number in range(ADDRESSES - 1)]
     for name in names:
         agent.run(name, SLEEP)
-    await until(lambda: all(map(agent.ready, names)), 60)
+    await eventually(lambda: all(map(agent.ready, names)), 60)
 
 
 @pytest.mark.slow
@@ -216,22 +208,24 @@ async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> N
     names = [f"done-{number}" for number in range(ADDRESSES)]
     for name in names:
         agent.run(name, ["sh", "-c", "echo done"], restart_policy="Never")
-    await until(lambda: {agent.pod(name).status.phase for name in names} == {"Succeeded"}, 60)
+    await eventually(lambda: {agent.pod(name).status.phase for name in names} == {"Succeeded"}, 60)
     assert all(agent.pod(name).status.pod_ip for name in names)
     agent.run("next", SLEEP)
-    await until(lambda: agent.ready("next"))
+    await eventually(lambda: agent.ready("next"))
     assert await agent.log(names[0]) == b"done\n"
 
 
 async def test_a_container_that_ends_is_started_again(agent: Agent) -> None:
     agent.run("web", ["sh", "-c", "cat /proc/sys/kernel/random/uuid; exit 1"])
-    await until(lambda: any(s.restart_count == 1 for s in agent.pod().status.container_statuses))
+    await eventually(
+        lambda: any(s.restart_count == 1 for s in agent.pod().status.container_statuses)
+    )
 
     def rests() -> bool:
         [each] = agent.pod().status.container_statuses
         return each.state.waiting is not None and each.state.waiting.reason == "CrashLoopBackOff"
 
-    await until(rests)
+    await eventually(rests)
     last_crash = await agent.log()
     assert last_crash
     assert await agent.log(previous=True) == last_crash
@@ -243,7 +237,7 @@ async def test_a_probe_that_fails_without_output_is_an_event(agent: Agent) -> No
     def messages() -> set[str]:
         return {it.message.strip() for it in agent.api.list(Event) if it.reason == "Unhealthy"}
 
-    await until(lambda: bool(messages()))
+    await eventually(lambda: bool(messages()))
     assert messages() == {"Readiness probe failed:"}
 
 
@@ -255,17 +249,17 @@ async def test_a_missing_configmap_is_explained_and_waited_for(agent: Agent) -> 
         waiting = found[0].state.waiting if found else None
         return waiting is not None and waiting.reason == "CreateContainerConfigError"
 
-    await until(waits)
+    await eventually(waits)
     waiting = agent.pod().status.container_statuses[0].state.waiting
     assert waiting is not None
     assert waiting.message == 'configmap "settings" not found'
     agent.api.put(ConfigMap, {"metadata": {"name": "settings"}, "data": {"A": "b"}}, "default")
-    await until(agent.ready)
+    await eventually(agent.ready)
 
 
 async def test_exec_carries_input_output_and_the_exit_code(agent: Agent) -> None:
     agent.run("web", SLEEP)
-    await until(agent.ready)
+    await eventually(agent.ready)
     ref = pb.ContainerRef(namespace="default", pod="web", container="main")
 
     async def requests() -> AsyncIterator[pb.ExecInput]:
@@ -284,7 +278,7 @@ async def test_exec_carries_input_output_and_the_exit_code(agent: Agent) -> None
 
 async def test_the_tail_of_a_log_that_grows_has_as_many_lines_as_asked_for(agent: Agent) -> None:
     agent.run("web", ["python3", "-c", "while True: print('again', flush=True)"])
-    await until(agent.ready)
+    await eventually(agent.ready)
     assert await agent.log(follow=True, limit_bytes=1) == b"a"
     for tail in (1, 2, 0, 1, 3, 1):
         said = await agent.log(tail_lines=tail, timestamps=True)
@@ -293,7 +287,7 @@ async def test_the_tail_of_a_log_that_grows_has_as_many_lines_as_asked_for(agent
 
 async def test_logs_of_a_pod_that_is_not_here_are_refused(agent: Agent) -> None:
     agent.run("web", SLEEP)
-    await until(agent.ready)
+    await eventually(agent.ready)
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await agent.log("other")
     assert caught.value.code() is grpc.StatusCode.NOT_FOUND

@@ -8,7 +8,6 @@ import signal
 import stat
 import subprocess
 import sys
-import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
@@ -19,6 +18,7 @@ from pybernetes.operations.backup import history
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.small_disk import small_disk
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
@@ -48,13 +48,6 @@ def names(cluster):
 
 def revision(cluster, name):
     return int(cluster.kubectl_json("get", "configmap", name)["metadata"]["resourceVersion"])
-
-
-def until(check):
-    """Poll for what only a file or a bucket shows; the test's timeout ends the wait."""
-    while not (found := check()):
-        time.sleep(0.05)
-    return found
 
 
 @contextmanager

@@ -5,8 +5,6 @@ import os
 import re
 import signal
 import subprocess
-import time
-from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -16,18 +14,11 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.pki import renewal
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
 MANUAL = ROOT / "docs" / "security.md"
-WAIT_S = 90.0
-
-
-def until(is_so: Callable[[], object]) -> None:
-    deadline_s = time.monotonic() + WAIT_S
-    while not is_so():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.1)
 
 
 def start_pod(cluster: LocalCluster, name: str) -> None:

@@ -5,7 +5,6 @@ import base64
 import json
 import shutil
 import subprocess
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from itertools import count
@@ -23,10 +22,10 @@ from pybernetes.machinery.errors import Unauthorized, Unavailable
 from pybernetes.operations.rotation import keys
 from tests.support import token_user
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 
-WAIT_S = 60.0
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
 TOKEN_SECRET = """
 apiVersion: v1
@@ -34,13 +33,6 @@ kind: Secret
 type: kubernetes.io/service-account-token
 metadata: {name: robot, annotations: {kubernetes.io/service-account.name: default}}
 """
-
-
-def until(is_so: Callable[[], object]) -> None:
-    deadline_s = time.monotonic() + WAIT_S
-    while not is_so():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.1)
 
 
 def rotate(cluster: LocalCluster, *arguments: str) -> str:

@@ -1,7 +1,6 @@
 """etcd's Lock and Election services, by grpc clients; and etcdctl's own locks and elections."""
 
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 
 import grpc
@@ -13,6 +12,7 @@ from pybernetes.rpc.etcd import lock_pb2 as lp
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, local_store
+from tests.support.waiting import until
 
 CALL_S = 10.0
 
@@ -51,13 +51,6 @@ def revoke(channel: grpc.Channel, id: int) -> None:
 def keys(channel: grpc.Channel, prefix: bytes) -> list[bytes]:
     request = pb.RangeRequest(key=prefix, range_end=prefix[:-1] + bytes((prefix[-1] + 1,)))
     return [kv.key for kv in pb_grpc.KVStub(channel).Range(request, timeout=CALL_S).kvs]
-
-
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + CALL_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def refusal(call: Callable[[], object]) -> str:

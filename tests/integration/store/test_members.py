@@ -15,18 +15,12 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.testing.ports import free_port
 from tests.support.local_store import LocalStore, Member, local_store
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("etcdctl")
 
 CALL_S = 10.0
 WITHIN_S = 20.0
-
-
-def eventually(holds: Callable[[], bool], *, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def listed(store: LocalStore, by: Member | None = None) -> dict[str, pb.Member]:
@@ -96,14 +90,14 @@ def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path
     with local_store(tmp_path) as store:
         first = store.members[0]
         with writing(first) as acknowledged:
-            eventually(lambda: len(acknowledged) > 50)
+            until(lambda: len(acknowledged) > 50)
             for size, name in enumerate(("s2", "s3"), 2):
                 member = store.join(name)
                 store.wait_for_leader(store.members)
-                eventually(lambda joined=member: has(joined, b"w/0"))
+                until(lambda joined=member: has(joined, b"w/0"))
                 assert len(listed(store)) == size
             grown = len(acknowledged)
-            eventually(lambda: len(acknowledged) > grown + 50)
+            until(lambda: len(acknowledged) > grown + 50)
             for member in store.members[1:]:
                 gone = pb.MemberRemoveRequest(ID=listed(store)[member.name].ID)
                 with first.channel() as channel:
@@ -113,7 +107,7 @@ def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path
                 assert "was removed from its cluster" in member.log()
                 member.process = None
             alone = len(acknowledged)
-            eventually(lambda: len(acknowledged) > alone + 50)
+            until(lambda: len(acknowledged) > alone + 50)
         assert list(listed(store)) == [first.name]
         lost = [number for number in acknowledged if not has(first, b"w/%d" % number)]
         assert lost == []
@@ -143,20 +137,20 @@ def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
         (first,) = store.members
         store.etcdctl("put", "a", "1")
         learner = store.join("s2", is_learner=True)
-        eventually(lambda: has(learner, b"a"))
+        until(lambda: has(learner, b"a"))
         with learner.channel() as channel:
             with pytest.raises(grpc.RpcError) as refused:
                 pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a"), timeout=CALL_S)
             assert refused.value.details() == "etcdserver: rpc not supported for learner"
-        eventually(lambda: "s2" in listed(store))
+        until(lambda: "s2" in listed(store))
         assert listed(store)["s2"].isLearner
         learner.pause()
         with first.channel() as channel:
             put = pb.PutRequest(key=b"b")
             pb_grpc.KVStub(channel).Put(put, timeout=CALL_S)  # nobody waits for a learner
             learner.resume()
-            eventually(lambda: has(learner, b"b"))
-            eventually(lambda: promoted(channel, listed(store)["s2"].ID))
+            until(lambda: has(learner, b"b"))
+            until(lambda: promoted(channel, listed(store)["s2"].ID))
         assert not listed(store)["s2"].isLearner
         store.wait_for_leader(store.members)
         with learner.channel() as channel:
@@ -206,7 +200,7 @@ def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
                     call(request, timeout=CALL_S)
                 return str(refused.value.details())
 
-            eventually(
+            until(
                 lambda: (
                     refusal(cluster.MemberRemove, pb.MemberRemoveRequest(ID=ids[1]))
                     == "etcdserver: unhealthy cluster"
@@ -255,4 +249,4 @@ def test_a_member_whose_data_is_gone_must_be_added_again(tmp_path: Path) -> None
         store.leader()
         store.etcdctl("member", "remove", id)
         again = store.join("s4")
-        eventually(lambda: has(again, b"a"))
+        until(lambda: has(again, b"a"))

@@ -3,7 +3,6 @@
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -17,7 +16,6 @@ from .namespaces import entered
 PORT: Final = 8000
 PATIENCE_S: Final = 60.0
 ATTEMPT_S: Final = 0.5
-POLL_S: Final = 0.05
 DATAGRAM_BYTES_MAX: Final = 65_535
 
 
@@ -142,15 +140,6 @@ class Endpoint:
         while (received := server.recvfrom(DATAGRAM_BYTES_MAX))[0]:
             request, client = received
             server.sendto(f"{self.name} {client[0]}\n".encode() + request, client)
-
-
-def until(read: Callable[[], object], expected: object = True) -> None:
-    """Wait until a function returns a value. Raises AssertionError."""
-    __tracebackhide__ = True
-    deadline_s = time.monotonic() + PATIENCE_S
-    while (found := read()) != expected:
-        assert time.monotonic() < deadline_s, f"still {found!r}, not {expected!r}"
-        time.sleep(POLL_S)
 
 
 def _interrupt(server: socket.socket) -> None:

@@ -3,7 +3,6 @@
 import os
 import socket
 import ssl
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,12 +12,12 @@ import orjson
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
 from tests.support.local_cluster import LocalCluster, run
+from tests.support.waiting import until
 
 from . import manifests
 from .manifests import GROUP
 
 WAIT_S = 90
-POLL_S = 0.2
 SECRET_BYTES = 1 << 20
 NOTE_BYTES = (3 << 19) - 2_000
 """The limits of a Secret's data, and of a stored object less its metadata."""
@@ -28,18 +27,8 @@ SECRETS = "/api/v1/namespaces/default/secrets"
 TOKEN_FILE = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 
-def eventually(attempt: Callable[[], object], what: str) -> None:
-    """Wait until an attempt returns something true. Raises AssertionError."""
-    deadline = time.monotonic() + WAIT_S
-    while True:
-        try:
-            if attempt():
-                return
-            why = ""
-        except (AssertionError, OSError) as error:
-            why = f": {error}"
-        assert time.monotonic() < deadline, f"not within {WAIT_S} s: {what}{why}"
-        time.sleep(POLL_S)
+def _retry(attempt: Callable[[], object], what: str) -> None:
+    until(attempt, what=what, ignoring=(AssertionError, OSError))
 
 
 class Activities:
@@ -62,8 +51,8 @@ class Activities:
         """Create what the rounds work on."""
         self._apply(manifests.crd(self._version))
         self._apply(manifests.secret("probe", b"kept"))
-        eventually(lambda: self._apply(manifests.sleeper()), "the service account exists")
-        eventually(lambda: self._apply(manifests.note(1, "kept", "kept")), "the CRD is served")
+        _retry(lambda: self._apply(manifests.sleeper()), "the service account exists")
+        _retry(lambda: self._apply(manifests.note(1, "kept", "kept")), "the CRD is served")
         self._cluster.kubectl(
             "wait", "--for=condition=Ready", "pod/sleeper", f"--timeout={WAIT_S}s"
         )
@@ -84,14 +73,14 @@ class Activities:
                 connection.sendall(b"?")
                 return connection.recv(100) == revision
 
-        eventually(is_served, "the Service answers with the new revision")
+        _retry(is_served, "the Service answers with the new revision")
 
     def change_crd_version(self) -> None:
         """Add a storage version, migrate the objects, and remove the old version."""
         old, new = self._version, self._version + 1
         self._apply(manifests.crd(old, new))
         self._version = new
-        eventually(lambda: self._get(self._notes), "the new version is served")
+        _retry(lambda: self._get(self._notes), "the new version is served")
         for each in self._get(self._notes)["items"]:
             self._put(self._notes, each)
         status = orjson.dumps({"status": {"storedVersions": [f"v{new}"]}}).decode()
@@ -106,7 +95,7 @@ class Activities:
         probe = self._get(f"{SECRETS}/probe")
         self._key += 1
         self._use_keys(self._key, self._key - 1)
-        eventually(lambda: self._put(SECRETS, probe) != probe, "the new key is in use")
+        _retry(lambda: self._put(SECRETS, probe) != probe, "the new key is in use")
         secrets = self._cluster.kubectl("get", "secrets", "--all-namespaces", "-o", "json")
         self._cluster.kubectl("replace", "--validate=false", "-f", "-", stdin=secrets)
         self._use_keys(self._key)
@@ -150,7 +139,7 @@ class Activities:
             found = self._cluster.processes().values()
             return all(it["state"] == "ready" and it["pid"] != killed for it in found)
 
-        eventually(is_ready, f"{name} is ready again")
+        _retry(is_ready, f"{name} is ready again")
         self.check_data()
 
     def check_data(self) -> None:

@@ -6,7 +6,8 @@ import pytest
 
 from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import HeaderChanges, Redirect, Target
-from tests.support.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target, until
+from tests.support.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target
+from tests.support.waiting import eventually
 
 POST = b"POST / HTTP/1.1\r\nHost: shop\r\n"
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
@@ -271,5 +272,5 @@ async def test_connections_beyond_the_limit_are_closed() -> None:
         assert await first.status() == 404
         assert await (await lab.client(GET)).rest() == b""
         first.writer.close()
-        await until(lambda: b"gateway_connections 0.0" in exposition(lab.server.metrics()))
+        await eventually(lambda: b"gateway_connections 0.0" in exposition(lab.server.metrics()))
         assert await (await lab.client(GET)).status() == 404

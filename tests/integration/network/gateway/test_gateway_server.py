@@ -24,8 +24,8 @@ from tests.support.gateway_lab import (
     gateway_lab,
     rule,
     target,
-    until,
 )
+from tests.support.waiting import eventually
 
 POST = b"POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\nhi"
 
@@ -51,7 +51,7 @@ async def test_a_port_in_use_is_reported_and_bound_later() -> None:
             lab.serve(rule(status=418))
             ((owner, address, error),) = lab.reports
         assert (owner, address, error and error.errno) == ("test", lab.address, errno.EADDRINUSE)
-        await until(lambda: lab.reports[1:] == [("test", lab.address, None)])
+        await eventually(lambda: lab.reports[1:] == [("test", lab.address, None)])
         assert await (await lab.client(GET)).status() == 418
 
 
@@ -139,7 +139,7 @@ async def test_tls_is_passed_through_or_terminated_for_a_tls_route(lab: Lab) -> 
         wire.send(b"pong")
         wire.writer.close()
         assert await client.rest() == b"pong"
-        await until(lambda: not lab.load.of(Backend(HOST, backend.port)))  # noqa: B023
+        await eventually(lambda: not lab.load.of(Backend(HOST, backend.port)))  # noqa: B023
     with pytest.raises(ConnectionError):
         await lab.client(server_hostname="b.through")
 
@@ -272,7 +272,7 @@ async def test_a_rollout_under_load_fails_no_request(lab: Lab) -> None:
             running.append(tasks.create_task(pod(backends[-1])))
             await lab.endpoints("web", backends[-2].port, backends[-1].port)
             running[-2].cancel()  # it exits before the gateway hears of it
-            await until(lambda: len(statuses) > step * 100)  # noqa: B023
+            await eventually(lambda: len(statuses) > step * 100)  # noqa: B023
             await lab.endpoints("web", backends[-1].port)
         for task in (*clients, *running):
             task.cancel()

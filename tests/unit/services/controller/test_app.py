@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any
@@ -29,6 +29,7 @@ from pybernetes.services.controller.config import Config
 from pybernetes.services.controller.shell import COOLDOWN_S_PER_OBJECT
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 KINDS = (ConfigMap, Deployment, EndpointSlice, Endpoints, Namespace, Node, Pod, ReplicaSet, Service)
 CONTENT = (ConfigMap, Deployment, ReplicaSet, Pod)
@@ -58,13 +59,6 @@ async def running(fake: FakeObjects, **flags: Any) -> AsyncIterator[None]:
 async def fake() -> AsyncIterator[FakeObjects]:
     async with FakeObjects(resources=[kind.resource for kind in KINDS]) as server:
         yield server
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Poll until `condition` is true, letting the event loop's other tasks run."""
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 (the server has no event for a state)
-            await asyncio.sleep(0.01)
 
 
 def web(replicas: int = 3, image: str = "v1") -> dict[str, Any]:
@@ -119,12 +113,12 @@ async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
     fake.put(Service, {"metadata": {"name": "web", "uid": "s"}, "spec": spec})
     fake.put(Deployment, web() | {"metadata": {"name": "web", "uid": "d"}})
     async with running(fake, leader_elect=False):
-        await until(lambda: available(fake, "v1", 3))
+        await eventually(lambda: available(fake, "v1", 3))
         assert len(fake.list(Pod, "default")) == 3
-        await until(
+        await eventually(
             lambda: [len(found.endpoints) for found in fake.list(EndpointSlice, "default")] == [3]
         )
-        await until(lambda: len(fake.list(Endpoints, "default")) == 1)
+        await eventually(lambda: len(fake.list(Endpoints, "default")) == 1)
         template = {"spec": {"containers": [{"name": "c", "image": "v2"}]}}
         patch(fake, Deployment, "web", {"spec": {"template": template}})
 
@@ -134,8 +128,10 @@ async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
                     fake.remove(Pod, pod.metadata.name, "default")
             return available(fake, "v2", 3)
 
-        await until(rolled)
-        await until(lambda: any(found.reason == "ScalingReplicaSet" for found in fake.list(Event)))
+        await eventually(rolled)
+        await eventually(
+            lambda: any(found.reason == "ScalingReplicaSet" for found in fake.list(Event))
+        )
     sets = {
         rs.metadata.annotations["deployment.kubernetes.io/revision"]: rs.spec.replicas
         for rs in fake.list(ReplicaSet, "default")
@@ -146,10 +142,10 @@ async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
 async def test_dependents_of_a_deleted_deployment_are_garbage_collected(fake: FakeObjects) -> None:
     fake.put(Deployment, web() | {"metadata": {"name": "web", "uid": "d"}})
     async with running(fake):
-        await until(lambda: available(fake, "v1", 3))
+        await eventually(lambda: available(fake, "v1", 3))
         fake.remove(Deployment, "web", "default")
-        await until(lambda: not fake.list(ReplicaSet, "default"))
-        await until(
+        await eventually(lambda: not fake.list(ReplicaSet, "default"))
+        await eventually(
             lambda: all(
                 pod.metadata.deletion_timestamp is not None for pod in fake.list(Pod, "default")
             )
@@ -163,11 +159,11 @@ async def test_controllers_recover_from_api_errors_and_a_server_restart(fake: Fa
     async with running(fake, leader_elect=False):
         fake.fail("Create", errors.Internal("disk full"), errors.Conflict("somebody was quicker"))
         fake.put(Deployment, web() | {"metadata": {"name": "web", "uid": "d"}})
-        await until(lambda: len(fake.list(Pod, "default")) == 3)
+        await eventually(lambda: len(fake.list(Pod, "default")) == 3)
         await fake.stop()
         patch(fake, Deployment, "web", {"spec": {"replicas": 5}})
         await fake.start()
-        await until(lambda: available(fake, "v1", 5))
+        await eventually(lambda: available(fake, "v1", 5))
 
 
 async def test_namespace_gets_its_service_account_and_is_deleted_with_content(
@@ -181,13 +177,13 @@ async def test_namespace_gets_its_service_account_and_is_deleted_with_content(
     }
     fake.put(Namespace, shop)
     async with running(fake, leader_elect=False, cluster_ca=ca_file):
-        await until(lambda: len(fake.list(ServiceAccount, "shop")) == 1)
-        await until(lambda: len(fake.list(ConfigMap, "shop")) == 1)
+        await eventually(lambda: len(fake.list(ServiceAccount, "shop")) == 1)
+        await eventually(lambda: len(fake.list(ConfigMap, "shop")) == 1)
         fake.put(ConfigMap, {"metadata": {"name": "more", "uid": "m"}}, "shop")
         terminating = {"deletionTimestamp": timestamps.format(datetime.now(UTC))}
         fake.put(Namespace, shop | {"metadata": shop["metadata"] | terminating})
-        await until(lambda: not fake.list(ConfigMap, "shop"))
-        await until(lambda: not fake.list(Namespace))
+        await eventually(lambda: not fake.list(ConfigMap, "shop"))
+        await eventually(lambda: not fake.list(Namespace))
 
 
 async def test_pods_of_an_unreachable_node_are_replaced(fake: FakeObjects) -> None:
@@ -197,11 +193,11 @@ async def test_pods_of_an_unreachable_node_are_replaced(fake: FakeObjects) -> No
     fake.put(Deployment, web(1) | {"metadata": {"name": "web", "uid": "d"}})
     fake.put(Node, {"metadata": {"name": "other", "uid": "o"}, "status": {"conditions": ready}})
     async with running(fake, leader_elect=False, node_monitor_grace_s=0.5, default_toleration_s=0):
-        await until(lambda: len(fake.list(Pod, "default")) == 1)
+        await eventually(lambda: len(fake.list(Pod, "default")) == 1)
         (pod,) = fake.list(Pod, "default")
         tree = {"metadata": {}, "spec": {"nodeName": "n"}}
         patch(fake, Pod, pod.metadata.name, tree)
-        await until(lambda: len(fake.list(Pod, "default")) == 2)
+        await eventually(lambda: len(fake.list(Pod, "default")) == 2)
         taints = fake.get(Node, "n").spec.taints
         assert {taint.key for taint in taints} == {"node.kubernetes.io/unreachable"}
 
@@ -220,12 +216,12 @@ async def test_nodes_get_no_noexecute_taint_while_all_are_not_ready(fake: FakeOb
         fake.put(Node, {"metadata": {"name": name, "uid": name}})
         report(name, "False")
     async with running(fake, leader_elect=False, node_monitor_grace_s=0.3):
-        await until(lambda: bool(effects()))
+        await eventually(lambda: bool(effects()))
         assert effects() == {"NoSchedule"}
         report("b", "True")
-        await until(lambda: effects() == {"NoSchedule", "NoExecute"})
+        await eventually(lambda: effects() == {"NoSchedule", "NoExecute"})
         report("b", "False")
-        await until(lambda: effects() == {"NoSchedule"})
+        await eventually(lambda: effects() == {"NoSchedule"})
 
 
 async def test_startup_grace_period_ends_with_the_first_node_lease(
@@ -234,22 +230,24 @@ async def test_startup_grace_period_ends_with_the_first_node_lease(
     ready = [{"type": "Ready", "status": "True"}]
     fake.put(Node, {"metadata": {"name": "n", "uid": "n"}, "status": {"conditions": ready}})
     async with running(fake, leader_elect=False, node_monitor_grace_s=0.5):
-        await until(lambda: any(each.reason == "RegisteredNode" for each in fake.list(Event)))
+        await eventually(lambda: any(each.reason == "RegisteredNode" for each in fake.list(Event)))
         fake.put(Lease, {"metadata": {"name": "n", "uid": "l"}}, "kube-node-lease")
-        await until(lambda: bool(fake.get(Node, "n").spec.taints))
+        await eventually(lambda: bool(fake.get(Node, "n").spec.taints))
 
 
 async def test_pod_readiness_changes_are_batched_into_few_status_writes(fake: FakeObjects) -> None:
     count, status = 300, {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     fake.put(ReplicaSet, web(count))
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
-        await until(lambda: fake.get(ReplicaSet, "web", "default").status.replicas == count)
+        await eventually(lambda: fake.get(ReplicaSet, "web", "default").status.replicas == count)
         fake.calls.clear()
         started_s = time.monotonic()
         for pod in fake.list(Pod, "default"):
             patch(fake, Pod, pod.metadata.name, {"metadata": {}, "status": status})
             await asyncio.sleep(0)
-        await until(lambda: fake.get(ReplicaSet, "web", "default").status.ready_replicas == count)
+        await eventually(
+            lambda: fake.get(ReplicaSet, "web", "default").status.ready_replicas == count
+        )
         reconciles = (time.monotonic() - started_s) / (count * COOLDOWN_S_PER_OBJECT)
     assert fake.calls.count(("Patch", "replicasets", "web")) <= reconciles + 2
 
@@ -258,7 +256,7 @@ async def test_slow_start_stops_after_one_rejected_pod_create(fake: FakeObjects)
     fake.put(ReplicaSet, web(300))
     fake.fail("Create", *[errors.Forbidden("exceeded quota")] * 300)
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
-        await until(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
+        await eventually(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
         # the first two reconciles, or one more
         assert fake.calls.count(("Create", "pods", "")) <= 3
 
@@ -268,9 +266,9 @@ async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: Fake
     fake.bookmarks_after = 2
     fake.put(Deployment, web(replicas=1), "default")
     async with running(fake):
-        await until(lambda: len(fake.list(Pod, "default")) == 1)  # the pod cache has synced
+        await eventually(lambda: len(fake.list(Pod, "default")) == 1)  # the pod cache has synced
         template = web()["spec"]["template"] | {"metadata": {"labels": {"app": "job"}}}
         spec = {"selector": {"matchLabels": {"app": "job"}}, "template": template}
         spec |= {"parallelism": 1, "completions": 1, "backoffLimit": 6}
         fake.put(Job, {"metadata": {"name": "once"}, "spec": spec}, "default")
-        await until(lambda: len(fake.list(Pod, "default")) == 2)
+        await eventually(lambda: len(fake.list(Pod, "default")) == 2)

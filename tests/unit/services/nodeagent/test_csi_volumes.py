@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +29,7 @@ from pybernetes.testing import csi_driver
 from pybernetes.testing.csi_driver import Feature, FolderDriver
 from tests.support import builders
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root")
 NAME = "folders.example.com"
@@ -59,13 +60,6 @@ class Bench:
         )
         self.socket = registry_dir(self.config) / "d.sock"
 
-    async def until(self, holds: Callable[[], object]) -> None:
-        async with asyncio.timeout(10):
-            while True:
-                if holds():
-                    return
-                await asyncio.sleep(0.01)
-
     def drivers(self) -> Sequence[CSINodeDriver]:
         """Return what the API knows of the node's drivers."""
         found = self.fake.list(CSINode)
@@ -89,7 +83,7 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
                 informers = Informers(made.client, tasks)
                 informers.start()
                 tasks.create_task(made.volumes.drivers.run(informers))
-                await made.until(made.socket.parent.is_dir)
+                await eventually(made.socket.parent.is_dir)
                 yield made
                 raise _End
         except* _End:
@@ -120,13 +114,13 @@ CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
 
 async def test_a_driver_is_known_for_as_long_as_its_socket_is_there(bench: Bench) -> None:
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.driver.registered)
+        await eventually(lambda: bench.driver.registered)
         assert bench.driver.registered[0].plugin_registered
-        await bench.until(lambda: bench.drivers())
+        await eventually(lambda: bench.drivers())
         [known] = bench.drivers()
         assert (known.name, known.node_id, known.topology_keys) == (NAME, "here", (f"{NAME}/node",))
         assert bench.fake.get(Node, "n").metadata.labels == {f"{NAME}/node": "here"}
-    await bench.until(lambda: not bench.drivers())
+    await eventually(lambda: not bench.drivers())
     with pytest.raises(NotMounted, match=f"driver name {NAME} not found in the list of registered"):
         await bench.bind(pod("a", CLAIM), claimed())
     async with csi_driver.running(bench.driver, bench.socket):
@@ -142,13 +136,13 @@ async def test_the_allocatable_count_follows_a_driver_that_asks_for_it(bench: Be
     attachment = {"metadata": {"name": ATTACHMENT}, "spec": about, "status": status}
     bench.fake.put(VolumeAttachment, attachment)
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: counts() == [9])
+        await eventually(lambda: counts() == [9])
         with pytest.raises(NotMounted, match="full"):
             await bench.bind(pod("a", CLAIM), claimed())
         bench.driver.volumes_max = 3
         spec = {"nodeAllocatableUpdatePeriodSeconds": 1}
         bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
-        await bench.until(lambda: counts() == [3])
+        await eventually(lambda: counts() == [3])
         with pytest.raises(Rejected, match="volume attachment limit: full") as caught:
             await bench.bind(pod("a", CLAIM), claimed())
         assert caught.value.reason == "VolumeAttachmentLimitExceeded"
@@ -159,7 +153,7 @@ async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) 
     bench.fake.put(Secret, {"metadata": {"name": "key"}, "data": {"a": "YQ=="}})
     references = claimed(nodePublishSecretRef={"namespace": "default", "name": "key"})
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.driver.registered)
+        await eventually(lambda: bench.driver.registered)
         with pytest.raises(NotMounted, match='for volume "pv" : volume disk has GET error'):
             await bench.bind(pod("a", CLAIM), references)
         about = {"attacher": NAME, "nodeName": "n", "source": {"persistentVolumeName": "pv"}}
@@ -185,7 +179,7 @@ async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) 
 async def test_an_inline_volume_knows_its_pod_and_goes_with_it(bench: Bench) -> None:
     source = {"csi": {"driver": NAME, "volumeAttributes": {"size": "1"}}}
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.driver.registered)
+        await eventually(lambda: bench.driver.registered)
         with pytest.raises(NotMounted, match="no CSIDriver object"):
             await bench.bind(pod("a", source), References())
         spec = {"podInfoOnMount": True, "volumeLifecycleModes": ["Ephemeral"]}
@@ -205,13 +199,13 @@ async def test_a_pods_volume_stays_until_its_driver_has_taken_it_away(bench: Ben
     bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
     (bench.disks / "disk").mkdir()
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.driver.registered)
+        await eventually(lambda: bench.driver.registered)
         await bench.bind(pod("a", CLAIM), claimed())
-    await bench.until(lambda: bench.volumes.driver(NAME) is None)
+    await eventually(lambda: bench.volumes.driver(NAME) is None)
     with pytest.raises(OSError, match='UnmountVolume.TearDown failed for volume "v"'):
         await bench.volumes.remove("a")
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.volumes.driver(NAME))
+        await eventually(lambda: bench.volumes.driver(NAME))
         await bench.volumes.remove("a")
     assert bench.volumes.pods() == set()
 
@@ -233,7 +227,7 @@ async def test_a_volume_that_has_grown_is_used_whole_by_pods_that_run(bench: Ben
         persistent_volumes={"pv": msgspec.structs.replace(volume, spec=spec)},
     )
     async with csi_driver.running(bench.driver, bench.socket):
-        await bench.until(lambda: bench.driver.registered)
+        await eventually(lambda: bench.driver.registered)
         await bench.bind(pod("a", CLAIM), before)
         assert bench.driver.sizes == {}
         await bench.volumes.refresh(pod("a", CLAIM), after, "")

@@ -5,7 +5,7 @@ import os
 import random
 import sys
 import tracemalloc
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -32,6 +32,7 @@ from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.syncs import Syncs
 from tests.support.local_cluster import run
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 NODE_PORT = {
     "type": "NodePort",
@@ -45,12 +46,6 @@ def node(name: str, address: str, heartbeat: str, **labels: str) -> dict[str, An
     addresses = [{"type": "InternalIP", "address": address}]
     status = {"addresses": addresses, "conditions": conditions}
     return {"metadata": {"name": name, "uid": name, "labels": labels}, "status": status}
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 (caches have no event for a revision)
-            await asyncio.sleep(0.005)
 
 
 @asynccontextmanager
@@ -92,15 +87,15 @@ async def test_heartbeats_and_simulated_nodes_do_not_trigger_a_sync() -> None:
         fake.put(Node, node("real", "127.0.0.2", "2026-01-01T00:00:00Z"))
         async with running_follower(fake) as (follower, listeners, nodes):
             fake.put(Service, {"metadata": {"name": "web"}, "spec": NODE_PORT}, "shop")
-            await until(lambda: Front("127.0.0.2", 30080) in listeners.routes)
+            await eventually(lambda: Front("127.0.0.2", 30080) in listeners.routes)
             for second in range(5):
                 heartbeat = f"2026-01-01T00:00:1{second}Z"
                 fake.put(Node, node("real", "127.0.0.2", heartbeat))
                 fake.put(Node, node(f"n{second}", "127.9.0.1", heartbeat, **{MACHINES[1:]: "yes"}))
-            await until(lambda: nodes.revision >= fake.store.revision)
+            await eventually(lambda: nodes.revision >= fake.store.revision)
             assert [*follower.left()] == []
             fake.put(Node, node("real", "127.0.0.3", "2026-01-01T00:00:20Z"))
-            await until(lambda: Front("127.0.0.3", 30080) in listeners.routes)
+            await eventually(lambda: Front("127.0.0.3", 30080) in listeners.routes)
 
 
 async def test_heartbeats_of_a_rejected_node_with_host_ports_do_not_trigger_a_sync() -> None:
@@ -116,7 +111,7 @@ async def test_heartbeats_of_a_rejected_node_with_host_ports_do_not_trigger_a_sy
         put("b", "127.0.0.3", "2026-01-01T00:00:00Z")
         async with running_follower(fake, keeps_running=False) as (follower, _, nodes):
             put("b", "127.0.0.3", "2026-01-01T00:00:10Z")
-            await until(lambda: nodes.revision >= fake.store.revision)
+            await eventually(lambda: nodes.revision >= fake.store.revision)
             assert [*follower.left()] == []
 
 
@@ -146,7 +141,7 @@ async def measure_one_change(count: int) -> tuple[int, int]:
             put(number, 1)
         async with running_follower(fake, keeps_running=False) as (follower, listeners, _):
             put(1, 1, 2)
-            await until(lambda: follower._slices.revision >= fake.store.revision)
+            await eventually(lambda: follower._slices.revision >= fake.store.revision)
             tracer = sys.gettrace()
             tracemalloc.start()
             sys.settrace(trace)
@@ -195,6 +190,6 @@ async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
             run("ip", "address", "add", address, "dev", "lo")
             try:
                 fake.put(Node, claiming("2026-01-01T00:00:01Z"))
-                await until(lambda: bool(listeners.routes))
+                await eventually(lambda: bool(listeners.routes))
             finally:
                 run("ip", "address", "delete", f"{address}/32", "dev", "lo")
