@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("roo
 
 
 def test_no_invariant_is_broken(tmp_path):
-    result = run(Plan(seed=12, seconds=12, converge_s=120), tmp_path, print)
+    result = run(Plan(seed=12, seconds=12), tmp_path, print)
     assert violations(result.history) == {}
     assert {each.fault.kind for each in result.outcomes} == set(KINDS)
     assert "kill supervisor" in {each.fault.label for each in result.outcomes}
@@ -20,7 +20,7 @@ def test_no_invariant_is_broken(tmp_path):
 
 @pytest.mark.long
 def test_no_invariant_is_broken_on_grpcio(tmp_path):
-    result = run(Plan(seed=12, seconds=5, converge_s=120, transport="grpcio"), tmp_path, print)
+    result = run(Plan(seed=12, seconds=5, transport="grpcio"), tmp_path, print)
     assert violations(result.history) == {}
     assert result.outcomes
     assert result.history.writes
@@ -29,5 +29,5 @@ def test_no_invariant_is_broken_on_grpcio(tmp_path):
 @pytest.mark.long
 def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
     """`make chaos PLANT=I4` plants one of them alone."""
-    plan = Plan(seconds=0, converge_s=5, planted=tuple(CHECKERS))
+    plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS))
     assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)

@@ -18,7 +18,7 @@ ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
     rounds = schedule(SEED, SECONDS, 3)
     assert {fault.kind for each in rounds for fault in each.faults} == set(KINDS)
-    observed = run(Plan(rounds, store=store, converge_s=120), lab, print).observed
+    observed = run(Plan(rounds, store=store), lab, print).observed
     assert violations(observed) == {}
     assert observed.history.writes
     assert all(observed.registers.values())
@@ -28,5 +28,5 @@ def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
 @pytest.mark.long
 def test_each_check_finds_the_bug_that_was_planted_for_it(lab: Lab) -> None:
     rounds = [Round((Fault(ISOLATE, slot, 0),), 5.0, 2.0) for slot in (1, 2)]
-    plan = Plan(rounds, converge_s=5, planted=tuple(CHECKERS))
+    plan = Plan(rounds, stall_s=5, planted=tuple(CHECKERS))
     assert list(violations(run(plan, lab, print).observed)) == list(CHECKERS)

@@ -26,6 +26,7 @@ from tests.support.local_cluster import LocalCluster
 from tests.support.python_image import ensure_python_image
 from tests.support.small_disk import small_disk
 from tests.support.traces import interfaces, traces
+from tests.support.waiting import STALL_S, Progress
 
 from . import check, workload
 from .history import History, State
@@ -45,8 +46,8 @@ class Plan:
     seed: int = 1
     seconds: float = 60.0
     runtime: str = "process"
-    converge_s: float = 15.0
-    """How long the cluster may take to converge after the last fault."""
+    stall_s: float = STALL_S
+    """How long the cluster may make no progress towards convergence, after the last fault."""
     planted: tuple[str, ...] = ()
     """Bugs to plant in the cluster's code, each named after the invariant that it breaks."""
     transport: str = ""
@@ -127,7 +128,7 @@ async def _drive(
         ended_s = time.monotonic()
         _cancel(loading)
         observe = partial(observer.state, http, load.url, witness)
-        if await _converges(history, observe, plan.converge_s, allows_job_backoff=True):
+        if await _converges(history, observe, plan.stall_s, allows_job_backoff=True):
             result.converged_s = time.monotonic() - ended_s
             await _converges(history, observe, JOB_BACKOFF_S, allows_job_backoff=False)
         _cancel(observing)
@@ -149,17 +150,17 @@ async def _warm_up(load: Load, history: History) -> bool:
 async def _converges(
     history: History,
     observe: Callable[[], Awaitable[State]],
-    timeout_s: float,
+    stall_s: float,
     *,
     allows_job_backoff: bool,
 ) -> bool:
-    """Observe until all eventual invariants hold; say whether that was in time."""
-    deadline_s = time.monotonic() + timeout_s
+    """Observe until all eventual invariants hold; return False if progress stops."""
+    progress = Progress(stall_s)
     while True:
         history.last = replace(await observe(), allows_job_backoff=allows_job_backoff)
-        if not check.violations(history, check.EVENTUAL):
+        if not (unmet := check.violations(history, check.EVENTUAL)):
             return True
-        if time.monotonic() >= deadline_s:
+        if progress.has_stalled(unmet | {"I10": "I10" in unmet}):  # every write changes the hashes
             return False
         await asyncio.sleep(POLL_S)
 

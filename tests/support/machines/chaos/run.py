@@ -12,6 +12,7 @@ from pathlib import Path
 from pybernetes.machinery.dataclass import dataclass
 from tests.support.chaos.check import is_settled
 from tests.support.chaos.workload import witnessed
+from tests.support.waiting import STALL_S, Progress
 
 from ..api import APPS, Api, connect
 from ..ha_cluster import CONTROL_PLANE, OURS, HaCluster
@@ -42,8 +43,8 @@ class Plan:
     machines: int = CONTROL_PLANE
     store: str = OURS
     transport: str = ""
-    converge_s: float = 45.0
-    """After the last fault. The controller's Lease alone may take 15 s to expire."""
+    stall_s: float = STALL_S
+    """How long the cluster may make no progress towards convergence, after the last fault."""
     planted: tuple[str, ...] = ()
     """Bugs to plant in the cluster's code, each named after the check that it must fail."""
 
@@ -106,7 +107,7 @@ async def _drive(
         ended_s = time.monotonic()
         for task in loading:
             task.cancel()
-        if await _converges(api, cluster, result.observed, ended_s + plan.converge_s):
+        if await _converges(api, cluster, result.observed, plan.stall_s):
             result.converged_s = time.monotonic() - ended_s
         watching.cancel()
     result.rollouts = load.rollouts
@@ -171,13 +172,13 @@ def _begin(fault: Fault, machine: Machine, cluster: HaCluster) -> None:
         cluster.lab.cut(machine, cluster.machines[fault.other], one_way=fault.kind == ONE_WAY)
 
 
-async def _converges(api: Api, cluster: HaCluster, observed: Observed, deadline_s: float) -> bool:
+async def _converges(api: Api, cluster: HaCluster, observed: Observed, stall_s: float) -> bool:
+    progress = Progress(stall_s)
     while True:
-        is_late = time.monotonic() >= deadline_s
         for server in cluster.control_plane:
             observed.states[server.name] = await state_of(api, cluster, server)
-        if not any(CHECKERS["I8"](observed)):
+        if not (unmet := list(CHECKERS["I8"](observed))):
             return True
-        if is_late:
+        if progress.has_stalled(unmet):
             return False
         await asyncio.sleep(STATE_POLL_S)
