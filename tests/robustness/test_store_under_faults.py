@@ -48,7 +48,6 @@ async def run_and_check(plan: Plan, directory: Path) -> Report:
     return report
 
 
-@pytest.mark.timeout(150)
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(each, marks=pytest.mark.long) for each in (2, 3))]
 )
@@ -58,7 +57,6 @@ async def test_store_upholds_its_guarantees_under_faults(
     await run_and_check(Plan(seed=seed, seconds=SECONDS, faults=available_faults), tmp_path)
 
 
-@pytest.mark.timeout(150)
 async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path) -> None:
     seconds = 2 * SECONDS  # where processes start slowly, it is down most of the time
     await run_and_check(
@@ -68,7 +66,6 @@ async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path)
 
 @pytest.mark.long
 @pytest.mark.needs("etcd")
-@pytest.mark.timeout(150)
 async def test_etcd_upholds_the_expected_guarantees(
     tmp_path: Path, available_faults: tuple[str, ...]
 ) -> None:

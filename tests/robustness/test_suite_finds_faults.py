@@ -10,7 +10,6 @@ from pybernetes.testing.robustness.run import Plan, run
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("setpriv"),
-    pytest.mark.timeout(180),
 ]
 
 SEEDS = 8

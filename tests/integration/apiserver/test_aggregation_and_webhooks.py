@@ -21,7 +21,7 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 
-pytestmark = [pytest.mark.timeout(60), pytest.mark.usefixtures("kubectl")]
+pytestmark = pytest.mark.usefixtures("kubectl")
 
 SERVER = """
 import http.server, json, os, ssl

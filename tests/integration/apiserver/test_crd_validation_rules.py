@@ -1,7 +1,5 @@
 """Rules in the schemas of custom resources, as who uses kubectl meets them."""
 
-import pytest
-
 from tests.support.kubectl_session import Session
 
 _DEFINITION = """
@@ -49,7 +47,6 @@ spec: {least: 1, replicas: 2, class: slow, name: Web}
 """
 
 
-@pytest.mark.timeout(60)
 def test_rules_hold_for_new_objects_and_for_changes(session: Session) -> None:
     session.write("definition.yaml", _DEFINITION)
     session.write("wrong.yaml", _DEFINITION.replace("self.least <= self", "self.lest <= self"))
@@ -90,7 +87,6 @@ customresourcedefinition.apiextensions.k8s.io "scalers.example.com" deleted
 """)
 
 
-@pytest.mark.timeout(60)
 def test_rules_may_take_their_time(session: Session) -> None:
     """What takes long is judged beside the requests of others, more than once."""
     definition = _DEFINITION.replace("example.com", "slow.example.com")

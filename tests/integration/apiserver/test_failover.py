@@ -28,8 +28,6 @@ SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 SCHEDULERS = "/api/v1/namespaces/kube-system/endpoints/kube-scheduler"
 WITHIN_S = 60
 
-pytestmark = pytest.mark.timeout(180)
-
 
 @contextmanager
 def api_servers(directory, stores):

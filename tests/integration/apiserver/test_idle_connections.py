@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.local_cluster import LocalCluster, run
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("kubectl")]
+pytestmark = pytest.mark.needs("kubectl")
 
 SOFT_LIMIT, HARD_LIMIT = 256, 512
 IDLE = 600

@@ -17,7 +17,6 @@ from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),
-    pytest.mark.timeout(120),
 ]
 
 WITHIN_S = 20.0

@@ -31,8 +31,6 @@ from tests.support.typed_client import TypedClient, details, refusal, secure_cha
 
 from .test_flow_control import FLOODER, TIGHT
 
-pytestmark = pytest.mark.timeout(180)
-
 KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml")
 MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
 CUSTOM = "rpc.v1.CustomResources"

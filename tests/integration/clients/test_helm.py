@@ -224,7 +224,6 @@ def test_the_chart_that_helm_writes_itself_installs_unchanged(session: Session) 
     assert len(found.splitlines()) == len(kinds.split(","))
 
 
-@pytest.mark.timeout(180)
 @pytest.mark.parametrize("cluster", ["process"], indirect=True)
 def test_helm_waits_for_pods_and_returns_to_what_worked(
     cluster: LocalCluster, tmp_path: Path

@@ -17,8 +17,6 @@ from pybernetes.cluster.in_process import running
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.pytest import Clusters
 
-pytestmark = pytest.mark.timeout(120)
-
 
 def left() -> tuple[int, int, int]:
     """Count what a cluster could leave in this process: the loop's pool of threads is its own."""

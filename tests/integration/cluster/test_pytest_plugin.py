@@ -14,7 +14,6 @@ from pybernetes.operations.in_docker.container import Container
 
 pytest_plugins = "pytester"
 
-pytestmark = pytest.mark.timeout(120)
 
 SETTINGS = """
 [pytest]

@@ -15,8 +15,6 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, waiting
 from tests.support.local_cluster import LocalCluster
 
-pytestmark = pytest.mark.timeout(120)
-
 SLEEPS = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 
 

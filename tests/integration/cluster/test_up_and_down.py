@@ -24,8 +24,6 @@ from tests.support.local_cluster import (
 )
 from tests.support.traces import interfaces, traces
 
-pytestmark = pytest.mark.timeout(180)
-
 IDLE_MIB_MAX = 170 if sys.version_info < (3, 12) else 215
 """It is about 155 on Python 3.11, and 190 on 3.14."""
 

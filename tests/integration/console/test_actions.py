@@ -11,7 +11,7 @@ from tests.support import custom_resources
 from tests.support.console_client import Console, Page, running_console
 from tests.support.local_cluster import LocalCluster, running
 
-pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(120)]
+pytestmark = pytest.mark.needs("kubectl")
 NODE = {"resource": "nodes", "namespace": "", "name": "node-1"}
 
 

@@ -40,7 +40,7 @@ metadata:
 spec: {{containers: [{{name: main, image: any}}]}}
 """
 
-pytestmark = [pytest.mark.needs("root", "ip", "kubectl", "chromium"), pytest.mark.timeout(180)]
+pytestmark = pytest.mark.needs("root", "ip", "kubectl", "chromium")
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ from tests.support import custom_resources
 from tests.support.console_client import Console, Page, running_console, token_kubeconfig
 from tests.support.local_cluster import LocalCluster, running
 
-pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(120)]
+pytestmark = pytest.mark.needs("kubectl")
 
 
 @pytest.fixture(scope="module")

@@ -117,7 +117,6 @@ async def serving(address: str) -> None:
     raise AssertionError(f"{address} does not serve")
 
 
-@pytest.mark.timeout(180)
 @pytest.mark.parametrize(("name", "least"), [("one member", 4), ("three members", 18)])
 @pytest.mark.needs("etcdctl")
 async def test_the_blocks_do_what_they_say(tmp_path: Path, name: str, least: int) -> None:

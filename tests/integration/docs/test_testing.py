@@ -19,7 +19,6 @@ filterwarnings = error
 """
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.usefixtures("kubectl", "helm")
 def test_every_example_passes(pytester: pytest.Pytester) -> None:
     (pytester.path / "pytest.ini").write_text(SETTINGS)

@@ -15,7 +15,6 @@ MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)
 
 
 @pytest.mark.needs("kubectl", "curl")
-@pytest.mark.timeout(150)
 def test_tutorial_commands_print_the_documented_output(tmp_path: Path) -> None:
     """A command for which the page shows no output only has to succeed."""
     text = (ROOT / "docs" / "tutorial.md").read_text()

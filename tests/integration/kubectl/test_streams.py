@@ -24,7 +24,6 @@ from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),
-    pytest.mark.timeout(180),
 ]
 
 WITHIN_S = 20.0

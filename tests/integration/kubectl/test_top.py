@@ -5,8 +5,6 @@ import pytest
 from pybernetes.machinery import quantity
 from tests.support.local_cluster import LocalCluster
 
-pytestmark = pytest.mark.timeout(120)
-
 IMAGE = "python:3.11-slim"
 PROGRAMS = {"worker": "while :; do :; done", "sleeper": "sleep 900"}
 

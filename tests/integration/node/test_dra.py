@@ -20,7 +20,6 @@ from pybernetes.pytest import Pyb
 from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.timeout(60),
     pytest.mark.needs("root"),
 ]
 

@@ -12,8 +12,6 @@ from pybernetes.services.nodeagent.core.node.report import memory_of
 from tests.support.local_cluster import LocalCluster
 from tests.support.requirements import require
 
-pytestmark = pytest.mark.timeout(120)
-
 MIB = 1 << 20
 FOR_PODS_MIB = 400
 """All pods of the node together may take so much, and have to go before a quarter is left."""

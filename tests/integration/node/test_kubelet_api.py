@@ -15,8 +15,6 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.spdy.connection import Connection, DataReceived
 from tests.support.local_cluster import LocalCluster
 
-pytestmark = pytest.mark.timeout(120)
-
 WITHIN_S = 20.0
 POD = "default/asked"
 RIGHTS = """

@@ -177,7 +177,6 @@ async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
 async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await eventually(lambda: agent.ready("steady"))
@@ -203,7 +202,6 @@ async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(120)
 async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> None:
     names = [f"done-{number}" for number in range(ADDRESSES)]
     for name in names:

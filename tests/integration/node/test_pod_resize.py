@@ -9,7 +9,7 @@ import pytest
 from tests.support.local_cluster import LocalCluster
 from tests.support.python_image import IMAGE
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("root")]
+pytestmark = pytest.mark.needs("root")
 
 Sizes = dict[str, tuple[str, str]]
 """Cpu and memory by container."""

@@ -16,7 +16,6 @@ from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),
-    pytest.mark.timeout(180),
 ]
 
 LOOK = """

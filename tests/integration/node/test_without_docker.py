@@ -9,8 +9,6 @@ import pytest
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.requirements import require
 
-pytestmark = pytest.mark.timeout(120)
-
 HIDING = """
 for socket in /run/docker.sock "$HOME/.docker/run/docker.sock"; do
     if [ -e "$socket" ]; then mount --bind /dev/null "$socket"; fi

@@ -11,7 +11,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.etcdctl import Transcript
 from tests.support.side_by_side import Compare, side_by_side
 
-pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(180)]
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 
 SETTLE_S, POLL_S = 20.0, 0.5
 

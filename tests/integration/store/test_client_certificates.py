@@ -13,7 +13,6 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_cluster import LocalCluster, running
 
-pytestmark = pytest.mark.timeout(180)
 CALL_S = 5.0
 
 

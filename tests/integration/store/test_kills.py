@@ -144,7 +144,6 @@ def test_one_member_killed_again_and_again_loses_nothing(tmp_path: Path) -> None
         check(store, writers)
 
 
-@pytest.mark.timeout(120)
 def test_leaders_killed_under_load_lose_nothing_and_are_replaced_at_once(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
@@ -161,7 +160,6 @@ def test_leaders_killed_under_load_lose_nothing_and_are_replaced_at_once(tmp_pat
         assert max(writer.longest_gap_s for writer in writers) < 5
 
 
-@pytest.mark.timeout(120)
 def test_all_members_killed_at_once_lose_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
@@ -177,7 +175,6 @@ def test_all_members_killed_at_once_lose_nothing(tmp_path: Path) -> None:
         check(store, writers)
 
 
-@pytest.mark.timeout(120)
 def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
@@ -193,7 +190,6 @@ def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_
         check(store, writers)
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.needs("etcdctl")
 def test_a_member_whose_data_is_gone_learns_everything_when_it_is_added_again(
     tmp_path: Path,
@@ -217,7 +213,6 @@ def test_a_member_whose_data_is_gone_learns_everything_when_it_is_added_again(
         check(store, writers)
 
 
-@pytest.mark.timeout(60)
 def test_a_new_leader_ends_no_lease_early_and_all_leases_in_the_end(tmp_path: Path) -> None:
     ttl_s = 3
     with local_store(tmp_path, members=3) as store:

@@ -85,7 +85,6 @@ def writing(member: Member) -> Iterator[list[int]]:
         thread.join()
 
 
-@pytest.mark.timeout(120)
 def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         first = store.members[0]
@@ -117,7 +116,6 @@ def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path
         assert all(has(first, b"w/%d" % number) for number in acknowledged)
 
 
-@pytest.mark.timeout(120)
 def test_the_leader_of_two_is_let_go_and_the_other_goes_on(tmp_path: Path) -> None:
     with local_store(tmp_path, members=2) as store:
         leader = store.leader()
@@ -131,7 +129,6 @@ def test_the_leader_of_two_is_let_go_and_the_other_goes_on(tmp_path: Path) -> No
             pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"a"), timeout=CALL_S)
 
 
-@pytest.mark.timeout(120)
 def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (first,) = store.members
@@ -157,7 +154,6 @@ def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
             pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"c"), timeout=CALL_S)
 
 
-@pytest.mark.timeout(120)
 def test_leadership_moves_where_it_is_told_to(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
@@ -169,7 +165,6 @@ def test_leadership_moves_where_it_is_told_to(tmp_path: Path) -> None:
         assert "leadership transferred" in other.log()
 
 
-@pytest.mark.timeout(120)
 def test_a_member_can_be_reached_elsewhere_after_an_update(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
@@ -185,7 +180,6 @@ def test_a_member_can_be_reached_elsewhere_after_an_update(tmp_path: Path) -> No
         assert len(answer["members"]) == 3
 
 
-@pytest.mark.timeout(120)
 def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()

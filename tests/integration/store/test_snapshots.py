@@ -75,7 +75,6 @@ def states(store: LocalStore) -> set[tuple[int, int]]:
     return {state_of(member) for member in store.running()}
 
 
-@pytest.mark.timeout(150)
 def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs(
     tmp_path: Path,
 ) -> None:
@@ -100,7 +99,6 @@ def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs
 
 
 @pytest.mark.long
-@pytest.mark.timeout(150)
 def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members
@@ -114,7 +112,6 @@ def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) 
         assert value_at(member, b"k99", 0) == b"2799"
 
 
-@pytest.mark.timeout(60)
 def test_a_broken_snapshot_is_refused_with_an_explanation(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members

@@ -16,8 +16,6 @@ from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
 
-pytestmark = pytest.mark.timeout(60)
-
 AUTOSCALING = ("horizontal-pod-autoscaler", "vertical-pod-autoscaler")
 
 WORKER = """

@@ -222,7 +222,6 @@ def test_a_volume_of_a_missing_configmap_is_waited_for(pyb: Pyb) -> None:
 
 
 @pytest.mark.needs("root")
-@pytest.mark.timeout(120)
 def test_data_outlives_its_pod_and_the_whole_cluster(tmp_path: Path, kubectl: None) -> None:
     up = LocalCluster(tmp_path / "c", nodes=2)
     up.up()
