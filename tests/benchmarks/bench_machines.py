@@ -355,7 +355,7 @@ def main() -> None:
             for part in chosen:
                 part(cluster)
     if "failover" in arguments.only:
-        failover(arguments.oom_kill_file)
+        failover(arguments.kills)
 
 
 if __name__ == "__main__":

@@ -20,5 +20,5 @@ def test_pod_churn_with_agent_crashes_leaks_nothing(
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
     assert (outcome.left, outcome.lost, outcome.restarts) == ([], [], 0)
-    assert outcome.oom_kill_file > 0
+    assert outcome.kills > 0
     assert outcome.reached > 0

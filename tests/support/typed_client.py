@@ -1,5 +1,6 @@
 """A client of the typed gRPC services that knows them only from server reflection."""
 
+from collections.abc import Iterator
 from typing import Any
 
 import grpc
@@ -56,7 +57,7 @@ class TypedClient:
         return response
 
 
-def details(error: grpc.RpcError) -> dict[str, Any]:
+def details(error: Any) -> dict[str, Any]:
     """Return the google.rpc details of an error by their type's name."""
     raw = dict(error.trailing_metadata()).get("grpc-status-details-bin", b"")
     found = {}
@@ -66,11 +67,11 @@ def details(error: grpc.RpcError) -> dict[str, Any]:
     return found
 
 
-def refusal(call: Any, *arguments: Any, **keywords: Any) -> tuple[str, str]:
+def refusal(call: Any, *arguments: Any, **keywords: Any) -> tuple[str, str | None]:
     """Return the code and the message of a call that must fail."""
     try:
         result = call(*arguments, **keywords)
-        result = list(result) if isinstance(result, grpc.Call) else result
+        result = list(result) if isinstance(result, Iterator) else result
     except grpc.RpcError as error:
         return error.code().name, error.details()
     raise AssertionError(f"the call succeeded: {result}")

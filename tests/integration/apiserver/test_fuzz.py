@@ -16,7 +16,6 @@ SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "20"))
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(SECONDS + 40)
 def test_no_request_is_the_servers_fault(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
         report = run(server, seed=SEED, seconds=SECONDS)

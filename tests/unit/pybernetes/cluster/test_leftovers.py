@@ -57,8 +57,8 @@ def test_a_cluster_is_supervised_once(tmp_path: Path) -> None:
     holder = [
         sys.executable,
         "-c",
-        "import pathlib, sys, time; from pybernetes.cluster import leftovers;"
-        "leftovers.lock(pathlib.Path(sys.argv[1])); print(flush=True); time.sleep(600)",
+        "import pathlib, sys, time; from pybernetes.cluster import run_dir;"
+        "run_dir.lock(pathlib.Path(sys.argv[1])); print(flush=True); time.sleep(600)",
         str(tmp_path),
     ]
     assert run_dir.locked_by(tmp_path) is None

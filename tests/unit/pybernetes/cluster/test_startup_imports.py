@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-CLI = "from pybernetes.cluster import cli, places; places.networks_last_used()"
+CLI = "from pybernetes.cli.main import data_dirs; data_dirs.networks_last_used()"
 CERTIFICATES = "import pybernetes.cluster.pki.issuer, pybernetes.cluster.kubeconfig"
-SUPERVISOR = "from pybernetes.cluster import programs, shared; shared.load(programs.MODULES)"
+SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(programs.MODULES)"
 
 
 @pytest.mark.parametrize(
