@@ -7,16 +7,16 @@ from typing import Final
 
 CAP_KILL, CAP_SETGID, CAP_SETUID = 1 << 5, 1 << 6, 1 << 7
 CAP_SYS_ADMIN: Final = 1 << 21
-"""Who has it may mount."""
+"""Required for mounting."""
 
 
 def is_root() -> bool:
-    """Say whether we may mount, and give files to others."""
+    """Return whether the agent may mount and chown."""
     return _is_root_with(CAP_SYS_ADMIN)
 
 
 def can_switch_users() -> bool:
-    """Return whether we may start and stop processes of other users."""
+    """Return whether the agent may start and stop processes of other users."""
     return _is_root_with(CAP_KILL | CAP_SETGID | CAP_SETUID)
 
 

@@ -22,7 +22,7 @@ log = get_logger("pod-reporter")
 
 
 class Reporter:
-    """Writes the status of one pod, with what only the machine knows of its containers."""
+    """Writes one pod's status, including termination messages and container users."""
 
     def __init__(self, actions: PodActions, client: ObjectsClient) -> None:
         self._actions = actions
@@ -31,7 +31,7 @@ class Reporter:
         self._users: dict[str, ContainerUser] = {}
 
     async def report(self, seen: Inputs, plan: Plan) -> Pod:
-        """Write the status if it changed; return the pod as it is then."""
+        """Compute the status and write it if it changed; return the updated pod."""
         pod, runtime = seen.pod, self._actions.runtime
         runs = [run for runs in seen.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
@@ -71,12 +71,12 @@ class Reporter:
                 subresource="status",
             )
         except NotFound:
-            return pod  # deleted: the informer will tell
+            return pod  # deleted; the informer will report it
         newer = int(written.metadata.resource_version) > int(meta.resource_version)
         return written if newer else pod
 
     async def delete(self, pod: Pod) -> None:
-        """Remove the pod from the API: nothing of it is left here."""
+        """Delete the pod from the API, after it has been removed from the node."""
         meta = pod.metadata
         with suppress(NotFound):
             await self._client.delete(
@@ -85,25 +85,25 @@ class Reporter:
 
 
 class MirrorReporter(Reporter):
-    """Tells of a static pod by its mirror, which it makes, and makes anew if it has to."""
+    """Reports a static pod through its mirror pod, which it creates or replaces as needed."""
 
     async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
-        """Write the mirror's status; return the static pod with the same."""
+        """Write the mirror pod's status; return the static pod with that status."""
         try:
             await super().tell(await self._mirror(pod), wanted)
-        except ApiError as error:  # the pod needs nobody; it is told of later
+        except ApiError as error:  # the pod runs regardless; the report is retried later
             log.warning("cannot update the mirror pod", pod=pod.metadata.name, why=error.message)
         return msgspec.structs.replace(pod, status=wanted)
 
     async def delete(self, pod: Pod) -> None:
-        """Remove the mirror: the pod's file is gone, and nothing of it is left here."""
+        """Delete the mirror pod, after the static pod has been removed from the node."""
         with suppress(NotFound, Forbidden):
             await super().delete(await self._client.get(Pod, *_place(pod)))
 
     async def _mirror(self, pod: Pod) -> Pod:
         try:
             mirror = await self._client.get(Pod, *_place(pod))
-        except (NotFound, Forbidden):  # a node hears of no pod that is not its own, nor of none
+        except (NotFound, Forbidden):  # the Node authorizer returns Forbidden for a missing pod
             node = await self._client.get(Node, pod.spec.node_name)
             return await self._client.create(Pod, mirror_of(pod, node), pod.metadata.namespace)
         if mirrors(mirror, pod):

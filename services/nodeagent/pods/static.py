@@ -22,7 +22,7 @@ log = get_logger("static-pods")
 async def follow_static(
     config: Config, settings: Settings, changed: Callable[[list[Pod]], None]
 ) -> None:
-    """Call `changed` with all pods of the node's folder, if any, now and when a file changes."""
+    """Call `on_change` with all static pods, initially and whenever a manifest changes."""
     path = settings.static_pod_path or config.pod_manifest_path
     if not path:
         return
@@ -36,8 +36,8 @@ async def follow_static(
 
 
 def _read_all(files: set[Path], node_name: str) -> list[Pod]:
-    """Return the pod of each file; one that is wrong is told of, and left out."""
-    from ..core.pods.static import static_pod  # the schema is only for nodes that need it
+    """Parse each manifest file; invalid ones are logged and skipped."""
+    from ..core.pods.static import static_pod  # loads the schema, so import it only if needed
 
     pods = []
     for file in sorted(files):

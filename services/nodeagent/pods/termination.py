@@ -25,7 +25,7 @@ RUNS_KEPT = 2
 def mount(
     root: Path, container: Container, attempt: int, others: Iterable[BoundMount]
 ) -> list[BoundMount]:
-    """Make the file for a run's message; return how the container sees it, if it is to."""
+    """Create a run's termination message file; return its mount, if one is needed."""
     target = container.termination_message_path
     if not target or target in {each.target for each in others}:
         return []
@@ -35,14 +35,14 @@ def mount(
         if int(old.name) <= attempt - RUNS_KEPT:
             old.unlink()
     path.touch()
-    path.chmod(0o666)  # whoever the container is
+    path.chmod(0o666)  # writable by any container user
     return [BoundMount(str(path), target, optional=True)]
 
 
 async def messages(
     runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, known: dict[str, str]
 ) -> dict[str, str]:
-    """Return what each run that ended said last; `known` is what was found before."""
+    """Return the termination message of each exited run; `cached` holds earlier results."""
     found: dict[str, str] = {}
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
@@ -66,7 +66,7 @@ async def _message(
 
 
 def _read(path: Path) -> bytes:
-    """Return the end of a file; nothing of one that is not there."""
+    """Return the tail of a file; empty if it does not exist."""
     try:
         with path.open("rb") as file:
             size = file.seek(0, os.SEEK_END)

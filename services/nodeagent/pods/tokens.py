@@ -20,9 +20,9 @@ from ..core.pods.environment import TokenKey
 from ..core.volumes.written import token_keys
 
 REFRESH_AT = 0.8
-"""The part of its life after which a token is replaced. As Kubernetes."""
+"""The fraction of its lifetime after which a token is refreshed, as in Kubernetes."""
 AGE_MAX = timedelta(hours=24)
-"""A token is replaced after this long in any case. As Kubernetes."""
+"""The age at which a token is refreshed regardless, as in Kubernetes."""
 
 log = get_logger("tokens")
 
@@ -45,11 +45,11 @@ class Tokens:
         self._held: dict[str, dict[TokenKey, _Held]] = {}
         self._generation = ""
         self._outdated: set[str] = set()
-        """The uids of running pods that still need tokens of this generation."""
+        """The UIDs of running pods that still need tokens of this generation."""
         self.on_refreshed: Callable[[], None] = lambda: None
 
     def follow(self, node: Node, running: Callable[[], Iterable[Pod]]) -> set[str]:
-        """Take note of a request to replace all tokens; return the uids of the pods to sync."""
+        """Check the Node for a request to refresh all tokens; return the UIDs of pods to sync."""
         generation = node.metadata.annotations.get(REFRESH_TOKENS, "")
         is_new, self._generation = generation != self._generation, generation
         if is_new or self._outdated:
@@ -63,7 +63,7 @@ class Tokens:
         return {TOKENS_REFRESHED: self._generation} if is_done else {}
 
     async def of(self, pod: Pod) -> Mapping[TokenKey, str]:
-        """Return every token that a pod's volumes want. Raises ApiError if there is none."""
+        """Return the tokens for a pod's volumes. Raises ApiError if no valid one is available."""
         wanted = token_keys(pod)
         if not wanted:
             return {}
@@ -85,7 +85,7 @@ class Tokens:
         return {key: held[key].token for key in wanted}
 
     def forget(self, uid: str) -> None:
-        """Drop the tokens of a pod that is gone."""
+        """Drop the tokens of a removed pod."""
         self._held.pop(uid, None)
 
     def _is_current(self, token: _Held) -> bool:
@@ -100,7 +100,7 @@ class Tokens:
 
 
 async def request(client: ObjectsClient, pod: Pod, key: TokenKey) -> Json:
-    """Return a new token of a pod's service account, and until when it holds. Raises ApiError."""
+    """Create a TokenRequest bound to the pod and return its status. Raises ApiError."""
     meta = pod.metadata
     bound = {"apiVersion": "v1", "kind": "Pod", "name": meta.name, "uid": meta.uid}
     wanted: Json = {

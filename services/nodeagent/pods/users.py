@@ -8,13 +8,13 @@ from pybernetes.api.core_v1 import ContainerUser, LinuxContainerUser, Pod
 from ..core.pods.observed import ContainerRun
 
 EFFECTIVE = 1
-"""Which of the four ids in a line counts."""
+"""The index of the effective ID in the Uid and Gid lines."""
 
 
 def users(
     pod: Pod, runs: Iterable[ContainerRun], known: Mapping[str, ContainerUser]
 ) -> dict[str, ContainerUser]:
-    """Return the users of runs by their ids; of one that has ended, the one that was `known`."""
+    """Return each run's user by container ID; exited runs keep the one in `cached`."""
     every = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     told = {each.container_id: each.user for each in every if each.user is not None} | dict(known)
     found: dict[str, ContainerUser] = {}

@@ -1,7 +1,7 @@
 """The pod worker: one task for a pod, from admission until its last container is removed.
 
-Level-triggered: `update` and `poke` only say "look again". What to do is decided afresh from what
-is true now, so a lost or doubled poke costs nothing.
+Level-triggered: `update` and `poke` only request a sync. Each sync decides from the current state,
+so a lost or duplicated wake-up is harmless.
 """
 
 import asyncio
@@ -45,13 +45,13 @@ from .probes import PodProbes
 from .reporter import MirrorReporter, Reporter
 
 RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
-"""How soon it is looked again after something that nobody expected."""
+"""Backoff after an unexpected error."""
 PATIENCE_S = 1.0
-"""Steps done by then need no report of their own; pulls, hooks and graces may take longer."""
+"""Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
 REPORT_DELAY_S = 0.1
 """How long a report waits for new containers to become ready or exit, to save a write."""
 VOLUMES_REFRESH_S = 60.0
-"""How often it is seen to what nobody tells of: tokens that grow old, drivers with new data."""
+"""Resync interval for changes without events: aging tokens and CSI republishing."""
 SANDBOX_FAILED = "Failed to create pod sandbox: "
 
 OPERATIONS = {
@@ -62,13 +62,13 @@ OPERATIONS = {
     ReleaseNetwork: "stop_podsandbox",
     RemoveSandbox: "remove_podsandbox",
 }
-"""What the steps of a plan are called in metrics. As in CRI."""
+"""The metric label of each step, named as in CRI."""
 
 log = get_logger("pod-worker")
 
 
 class PodWorker:
-    """Keeps one pod's containers as its spec wants them, and reports how they are."""
+    """Reconciles one pod's containers with its spec, and reports its status."""
 
     def __init__(
         self,
@@ -79,17 +79,17 @@ class PodWorker:
         refusal: Refusal | None = None,
     ) -> None:
         self.refusal = refusal
-        """Why the pod may not run here."""
+        """Set if admission rejected the pod."""
         self.shortage: Callable[[Pod], str] = lambda _pod: ""
-        """Says what the node has too little of for the resources that a pod wants now."""
+        """Returns why the pod's resize must be deferred; empty if it fits."""
         self.over = asyncio.Event()
-        """Set once nothing of the pod runs any more."""
+        """Set once the pod has terminated."""
         self._pod = pod
         self._actions = actions
         self._progress = client.progress
         self._clock = clock
         self._poked = asyncio.Event()
-        self._converging: asyncio.Timeout | None = None  # open while a plan is carried out
+        self._converging: asyncio.Timeout | None = None  # set while a sync is in progress
         self._probes = PodProbes(actions.prober, actions.recorder, self.poke)
         self._reporter = (MirrorReporter if is_static(pod) else Reporter)(actions, client)
         self._backoffs: dict[str, Backoff] = {}
@@ -101,33 +101,33 @@ class PodWorker:
         self._began_s = clock.monotonic_s()
         self._is_seen = False
         self.observed: Observed | None = None
-        """What there was of the pod when we last looked."""
+        """The last observed runtime state."""
         self._is_starting = pod.status.phase == "Pending"
         self._vanished = False
         self._left = "begins"
 
     def left(self) -> str:
-        """Say what is left to do; nothing while the pod runs, or has ended, as it should."""
+        """Describe the pending work; empty once the pod is running or has terminated."""
         return self._left or ("changed" if self._poked.is_set() else "")
 
     @property
     def pod(self) -> Pod:
-        """The pod as we know it, our own last report included."""
+        """The latest known pod, including the last status that this worker wrote."""
         return self._pod
 
     def update(self, pod: Pod) -> None:
-        """Take the newest spec. A deletion, or a shorter grace, abandons the plan in flight."""
+        """Accept a newer pod. A deletion or changed grace period interrupts the current sync."""
         if int(pod.metadata.resource_version) <= int(self._pod.metadata.resource_version):
             return
         before, self._pod = self._pod, pod
         if pod.metadata.generation != before.metadata.generation:
-            self._failures = {}  # what is wanted now may well be possible
+            self._failures = {}  # the new spec may fix the failures
         self._poked.set()
         if _grace(pod) != _grace(before):
             self._interrupt()
 
     def vanish(self) -> None:
-        """The pod is gone from the API: end it at once, report nothing."""
+        """Handle a pod that was removed from the API: kill it at once and report no status."""
         if self._vanished:
             return
         self._vanished = True
@@ -141,7 +141,7 @@ class PodWorker:
         self._interrupt()
 
     def end(self) -> None:
-        """The file of a static pod is gone, or another one: end it as if it were deleted."""
+        """Terminate a static pod gracefully, because its manifest was removed or changed."""
         meta = self._pod.metadata
         if meta.deletion_timestamp is not None:
             return
@@ -154,27 +154,27 @@ class PodWorker:
         self.update(msgspec.structs.replace(self._pod, metadata=meta))
 
     def fail(self, why: PodFailure) -> None:
-        """Let the pod fail, whatever its containers do: the node cannot keep it."""
+        """Terminate the pod and mark it Failed, as for an eviction."""
         self._ending = why
         self._poked.set()
         self._interrupt()
 
     def provide(self) -> None:
-        """Something that the pod refers to has changed: what failed may well be possible."""
+        """Retry failed starts, because an object that the pod references has changed."""
         self._failures = {}
         self._poked.set()
 
     def poke(self) -> None:
-        """One of our containers, or a probe's verdict, changed."""
+        """Request a sync, for example after a container or probe state change."""
         self._poked.set()
 
     def _interrupt(self) -> None:
-        """Cancel the pass in flight, unless that has begun: cancellation takes several turns."""
+        """Cancel the current sync, unless its cancellation is already under way."""
         if self._converging is not None and not self._converging.expired():
             self._converging.reschedule(asyncio.get_running_loop().time())
 
     async def run(self) -> None:
-        """Work until the pod is gone."""
+        """Sync the pod until it has been removed."""
         async with asyncio.TaskGroup() as tasks:
             self._probes.tasks = tasks
             try:
@@ -182,16 +182,16 @@ class PodWorker:
                     self._poked.clear()
                     plan = await self._guarded()
                     if plan is None or plan.steps:
-                        continue  # interrupted, or just acted: look again before resting
+                        continue  # interrupted, or steps were performed: sync again before waiting
                     if plan.finished:
-                        self.over.set()  # also if it was deleted before it reported its end
+                        self.over.set()  # also if it was deleted before reporting a terminal phase
                         return
                     await self._rest(plan)
             finally:
                 self._probes.stop()
 
     async def _rest(self, plan: Plan) -> None:
-        """Wait until somebody pokes us, or until it is time to look again."""
+        """Wait for a wake-up or for the next scheduled sync."""
         self._left = self._put_off(plan)
         self._progress.moved()
         with suppress(TimeoutError):
@@ -200,7 +200,7 @@ class PodWorker:
         self._left = "syncing"
 
     def _put_off(self, plan: Plan) -> str:
-        """Return why the pod is not as it should be although there is nothing to do right now."""
+        """Return why the pod has not converged although there is no step to perform now."""
         if self._errors:
             return "waiting to retry"
         now = self._clock.now()
@@ -219,12 +219,12 @@ class PodWorker:
         return max(0.001, min(VOLUMES_REFRESH_S, left_s))
 
     async def _guarded(self) -> Plan | None:
-        """Look and act once; after an error, rest before that is done again."""
+        """Sync once; count errors so that the next sync backs off."""
         began_s = self._clock.monotonic_s()
         kind = "kill" if _grace(self._pod)[0] else "sync" if self._is_seen else "create"
         try:
             plan = await self._converge()
-        except Conflict:  # the informer is about to deliver the newer pod, which wakes us
+        except Conflict:  # the informer is about to deliver the newer pod, which wakes this worker
             log.debug("pod changed before its status was written", pod=self._pod.metadata.name)
         except ApiError as error:
             log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
@@ -240,7 +240,7 @@ class PodWorker:
         return Plan()
 
     async def _converge(self) -> Plan | None:
-        """Observe, decide, act, report. None: look again at once."""
+        """Run one interruptible sync: observe, decide, act, report. None: sync again at once."""
         scope = asyncio.timeout(None)
         try:
             async with scope as self._converging:
@@ -248,7 +248,7 @@ class PodWorker:
         except TimeoutError:
             if scope.expired():
                 return None
-            raise  # the runtime's own timeout, not our interruption
+            raise  # the runtime's own timeout, not an interruption
         finally:
             self._converging = None
 
@@ -271,8 +271,9 @@ class PodWorker:
         if not plan.steps and seen.observed.running() and self._pod.spec.volumes:
             await self._actions.refresh_volumes(self._pod, _ip(seen.observed))
         if plan.terminal and not plan.finished and seen.observed.sandbox is None:
-            await self._actions.release_devices(self._pod)  # they come before the sandbox
-        if plan.finished:  # and what was begun of the pod, and never observed?
+            # devices are prepared before the sandbox exists
+            await self._actions.release_devices(self._pod)
+        if plan.finished:  # also removes resources that were created but never observed
             await self._actions.remove(self._pod)
             if not self._vanished:
                 await self._reporter.delete(self._pod)
@@ -280,7 +281,8 @@ class PodWorker:
 
     async def _look(self) -> Inputs:
         observed = self.observed = await self._actions.runtime.inspect(self._pod.metadata.uid)
-        if self._starting is not None:  # it has not started before its hook is done
+        # a container has not started until its postStart hook is done
+        if self._starting is not None:
             observed = observed.without(self._starting.name, self._starting.attempt)
         return Inputs(
             pod=self._pod,
@@ -294,7 +296,7 @@ class PodWorker:
         )
 
     async def _perform_and_tell(self, plan: Plan, observed: Observed) -> None:
-        """Carry out a plan; if that takes long, tell meanwhile how the pod is."""
+        """Perform a plan, with interim status updates if it takes long."""
         telling = self._probes.tasks.create_task(self._tell_meanwhile(), name="telling")
         try:
             await self._perform_all(plan, observed)
@@ -318,7 +320,7 @@ class PodWorker:
                 log.debug(
                     "cannot update pod status", pod=self._pod.metadata.name, why=error.message
                 )
-            except Exception:  # boundary: what is being done goes on
+            except Exception:  # boundary: the plan must continue
                 log.exception("pod status update failed", pod=self._pod.metadata.name)
             await self._poked.wait()
 
@@ -340,7 +342,7 @@ class PodWorker:
             log.info("step", pod=meta.name, namespace=meta.namespace, step=repr(step))
 
     async def _perform(self, step: Step, observed: Observed) -> None:
-        """Carry out one step; one that fails is tried again later."""
+        """Perform one step; a failure is recorded and retried later."""
         match step:
             case ReleaseNetwork():
                 await self._actions.release_network(self._pod)
@@ -384,7 +386,7 @@ class PodWorker:
             self._backoffs[step.name] = backoff.after(run, image)
 
     def _note(self, step: Step, name: str, error: StartError) -> None:
-        """Keep why a container, or the sandbox, could not be had, and tell of it."""
+        """Record a failed container or sandbox step, and emit an event."""
         self._counts.failed(OPERATIONS[type(step)])
         before, now = self._failures.get(name), self._clock.now()
         image = next((each.image for each in all_containers(self._pod) if each.name == name), "")
@@ -398,7 +400,7 @@ class PodWorker:
         self._actions.event(self._pod, name, "Warning", event, text)
 
     async def _report(self, seen: Inputs, plan: Plan) -> None:
-        """Write the status if it changed, and tell of what is being waited for."""
+        """Emit events for new waiting reasons, and write the status if it changed."""
         if self._vanished or is_rejected(self._pod):
             return
         for each in events_of(self._pod, plan):
@@ -406,13 +408,13 @@ class PodWorker:
         self._know(await self._reporter.report(seen, plan))
 
     async def _refuse(self, why: Refusal) -> None:
-        """Let the pod fail before it begins."""
+        """Report the pod as rejected by admission."""
         status = rejected_status(self._pod, why, self._clock.now())
         self._know(await self._reporter.tell(self._pod, status))
         self._actions.event(self._pod, "", "Warning", why.reason, why.message)
 
     def _know(self, written: Pod) -> None:
-        """Take the pod as we have written it, unless we have heard more by now."""
+        """Adopt the pod returned by a status write, unless a newer version has arrived."""
         if self._is_starting and written.status.phase == "Running":
             self._is_starting = False
             self._counts.started(self._clock.monotonic_s() - self._began_s)

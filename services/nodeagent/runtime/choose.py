@@ -36,7 +36,7 @@ log = get_logger("runtime")
 async def choose(
     config: Config, clock: Clock, settings: Settings | None = None, groups: PodGroups | None = None
 ) -> ContainerRuntime:
-    """Return the runtime that was asked for, or that `auto` means for this node."""
+    """Create the configured runtime, resolving `auto`."""
     wanted = config.runtime
     if wanted == "auto":
         wanted, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
@@ -60,7 +60,7 @@ async def choose(
 
 
 async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
-    """Return what `auto` means for a node. It chooses once for all that share an image store.
+    """Resolve `auto` for a node; the choice is made once per image store.
 
     Another runtime would see neither the loaded images nor the node's containers.
     """
@@ -76,7 +76,7 @@ async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
 
 
 async def cleanup(config: Config, clock: Clock) -> None:
-    """End and remove all that this node runs, whichever runtime ran it."""
+    """Stop and remove all pods of this node, in any runtime."""
     if (config.data_dir / "pods").is_dir():
         await process.cleanup(config, clock)
     if await _needs_docker_cleanup(config):
@@ -94,7 +94,7 @@ async def cleanup(config: Config, clock: Clock) -> None:
 
 
 def _inherited(data_dir: Path) -> RuntimeChoice | None:
-    """Return the choice of an older release, unless it is Docker without root: that never ran."""
+    """Return an older release's choice, except rootless Docker, which never worked."""
     with suppress(FileNotFoundError):
         runtime = (data_dir / CHOICE).read_text().partition(" ")[2]
         if runtime == "process" or (runtime == "docker" and is_root()):
@@ -103,7 +103,7 @@ def _inherited(data_dir: Path) -> RuntimeChoice | None:
 
 
 async def _needs_docker_cleanup(config: Config) -> bool:
-    if (config.data_dir / "docker").is_dir():  # it has had pods there
+    if (config.data_dir / "docker").is_dir():  # the node has run pods in Docker
         return (await detect_runtime(START_TIMEOUT_S)).engine_answered
     recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
     if (recorded.runtime if recorded else config.runtime) not in ("auto", "docker"):

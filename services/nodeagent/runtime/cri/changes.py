@@ -14,25 +14,25 @@ from .client import CriClient, RpcError
 from .messages import POD, labels_of
 
 LOOK_S = 0.5
-"""How often one looks at all containers where the runtime does not tell of changes."""
+"""Poll interval for runtimes that send no container events."""
 
 log = get_logger("cri-runtime")
 
 
 class Changes:
-    """Tells of the pods of one node."""
+    """Reports changes to the pods of one node."""
 
     def __init__(
         self, config: Config, client: CriClient, on_change: OnChange, fault: Callable[[str], None]
     ) -> None:
-        """`fault` is told why the runtime is away, and nothing once it is back."""
+        """`fault` receives the error while the runtime is down, and "" once it is back."""
         self._labels = labels_of(config)
         self._client = client
         self._on_change = on_change
         self._fault = fault
 
     async def follow(self) -> None:
-        """Tell of changes for ever, through restarts of the runtime too."""
+        """Report changes until cancelled, surviving runtime restarts."""
         before = await self._look(set())
         while True:
             try:
@@ -47,7 +47,7 @@ class Changes:
             before = await self._look(before)
 
     async def _look(self, before: set[tuple[str, str, int]]) -> set[tuple[str, str, int]]:
-        """Return id, pod and state of all that is there; tell of what is not as before."""
+        """List (ID, pod UID, state) of all sandboxes and containers, and report differences."""
         try:
             sandboxes = await self._client.sandboxes()
             containers = await self._client.containers()

@@ -23,19 +23,19 @@ RpcError = grpc.aio.AioRpcError
 
 
 class CriClient:
-    """One connection, and what is known of the containers behind it."""
+    """A connection to the runtime, with a cache of container PIDs."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
         self.channel = dial(f"unix:{config.cri_socket.removeprefix('unix://')}", None)
         self.stub = pb_grpc.RuntimeServiceStub(self.channel)
         self.runtime = ""
-        """Its name, as containers' ids begin with."""
+        """The runtime's name, which prefixes container IDs."""
         self._pids: dict[str, int] = {}
-        """First processes of containers that run, by id: to learn one costs a long answer."""
+        """PIDs of running containers by ID, cached because they need a large verbose response."""
 
     async def version(self) -> str:
-        """Return the runtime's. Raises ConnectionError."""
+        """Return the runtime's version. Raises ConnectionError."""
         try:
             told = await self.stub.Version(pb.VersionRequest(), timeout=CALL_TIMEOUT_S)
         except RpcError as error:
@@ -45,11 +45,11 @@ class CriClient:
         return str(told.runtime_version)
 
     async def status(self) -> pb.StatusResponse:
-        """Return how the runtime is, and all that it tells of itself."""
+        """Return the runtime's verbose status."""
         return await self.stub.Status(pb.StatusRequest(verbose=True), timeout=CALL_TIMEOUT_S)
 
     async def has_systemd(self, status: pb.StatusResponse) -> bool:
-        """Say whether systemd makes the control groups."""
+        """Return whether the runtime uses the systemd cgroup driver."""
         request = pb.RuntimeConfigRequest()
         try:
             told = await self.stub.RuntimeConfig(request, timeout=CALL_TIMEOUT_S)
@@ -73,14 +73,14 @@ class CriClient:
         return [each for each in found if name in ("", each.metadata.name)]
 
     async def running(self, uid: str, name: str) -> str:
-        """Return the id of a container that runs. Raises StartError."""
+        """Return the ID of a running container. Raises StartError."""
         for each in await self.containers(uid, name):
             if each.state == pb.CONTAINER_RUNNING:
                 return str(each.id)
         raise StartError("ContainerNotRunning", f"container {name} is not running")
 
     async def run(self, id: str) -> ContainerRun:
-        """Return a container as the agent observes it."""
+        """Return a container's observed state."""
         is_known = id in self._pids
         request = pb.ContainerStatusRequest(container_id=id, verbose=not is_known)
         told = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
@@ -92,14 +92,14 @@ class CriClient:
         return run_of(told.status, self.runtime, verified_pid(self._pids.get(id, 0), id), limits)
 
     async def has_terminal(self, id: str) -> bool:
-        """Say whether a container's programs have one."""
+        """Return whether a container has a TTY."""
         request = pb.ContainerStatusRequest(container_id=id, verbose=True)
         told = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
         return bool(info_of(told.info)["runtimeSpec"]["process"].get("terminal"))
 
 
 async def asked(reason: str, call: Awaitable[T]) -> T:
-    """Return an answer. Raises StartError for a reason when the runtime refuses."""
+    """Await an RPC; raise StartError with `reason` if it fails."""
     try:
         return await call
     except RpcError as error:
@@ -107,5 +107,5 @@ async def asked(reason: str, call: Awaitable[T]) -> T:
 
 
 def info_of(told: Mapping[str, str]) -> dict[str, Any]:
-    """Return what containerd and CRI-O say of a sandbox or container beside the interface."""
+    """Parse the verbose `info` that containerd and CRI-O add to a status response."""
     return dict(orjson.loads(told.get("info", "{}")))

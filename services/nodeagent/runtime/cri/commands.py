@@ -1,6 +1,6 @@
 """Kills exec processes inside containers, for which CRI has no call.
 
-Whatever a runtime starts inside a container has its mounts, and a parent that has not.
+An exec process is in the container's mount namespace, while its parent is not.
 """
 
 import os
@@ -18,19 +18,19 @@ TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 def now_ticks() -> int:
-    """Return the time as the kernel notes it of each process that starts."""
+    """Return the current time in the unit of process start times: ticks since boot."""
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * TICKS_PER_S)
 
 
 def end_command(id: str, container: int, command: Sequence[str], since_ticks: int) -> None:
-    """Kill the command that was started inside a container, with all that it started.
+    """Kill an exec process in a container, together with its process group.
 
-    `container` is the first process of the container `id`. Blocks, for milliseconds.
+    `container` is the PID of the first process of container `id`. Blocks for milliseconds.
     """
     mounts = _mounts(container)
     inside = {pid for pid in _pids() if mounts and _mounts(pid) == mounts}
     for pid in sorted(inside - {container}):
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has exited
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
             is_ours = words[-len(command) :][1:] == [os.fsencode(each) for each in command[1:]]
             if _parent(pid) not in inside and is_ours and int(start_time(pid) or 0) >= since_ticks:
@@ -43,7 +43,7 @@ def _pids() -> list[int]:
 
 
 def _mounts(pid: int) -> str:
-    """Return which mounts a process sees; empty when it has ended."""
+    """Return a process's mount namespace; empty if the process has exited."""
     try:
         return os.readlink(f"/proc/{pid}/ns/mnt")
     except OSError:

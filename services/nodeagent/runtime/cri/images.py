@@ -16,11 +16,11 @@ from .client import CALL_TIMEOUT_S
 from .messages import image_of
 
 PULL_TIMEOUT_S = 3600.0
-"""The runtime says nothing while it pulls; it breaks off by itself what makes no progress."""
+"""A pull reports no progress; the runtime aborts a stalled one itself."""
 
 
 class CriImages:
-    """What the runtime has, and what it gets."""
+    """The client of the CRI image service."""
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
@@ -28,13 +28,12 @@ class CriImages:
         """Older versions of containerd name it in their status, but do not pin it."""
 
     async def folder(self) -> Path | None:
-        """Return where the runtime keeps images; None if that is not on this machine."""
+        """Return the runtime's image directory; None if it is not on this host."""
         told = await self._stub.ImageFsInfo(pb.ImageFsInfoRequest(), timeout=CALL_TIMEOUT_S)
         paths = (Path(each.fs_id.mountpoint) for each in told.image_filesystems)
         return next((each for each in paths if each.is_absolute() and each.is_dir()), None)
 
     async def list(self) -> list[Image]:
-        """Return the images that are here."""
         told = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)
         sandbox = await self.find_image(self.sandbox_image) if self.sandbox_image else None
         images = map(image_of, told.images)
@@ -43,18 +42,18 @@ class CriImages:
         ]
 
     async def remove(self, id: str) -> None:
-        """Remove an image; it is for the caller to know whether one is used."""
+        """Remove an image; the caller must check that it is unused."""
         request = pb.RemoveImageRequest(image=pb.ImageSpec(image=id))
         await self._stub.RemoveImage(request, timeout=CALL_TIMEOUT_S)
 
     async def find_image(self, name: str) -> Image | None:
-        """Return the image of this name, if it is there. Raises StartError for what is no name."""
+        """Look up an image by name. Raises StartError for an invalid name."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=str(_reference(name))))
         told = await self._stub.ImageStatus(request, timeout=CALL_TIMEOUT_S)
         return image_of(told.image) if told.HasField("image") else None
 
     async def pull_image(self, config: ContainerConfig) -> Image:
-        """Get a container's image from its registry. Raises StartError with what that said."""
+        """Pull a container's image. Raises StartError with the runtime's error."""
         reference, failure = _reference(config.image), ""
         for login in matching(reference, config.logins) or (None,):
             request = pb.PullImageRequest(image=pb.ImageSpec(image=str(reference)))

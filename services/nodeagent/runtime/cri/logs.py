@@ -1,6 +1,6 @@
 """The log files that a CRI runtime writes, in the same format as the process runtime's.
 
-LOGS/uid/container/attempt/log, and log.1, log.2 and so on, which are older.
+The path is LOGS/uid/container/attempt/log; rotated files are log.1, log.2 and so on.
 """
 
 import asyncio
@@ -22,11 +22,11 @@ from .client import CALL_TIMEOUT_S, CriClient, RpcError
 from .messages import LOG, POD
 
 LOOK_S = 10.0
-"""How often one looks whether a log is too long."""
+"""Interval between checks for log rotation."""
 
 
 class Logs:
-    """Those of one node."""
+    """The container logs of one node."""
 
     def __init__(self, root: Path, client: CriClient, settings: Settings) -> None:
         self.root = root
@@ -34,21 +34,22 @@ class Logs:
         self._settings = settings
 
     def storage(self, uid: str) -> dict[str, Storage]:
-        """Return what the logs of each container of a pod take."""
+        """Return the log disk usage of each container of a pod."""
         folders = (self.root / uid).glob("*")
         return {each.name: Storage(logs=files_usage(each.glob("*/log*"))) for each in folders}
 
     async def read(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield the pieces of a log, or its last `tail`; with `follow`, until the run has ended."""
+        """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
         with closing(LogReader(self._path(uid, name, attempt), tail)) as reader:
             if not follow:
                 for piece in reader.read(reader.present_bytes):
                     yield piece
                 return
             while True:
-                goes_on = await self._is_running(uid, name, attempt)  # after its end, no more comes
+                # checked first, so that no output is missed
+                goes_on = await self._is_running(uid, name, attempt)
                 for piece in reader.read():
                     yield piece
                 if not goes_on:
@@ -62,7 +63,7 @@ class Logs:
         )
 
     async def keep_short(self) -> None:
-        """Move aside the logs that are too long, for ever."""
+        """Rotate oversized logs until cancelled."""
         while True:
             await asyncio.sleep(LOOK_S)
             try:
@@ -70,7 +71,7 @@ class Logs:
                 for each in found:
                     if each.state == pb.CONTAINER_RUNNING:
                         await self._shorten(each)
-            except RpcError:  # it is away, or the container has just ended
+            except RpcError:  # the runtime is down, or the container has just exited
                 continue
 
     async def _shorten(self, run: pb.Container) -> None:
@@ -84,7 +85,7 @@ class Logs:
                 log_links.renew(link, path)
 
     def make_room(self, uid: str, path: str) -> None:
-        """Make the folder of a log."""
+        """Create the directory of a log file."""
         (self.root / uid / path).parent.mkdir(parents=True, exist_ok=True)
 
     def forget(self, uid: str, name: str, attempt: int) -> None:
@@ -100,7 +101,7 @@ class Logs:
 
 
 def move(log: Path, files_max: int) -> None:
-    """Make room for a new file of a log, of which no more than `files_max` are kept."""
+    """Rotate a log, keeping at most `files_max` files."""
     files = [log, *(log.with_name(f"{LOG}.{number}") for number in range(1, files_max))]
     for newer, older in reversed(list(pairwise(files))):
         if newer.exists():

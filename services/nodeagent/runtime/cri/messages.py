@@ -18,7 +18,7 @@ from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
 STOP_SIGNAL = "pybernetes.stop-signal"
 IMAGE = "pybernetes.image"
-"""Labels. The interface's own field for a pod's stop signal is too new for most runtimes."""
+"""Label keys. CRI's own stop signal field is too new for most runtimes."""
 LOG = "log"
 PROPAGATION: Final = {
     "": pb.PROPAGATION_PRIVATE,
@@ -47,7 +47,7 @@ def labels_of(node: Config, uid: str = "") -> dict[str, str]:
 def sandbox_config(
     node: Config, pod: SandboxConfig, logs: str, attempt: int
 ) -> pb.PodSandboxConfig:
-    """Return the description of what a pod's containers share."""
+    """Build a PodSandboxConfig."""
     return pb.PodSandboxConfig(
         metadata=pb.PodSandboxMetadata(
             name=pod.name, uid=pod.uid, namespace=pod.namespace, attempt=attempt
@@ -76,9 +76,10 @@ def container_config(
     seccomp: str,
     target: str,
 ) -> pb.ContainerConfig:
-    """Return the description of a run.
+    """Build a CRI ContainerConfig.
 
-    `seccomp` is the path of a profile of the node's own, `target` the id of a container to look at.
+    `seccomp` is the path of a Localhost profile; `target` is the ID of an ephemeral container's
+    target.
     """
     labels = labels_of(node, pod.uid) | {IMAGE: config.image}
     if config.stop_signal:
@@ -110,7 +111,7 @@ def container_config(
 
 
 def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResources:
-    """Return limits as the runtime wants them."""
+    """Convert limits to CRI resources."""
     values = container_values(limits)
     return pb.LinuxContainerResources(
         cpu_shares=values.shares or 0,
@@ -123,7 +124,7 @@ def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResourc
 
 
 def limits_of(told: pb.LinuxContainerResources) -> Limits:
-    """Return the limits that a container has."""
+    """Convert CRI resources to limits."""
     period_us, shares = told.cpu_period or PERIOD_US, told.cpu_shares
     return Limits(
         cpu_milli=max(0, told.cpu_quota) * MILLI // period_us,
@@ -133,7 +134,7 @@ def limits_of(told: pb.LinuxContainerResources) -> Limits:
 
 
 def run_of(told: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -> ContainerRun:
-    """Return a run as the agent observes it."""
+    """Convert a CRI container status to a ContainerRun."""
     is_running = told.state == pb.CONTAINER_RUNNING
     code = 0 if is_running else told.exit_code
     return ContainerRun(
@@ -155,7 +156,7 @@ def run_of(told: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -> 
 
 
 def image_of(told: pb.Image) -> Image:
-    """Return an image as the agent knows it."""
+    """Convert a CRI image to an Image."""
     return Image(
         id=told.id,
         names=(*told.repo_tags, *told.repo_digests),
@@ -166,7 +167,7 @@ def image_of(told: pb.Image) -> Image:
 
 
 def moment(nanos: int) -> datetime:
-    """Return a time that was told in nanoseconds since 1970."""
+    """Convert Unix nanoseconds to a datetime."""
     return EPOCH + timedelta(microseconds=nanos // NANOS_PER_MICRO)
 
 
@@ -199,7 +200,7 @@ def _security(
         context.supplemental_groups_policy = pb.Strict
     if config.user is not None:
         context.run_as_user.value = config.user
-    elif config.group is not None:  # without a user nobody may say which group
+    elif config.group is not None:  # CRI rejects a group without a user
         user = image.user.partition(":")[0] or "0"
         if user.isdecimal():
             context.run_as_user.value = int(user)

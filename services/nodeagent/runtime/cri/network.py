@@ -1,9 +1,8 @@
 """The CNI setup that connects the pods of a CRI runtime to our bridge.
 
-Such a runtime makes a pod's network namespace and lets a plugin fill it, by the Container Network
-Interface. Ours is a script of a few lines: it tells the runtime the address that the agent has
-noted for the pod, and the agent itself joins the namespace to the bridge, as it does for Docker.
-Source: CNI specification 1.0.0.
+The runtime creates a pod's network namespace and calls a CNI plugin to configure it. Our plugin is
+a short script that only returns the address that the agent has recorded for the pod; the agent
+itself connects the namespace to the bridge, as it does for Docker. Source: CNI specification 1.0.0.
 """
 
 import json
@@ -15,7 +14,7 @@ from pathlib import Path
 from pybernetes.machinery.dataclass import dataclass
 
 NOTES = Path("/run/pybernetes/cni")
-"""What pods' addresses are, by uid: for all agents of this machine, as the plugin is."""
+"""The CNI result of each pod, by UID; shared by all agents of the host, like the plugin."""
 CONFIGURATION = "10-pybernetes.conflist"
 PLUGIN, LOOPBACK = "pybernetes", "loopback"
 USUAL_PLUGINS, USUAL_CONFIGURATIONS = "/opt/cni/bin", "/etc/cni/net.d"
@@ -37,38 +36,38 @@ esac
 
 @dataclass(frozen=True, slots=True)
 class Folders:
-    """Where a runtime looks for plugins and for what they are to do."""
+    """The runtime's directories for CNI plugins and network configurations."""
 
     plugins: Path
     configurations: Path
 
 
 def folders(info: Mapping[str, str]) -> Folders:
-    """Return the folders that a runtime has told of, or the usual ones."""
+    """Return the CNI directories from the runtime's status, or the defaults."""
     told = json.loads(info.get("cniconfig", "{}"))
     plugins = (told.get("PluginDirs") or [USUAL_PLUGINS])[0]
     return Folders(Path(plugins), Path(told.get("PluginConfDir") or USUAL_CONFIGURATIONS))
 
 
 def install(where: Folders) -> None:
-    """Give a runtime that has no network ours; may be repeated."""
+    """Install our CNI plugin and configuration. Idempotent."""
     for folder in (where.plugins, where.configurations):
         folder.mkdir(parents=True, exist_ok=True)
     _write(where.plugins / PLUGIN, SCRIPT, 0o755)
-    if not (where.plugins / LOOPBACK).exists():  # containerd before 2.0 wants one
+    if not (where.plugins / LOOPBACK).exists():  # required by containerd before 2.0
         _write(where.plugins / LOOPBACK, SCRIPT, 0o755)
     tree = {"cniVersion": VERSION, "name": PLUGIN, "plugins": [{"type": PLUGIN}]}
     _write(where.configurations / CONFIGURATION, json.dumps(tree), 0o644)
 
 
 def is_ours(where: Folders) -> bool:
-    """Say whether the runtime's pods come to our bridge: the first configuration counts."""
+    """Return whether our configuration is the active one, which is the first by name."""
     names = sorted(path.name for path in where.configurations.glob("*.conf*"))
     return names[:1] == [CONFIGURATION]
 
 
 def note(uid: str, address: IPv4Interface) -> None:
-    """Note the address that the plugin is to tell of a pod."""
+    """Record the address that the plugin returns for a pod."""
     tree = {
         "cniVersion": VERSION,
         "interfaces": [{"name": "eth0", "sandbox": "pod"}],
@@ -79,12 +78,12 @@ def note(uid: str, address: IPv4Interface) -> None:
 
 
 def forget(uid: str) -> None:
-    """Undo `note`."""
+    """Remove a pod's recorded address."""
     (NOTES / uid).unlink(missing_ok=True)
 
 
 def _write(path: Path, text: str, mode: int) -> None:
-    """Replace a file in one step: other agents, and the runtime, may look at it just now."""
+    """Replace a file atomically, since other agents and the runtime may be reading it."""
     if path.exists() and path.read_text() == text:
         return
     fresh = path.with_name(f".{path.name}.{os.getpid()}")

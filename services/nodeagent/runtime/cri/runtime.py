@@ -1,6 +1,6 @@
 """The CRI runtime: a client of containerd, CRI-O or another runtime of this machine.
 
-Labels say what is whose, so that a restarted agent finds everything, and several share a runtime.
+Labels record ownership, so a restarted agent finds its containers and agents can share a runtime.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ KEPT_RUNS = 2
 
 
 class CriRuntime(ContainerRuntime):
-    """Sandboxes and containers of one node, kept by a runtime that is a server of its own."""
+    """Runs one node's sandboxes and containers through a CRI server."""
 
     name = "cri"
 
@@ -69,7 +69,7 @@ class CriRuntime(ContainerRuntime):
         self._on_change: OnChange = lambda _uid: None
 
     async def start(self, on_change: OnChange) -> None:
-        """Get to know the runtime; give it our network if it has none."""
+        """Query the runtime's features, and install our CNI plugin if it has no network."""
         self._on_change = on_change
         self.version = await self._client.version()
         self.name = self._client.runtime
@@ -87,7 +87,7 @@ class CriRuntime(ContainerRuntime):
         self.uses_pod_cgroups = not self._sandboxes.by_systemd
 
     async def run_events(self) -> None:
-        """Follow what happens to containers, for ever, through restarts of the runtime too."""
+        """Watch for container changes and rotate logs until cancelled."""
         changes = Changes(self._config, self._client, self._on_change, self._note_fault)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(changes.follow(), name="cri-changes")
@@ -97,15 +97,12 @@ class CriRuntime(ContainerRuntime):
         self.fault = why
 
     async def close(self) -> None:
-        """Stop looking; what runs goes on."""
         await self._client.channel.close()
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left here."""
         return {each.labels[POD] for each in await self._client.sandboxes()} | self._files.pods()
 
     async def inspect(self, uid: str) -> Observed:
-        """Return what there is of a pod."""
         runs: dict[str, list[ContainerRun]] = {}
         for each in await self._client.containers(uid):
             if each.state != pb.CONTAINER_CREATED:
@@ -118,15 +115,13 @@ class CriRuntime(ContainerRuntime):
         return Observed(await self._sandboxes.observe(uid), ordered)
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        """Let the runtime make what containers join; ends those that had joined a dead one."""
+        """Create a sandbox, first stopping the containers of a dead one."""
         await self._sandboxes.create(config)
 
     async def release_network(self, uid: str) -> None:
-        """End the sandbox of a pod whose containers have all ended; they and their logs stay."""
         await self._sandboxes.stop(uid)
 
     async def remove_sandbox(self, uid: str) -> None:
-        """End and remove everything of a pod, its logs too."""
         await self._sandboxes.remove(uid)
         await in_thread(self._logs.remove, uid)
         await in_thread(self._files.remove, uid)
@@ -134,7 +129,6 @@ class CriRuntime(ContainerRuntime):
     async def start_container(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> None:
-        """Pull the image if need be, and start a run. Raises StartError."""
         pod = self._files.load(uid)
         refuse_apparmor(config)
         image = await ensure_image(self._images, config, tell)
@@ -180,7 +174,7 @@ class CriRuntime(ContainerRuntime):
             )
 
     async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
-        """Remove runs older than the one before the run that begins, and what was begun of it."""
+        """Remove all runs but the previous one, and any leftover of the new attempt."""
         found = sorted(
             await self._client.containers(uid, config.name), key=lambda each: each.metadata.attempt
         )
@@ -195,7 +189,6 @@ class CriRuntime(ContainerRuntime):
         await self._client.stub.RemoveContainer(request, timeout=CALL_TIMEOUT_S)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        """Its stop signal, SIGKILL after `grace_s` seconds; returns when it has ended."""
         for each in await self._client.containers(uid, name):
             if each.state != pb.CONTAINER_RUNNING:
                 continue
@@ -211,25 +204,23 @@ class CriRuntime(ContainerRuntime):
             await self._client.stub.StopContainer(request, timeout=wait_s + CALL_TIMEOUT_S)
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        """Give a running container other limits. Raises StartError when the runtime refuses."""
         id = await self._client.running(uid, name)
         request = pb.UpdateContainerResourcesRequest(container_id=id, linux=resources_of(limits))
         call = self._client.stub.UpdateContainerResources(request, timeout=CALL_TIMEOUT_S)
         await asked("ResizeError", call)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return what the logs of each container take; layers are the runtime's own business."""
+        """Return each container's log usage; writable layers are not measured."""
         return await in_thread(self._logs.storage, uid)
 
     async def images(self) -> list[Image]:
-        """Return the images that are here. Raises ConnectionError while the runtime is away."""
+        """List the images. Raises ConnectionError while the runtime is down."""
         try:
             return await self._images.list()
         except RpcError as error:
             raise ConnectionError(error.details()) from error
 
     async def remove_image(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
         request = pb.ListContainersRequest()  # all: other nodes may share the runtime
         found = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
         if not any(id in (each.image_id, each.image_ref) for each in found.containers):
@@ -238,20 +229,18 @@ class CriRuntime(ContainerRuntime):
     async def image_layers(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
-        """Refuse: such a runtime does not say where its images' files are. Raises StartError."""
+        """Raise StartError: CRI does not expose an image's files."""
         text = f"volume {config.name}: this runtime does not support image volumes"
         raise StartError("CreateContainerError", text)
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield a run's output, or its last `tail` pieces; with `follow`, until it has ended."""
         return self._logs.read(uid, name, attempt, follow=follow, tail=tail)
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ExecSession:
-        """Start a command inside a running container. Raises StartError."""
         id, since = await self._client.running(uid, name), now_ticks()
         request = pb.ExecRequest(
             container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
@@ -261,7 +250,7 @@ class CriRuntime(ContainerRuntime):
         session = await connect(ExecSession, url, tty=tty, stdin=stdin)
 
         async def end() -> None:
-            with suppress(RpcError):  # its container is gone, and it with it
+            with suppress(RpcError):  # the container is gone, and the command with it
                 pid = (await self._client.run(id)).pid
                 await in_thread(end_command, id, pid, command, since)
 
@@ -269,7 +258,6 @@ class CriRuntime(ContainerRuntime):
         return session
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> AttachSession:
-        """Join a running container's streams from now on. Raises StartError."""
         id = await self._client.running(uid, name)
         tty = await self._client.has_terminal(id)
         request = pb.AttachRequest(
@@ -280,12 +268,11 @@ class CriRuntime(ContainerRuntime):
         return await connect(AttachSession, url, tty=tty, stdin=stdin)
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
         return await self._sandboxes.dial(uid, port)
 
 
 async def cleanup(config: Config, clock: Clock) -> None:
-    """End and remove all pods of this node."""
+    """Stop and remove all pods of this node."""
     runtime = CriRuntime(config, clock)
     try:
         for uid in await runtime.pods():

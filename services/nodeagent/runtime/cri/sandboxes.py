@@ -1,6 +1,6 @@
 """CRI pod sandboxes, connected to our bridge unless the runtime has its own network.
 
-One that died is kept with its containers: their logs and exit codes are the pod's.
+A dead sandbox is kept with its containers, to preserve their logs and exit codes.
 """
 
 import asyncio
@@ -24,15 +24,15 @@ from .client import CALL_TIMEOUT_S, CriClient, RpcError, asked, info_of
 from .messages import moment, sandbox_config
 
 NETWORK_LOOKS, NETWORK_LOOK_S = 100, 0.1
-"""How long a runtime may take to read the configuration of its network."""
+"""Polling while the runtime loads its CNI configuration."""
 REMOVALS, REMOVAL_S = 50, 0.1
-"""An agent that died may have asked for a container a moment ago."""
+"""Removal retries: a crashed agent's container start may still be in progress."""
 SYSTEMD_PARENT = "kubepods.slice"
-"""Where systemd makes the control groups, it has to know their parent."""
+"""The systemd cgroup driver requires a slice as the parent."""
 
 
 class CriSandboxes:
-    """Those of one node."""
+    """The sandboxes of one node."""
 
     def __init__(self, config: Config, client: CriClient, files: SandboxFiles, logs: Path) -> None:
         self._config = config
@@ -40,11 +40,11 @@ class CriSandboxes:
         self._files = files
         self._logs = logs
         self.joins = True
-        """Whether pods come to our bridge; else to whatever network the runtime has."""
+        """Whether pods attach to our bridge rather than to the runtime's own network."""
         self.by_systemd = False
 
     async def start(self, status: pb.StatusResponse) -> None:
-        """Give the runtime our network if it has none."""
+        """Install our CNI plugin if the runtime has no network."""
         self.by_systemd = await self._client.has_systemd(status)
         where = network.folders(status.info)
         if not _has_network(status):
@@ -68,12 +68,12 @@ class CriSandboxes:
         raise OSError(f"{self._client.runtime} has no network for pods: {', '.join(why)}")
 
     async def ready(self, uid: str) -> pb.PodSandbox | None:
-        """Return the sandbox that runs."""
+        """Return the pod's ready sandbox, if any."""
         found = await self._client.sandboxes(uid)
         return next((each for each in found if each.state == pb.SANDBOX_READY), None)
 
     async def observe(self, uid: str) -> Sandbox | None:
-        """Return the sandbox that runs, unless its network was never finished."""
+        """Return the ready sandbox, unless its network setup never finished."""
         found = await self.ready(uid)
         if found is None:
             return None
@@ -84,11 +84,11 @@ class CriSandboxes:
         return Sandbox(pod.ip, moment(found.created_at)) if is_joined else None
 
     def describe(self, pod: SandboxConfig, attempt: int) -> pb.PodSandboxConfig:
-        """Return what the runtime is told of a sandbox, when it is made and with each container."""
+        """Return the sandbox config, which is sent on creation and with each container."""
         return sandbox_config(self._config, pod, str(self._logs / pod.uid), attempt)
 
     async def create(self, pod: SandboxConfig) -> None:
-        """Let the runtime make what containers join; ends those that had joined a dead one."""
+        """Create a sandbox, first stopping the containers of a dead one."""
         if await self.observe(pod.uid) is not None:
             return
         if not pod.host_users:
@@ -147,21 +147,21 @@ class CriSandboxes:
         return await self._client.stub.PodSandboxStatus(request, timeout=CALL_TIMEOUT_S)
 
     async def stop(self, uid: str) -> None:
-        """End a pod's sandboxes with all that runs in them; what ended stays."""
+        """Stop a pod's sandboxes and their containers, without removing them."""
         await in_thread(bridges.leave_namespace, bridges.interface_of(uid))
         for each in await self._client.sandboxes(uid):
             request = pb.StopPodSandboxRequest(pod_sandbox_id=each.id)
             await self._client.stub.StopPodSandbox(request, timeout=CALL_TIMEOUT_S)
 
     async def remove(self, uid: str) -> None:
-        """End and remove everything of a pod."""
+        """Stop and remove a pod's sandboxes."""
         await self.stop(uid)
         for each in await self._client.sandboxes(uid):
             await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=each.id))
         await in_thread(network.forget, uid)
 
     async def _remove(self, request: pb.RemovePodSandboxRequest) -> None:
-        """Remove a sandbox; one in which a container starts just now, once it has."""
+        """Remove a sandbox, retrying while one of its containers is still starting."""
         for left in reversed(range(REMOVALS)):
             try:
                 await self._client.stub.RemovePodSandbox(request, timeout=CALL_TIMEOUT_S)

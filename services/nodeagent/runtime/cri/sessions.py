@@ -1,7 +1,7 @@
 """Exec and attach sessions of the CRI runtime.
 
-The runtime says where to connect to: a web server of its own that speaks SPDY, one stream for each
-of a program's. Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand.
+The runtime returns the URL of its streaming server, which uses SPDY with one stream per standard
+stream. Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ FAILED = 126
 
 
 class Session:
-    """One command, or somebody at a container's streams; its output has to be read."""
+    """An exec or attach session; its output must be consumed."""
 
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, tty: bool, stdin: bool
@@ -39,30 +39,29 @@ class Session:
         self._streams = {kind: self._spdy.open({"streamtype": kind}) for kind in kinds}
         self._status = b""
         self.is_over = False
-        """The program has ended, and all that it said was read."""
+        """The process has exited and all its output has been read."""
 
     async def write(self, data: bytes) -> None:
-        """Send to its standard input; returns when it may take more."""
+        """Write to standard input, waiting for flow control."""
         if self._writer.is_closing():
             raise BrokenPipeError("the command has exited")
         self._spdy.send(self._streams["stdin"], data)
         await self._flush()
 
     async def close_stdin(self) -> None:
-        """End its standard input."""
         if not self._writer.is_closing():
             self._spdy.send(self._streams["stdin"], b"", ends=True)
             with suppress(ConnectionError):
                 await self._flush()
 
     def resize(self, width: int, height: int) -> None:
-        """Tell its terminal, if it has one, its size in characters."""
+        """Resize the terminal, if there is one; the size is in characters."""
         if (stream := self._streams.get("resize")) and not self._writer.is_closing():
             self._spdy.send(stream, orjson.dumps({"Width": width, "Height": height}) + b"\n")
             self._writer.write(self._spdy.take())
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        """Yield (`stdout` or `stderr`, data) until it has ended."""
+        """Yield (`stdout` or `stderr`, data) until the process exits."""
         names = {stream: kind for kind, stream in self._streams.items()}
         open_ = {"stdout", "stderr", "error"} & set(self._streams)
         while open_:
@@ -87,17 +86,16 @@ class Session:
         self.is_over = True
 
     async def wait(self) -> int:
-        """Return its exit code; its output has to be read before."""
+        """Return the exit code; the output must be consumed first."""
         return exit_code(self._status)
 
     async def close(self) -> None:
-        """Leave."""
         self._writer.close()
         with suppress(ConnectionError):
             await self._writer.wait_closed()
 
     async def begin(self) -> None:
-        """Ask for the streams."""
+        """Open the streams."""
         await self._flush()
 
     async def _read(self) -> bytes:
@@ -112,7 +110,7 @@ class Session:
 
 
 class AttachSession(Session):
-    """Somebody at a container's streams; how it ended is in the pod's status."""
+    """An attach session; the exit code is reported in the pod's status instead."""
 
     async def wait(self) -> int:
         """Return 0."""
@@ -120,13 +118,13 @@ class AttachSession(Session):
 
 
 class ExecSession(Session):
-    """A command, which ends with its session."""
+    """An exec session, whose command is killed when the session closes."""
 
     end: Callable[[], Awaitable[None]]
-    """Ends the command; asked while it may still run."""
+    """Kills the command; called if it may still be running."""
 
     async def close(self) -> None:
-        """End it if it still runs, and release what it holds."""
+        """Kill the command if it is still running, and close the connection."""
         if not self.is_over:
             await self.end()
         await super().close()
@@ -136,7 +134,7 @@ Kind = TypeVar("Kind", bound=Session)
 
 
 async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind:
-    """Begin a session where the runtime has said. Raises StartError."""
+    """Open a session at the runtime's streaming URL. Raises StartError."""
     to = urlsplit(url)
     path = f"{to.path}?{to.query}" if to.query else to.path
     head = (
@@ -163,7 +161,7 @@ async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind
 
 
 def exit_code(status: bytes) -> int:
-    """Return what a command came to, as the runtime says it in the end; if not, it was cut off."""
+    """Return the exit code in the final Status; FAILED if the stream was cut off."""
     told: Mapping[str, Any] = orjson.loads(status) if status else {}
     if told.get("status") == "Success":
         return 0
@@ -173,7 +171,7 @@ def exit_code(status: bytes) -> int:
 
 
 def failure(status: bytes) -> str:
-    """Return why the runtime could not run a command; empty: it ran, however it ended."""
+    """Return why the runtime could not run a command; empty if it ran, with any exit code."""
     told: Mapping[str, Any] = orjson.loads(status) if status else {}
     is_over = told.get("status") != "Failure" or told.get("reason") == "NonZeroExitCode"
     return "" if is_over else str(told.get("message", ""))

@@ -10,11 +10,11 @@ from .engine import CONFLICT, NOT_FOUND, Docker, DockerError, find
 from .trees import NAME, POD, ours
 
 CREATE_TIMEOUT_S = 60.0
-"""An engine that takes longer is asked again; what it may have made has the same name."""
+"""After this timeout the creation is retried, under the same container name."""
 
 
 class DockerContainers:
-    """Those that carry this node's labels, sandboxes among them."""
+    """The containers with this node's labels, including sandboxes."""
 
     def __init__(self, config: Config, docker: Docker) -> None:
         self._labels = ours(config)
@@ -23,31 +23,31 @@ class DockerContainers:
     async def list(
         self, labels: Mapping[str, str], *, with_sizes: bool = False
     ) -> list[dict[str, Any]]:
-        """Return those that carry more labels, as the engine lists them."""
+        """List the containers that also have these labels."""
         return await find(self._docker, self._labels | dict(labels), with_sizes=with_sizes)
 
     async def running(self, uid: str, name: str) -> str:
-        """Return the engine's id of a container that runs. Raises StartError."""
+        """Return the ID of a running container. Raises StartError."""
         for each in await self.list({POD: uid, NAME: name}):
             if each["State"] == "running":
                 return str(each["Id"])
         raise StartError("ContainerNotRunning", f"container {name} is not running")
 
     async def show(self, id: str) -> dict[str, Any]:
-        """Return all that the engine knows of one. Raises DockerError."""
+        """Inspect a container. Raises DockerError."""
         return dict(await self._docker.containers.container(id).show())
 
     async def create(self, tree: Mapping[str, Any], name: str) -> str:
-        """Create and start one; return its id. Raises DockerError, or TimeoutError."""
+        """Create and start a container; return its ID. Raises DockerError or TimeoutError."""
         async with asyncio.timeout(CREATE_TIMEOUT_S):
             container = await self._docker.containers.create(dict(tree), name=name)
             await container.start()
             return str(container.id)
 
     async def remove(self, name: str) -> None:
-        """End and remove one, by its id or name, if it is there."""
+        """Force-remove a container by ID or name, if it exists."""
         try:
             await self._docker.containers.container(name).delete(force=True, v=True)
         except DockerError as error:
-            if error.status not in (NOT_FOUND, CONFLICT):  # gone, or going
+            if error.status not in (NOT_FOUND, CONFLICT):  # already removed, or being removed
                 raise

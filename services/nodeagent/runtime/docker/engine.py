@@ -22,9 +22,9 @@ from .trees import CLUSTER, pairs
 
 BAD_REQUEST, NOT_FOUND, CONFLICT = 400, 404, 409
 API_VERSION = (1, 45)
-"""That of Docker 26.1, the newest that we are tested with. Later ones drop fields."""
+"""The API of Docker 26.1, the newest tested version. Later ones drop fields."""
 NETWORK_LOOKS, NETWORK_LOOK_S = 50, 0.1
-"""How long another node may take to make the network."""
+"""Polling while another node creates the network."""
 UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
 UNPROTECTED_SINCE = 28
 """From this version on, Docker otherwise drops the connections that other machines make to pods."""
@@ -52,7 +52,7 @@ def connect() -> Docker:
     """Return a client of the engine. Raises UnusableEngine if there is nothing to connect to."""
     try:
         docker = Docker(os.environ.get("DOCKER_HOST"))  # it overrides a context, as in the CLI
-    except (AssertionError, PermissionError) as error:  # it finds no socket
+    except (AssertionError, PermissionError) as error:  # aiodocker found no socket
         raise UnusableEngine(NO_ENGINE) from error
     except (DockerError, ImportError, OSError, ValueError) as error:  # ssh:// needs a package
         cause = f"DOCKER_HOST or the Docker context cannot be used: {error}"
@@ -70,14 +70,14 @@ def address_of(docker: Docker) -> str:
 async def find(
     docker: Docker, labels: Mapping[str, str], *, with_sizes: bool = False
 ) -> list[dict[str, Any]]:
-    """Return all containers, ended ones too, that carry these labels; sizes take their time."""
+    """List all containers with these labels, including exited ones; `with_sizes` is slow."""
     filters = orjson.dumps({"label": pairs(labels)}).decode()
     params = {"all": "1", "filters": filters, "size": str(int(with_sizes))}
     return list(await docker._query_json("containers/json", params=params))
 
 
 async def ensure_network(docker: Docker, config: Config, major_version: int) -> None:
-    """Make the cluster's network, or find it.
+    """Create the cluster's network if it does not exist.
 
     Options cannot be changed, and deleting the network deletes the bridge. So a network that lacks
     the gateway mode is replaced only while no node uses it, as after a reboot.
@@ -106,7 +106,7 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
             await (await docker.networks.get(found["Id"])).delete()
         await docker.networks.create(tree)
     except DockerError as error:
-        # Another node may be making it: its addresses are taken before it is listed.
+        # Another node may be creating it: its subnet is reserved before it is listed.
         for _ in range(NETWORK_LOOKS):
             if fits(await _network(docker, config.bridge)):
                 return
@@ -119,7 +119,7 @@ async def remove_network(docker: Docker, config: Config) -> None:
     """Remove the cluster's network, unless pods of other nodes are in it."""
     if await find(docker, {CLUSTER: config.bridge}):
         return
-    with suppress(DockerError):  # it is gone
+    with suppress(DockerError):  # already removed
         await (await docker.networks.get(config.bridge)).delete()
 
 
@@ -132,7 +132,7 @@ def _subnets(network: Mapping[str, Any]) -> list[str]:
 
 
 def _has_nodes(bridge: str) -> bool:
-    """Say whether a bridge has a node's address beside the one that Docker gives it."""
+    """Return whether a bridge has a node's address in addition to Docker's."""
     with Netlink() as links:
         index = links.index(bridge)
         return index is not None and len(links.addresses(index)) > 1
