@@ -52,7 +52,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                     names = asyncio.run(archives.load(store, archive, platform.machine(), name))
                 except (ImageError, ValueError) as error:
                     raise ClusterError(f"{source}: {error}") from error
-                store.settle()  # or a reboot would discard an image that cannot be pulled again
+                store.flush()  # or a reboot would discard an image that cannot be pulled again
                 return names
     raise ClusterError(f"nodes of runtime {runtime} have no images")
 

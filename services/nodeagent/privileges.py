@@ -22,5 +22,5 @@ def can_switch_users() -> bool:
 
 @lru_cache(maxsize=2)
 def _is_root_with(capabilities: int) -> bool:
-    rights = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
-    return os.geteuid() == 0 and int(rights, 16) & capabilities == capabilities
+    effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
+    return os.geteuid() == 0 and int(effective, 16) & capabilities == capabilities

@@ -238,7 +238,7 @@ class Store:
                 if descriptor is not None:
                     locks.callback(os.close, descriptor)
                     unlocked.append(path)
-            referenced = {  # read after locking: a new image's layers stay locked until it is recorded
+            referenced = {  # read after locking: new layers stay locked until recorded
                 layer
                 for path in (self.path / "images").glob("*.json")
                 for layer in (_read(path) or {"layers": ()})["layers"]

@@ -109,7 +109,7 @@ class Evictions:
     async def _synchronize(self) -> Sequence[PodWorker]:
         """Run one eviction cycle; return the workers of the pods being evicted."""
         availability = await self._update_pressure()
-        terminating = [each for each in self._evicted if not each.over.is_set()]
+        terminating = [each for each in self._evicted if not each.terminated.is_set()]
         if terminating and self._clock.monotonic_s() < self._evicted_until_s:
             return terminating
         await self._images.collect_if_due()
@@ -196,7 +196,7 @@ class Evictions:
         with suppress(TimeoutError):
             async with asyncio.timeout(CHECK_INTERVAL_S):
                 for each in workers:
-                    await each.over.wait()
+                    await each.terminated.wait()
 
 
 def _is_active(worker: PodWorker) -> bool:

@@ -75,7 +75,7 @@ class Shutdown:
             with suppress(TimeoutError):
                 async with asyncio.timeout(group.seconds + KILL_MARGIN_S):
                     for worker in members:
-                        await worker.over.wait()
+                        await worker.terminated.wait()
         await self._recorder.flushed()
 
 

@@ -66,9 +66,11 @@ class Counts:
         """Count container terminations by container type, exit code and reason."""
         self._terminations.update(runs)
 
-    def record_probe(self, labels: ProbeLabels, uid: str, duration_s: float, *, good: bool) -> None:
+    def record_probe(
+        self, labels: ProbeLabels, uid: str, duration_s: float, *, success: bool
+    ) -> None:
         """Record a probe's result and duration."""
-        self._probes[(*labels, uid, SUCCESSFUL if good else FAILED)] += 1
+        self._probes[(*labels, uid, SUCCESSFUL if success else FAILED)] += 1
         self._probe_times.add(labels, duration_s)
 
     def forget_probes(self, labels: ProbeLabels, uid: str) -> None:

@@ -132,7 +132,7 @@ class PodManager:
             if uid not in self._workers:
                 log.info("removing an orphaned pod", uid=uid)
                 self._start_worker(_orphan(uid))
-                self._workers[uid].vanish()
+                self._workers[uid].mark_removed()
         static = {_name(each.pod) for each in self._workers.values() if is_static(each.pod)}
         for pod in self._pods.list():
             if is_mirror(pod) and _name(pod) not in static and not self._extension_pod(*_name(pod)):
@@ -164,7 +164,7 @@ class PodManager:
         """Notify a pod's worker that a dependency has changed or become available."""
         worker = self._workers.get(uid)
         if worker is not None:
-            worker.provide()
+            worker.retry_now()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
         """Return the latest state of a pod of this node."""
@@ -207,7 +207,7 @@ class PodManager:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             worker = self._workers.get(old.metadata.uid)
             if worker is not None:
-                worker.vanish()
+                worker.mark_removed()
         if new is not None:
             worker = self._workers.get(new.metadata.uid)
             if worker is None:

@@ -30,34 +30,34 @@ class Reporter:
         self._messages: dict[str, str] = {}
         self._users: dict[str, ContainerUser] = {}
 
-    async def report(self, seen: Inputs, plan: Plan) -> Pod:
+    async def report(self, inputs: Inputs, plan: Plan) -> Pod:
         """Compute the status and write it if it changed; return the updated pod."""
-        pod, runtime = seen.pod, self._actions.runtime
-        runs = [run for runs in seen.observed.runs.values() for run in runs]
+        pod, runtime = inputs.pod, self._actions.runtime
+        runs = [run for runs in inputs.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
         self._messages = await termination.messages(
-            runtime, self._actions.pod_dir(pod), pod, seen.observed, self._messages
+            runtime, self._actions.pod_dir(pod), pod, inputs.observed, self._messages
         )
-        wanted = status(
+        desired = status(
             Report(
-                seen,
+                inputs,
                 plan,
                 self._actions.config.node_ip,
-                resize(pod, seen.observed, seen.shortage),
+                resize(pod, inputs.observed, inputs.shortage),
                 self._messages,
                 self._users,
                 self._actions.devices.health(pod),
             )
         )
-        for type_, reason, message in resize_events(pod, wanted):
+        for type_, reason, message in resize_events(pod, desired):
             self._actions.event(pod, "", type_, reason, message)
-        written = await self.tell(pod, wanted)
+        written = await self.write_status(pod, desired)
         self._actions.prober.counts.terminated(terminations(pod.status, written.status))
         return written
 
-    async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
+    async def write_status(self, pod: Pod, desired: PodStatus) -> Pod:
         """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""
-        patch = status_patch(pod, wanted)
+        patch = status_patch(pod, desired)
         if patch is None:
             return pod
         meta = pod.metadata
@@ -87,22 +87,22 @@ class Reporter:
 class MirrorReporter(Reporter):
     """Reports a static pod through its mirror pod, which it creates or replaces as needed."""
 
-    async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
+    async def write_status(self, pod: Pod, desired: PodStatus) -> Pod:
         """Write the mirror pod's status; return the static pod with that status."""
         try:
-            await super().tell(await self._mirror(pod), wanted)
+            await super().write_status(await self._mirror(pod), desired)
         except ApiError as error:  # the pod runs regardless; the report is retried later
             log.warning("cannot update the mirror pod", pod=pod.metadata.name, why=error.message)
-        return msgspec.structs.replace(pod, status=wanted)
+        return msgspec.structs.replace(pod, status=desired)
 
     async def delete(self, pod: Pod) -> None:
         """Delete the mirror pod, after the static pod has been removed from the node."""
         with suppress(NotFound, Forbidden):
-            await super().delete(await self._client.get(Pod, *_place(pod)))
+            await super().delete(await self._client.get(Pod, *_name_and_namespace(pod)))
 
     async def _mirror(self, pod: Pod) -> Pod:
         try:
-            mirror = await self._client.get(Pod, *_place(pod))
+            mirror = await self._client.get(Pod, *_name_and_namespace(pod))
         except (NotFound, Forbidden):  # the Node authorizer returns Forbidden for a missing pod
             node = await self._client.get(Node, pod.spec.node_name)
             return await self._client.create(Pod, mirror_of(pod, node), pod.metadata.namespace)
@@ -112,5 +112,5 @@ class MirrorReporter(Reporter):
         return await self._mirror(pod)
 
 
-def _place(pod: Pod) -> tuple[str, str]:
+def _name_and_namespace(pod: Pod) -> tuple[str, str]:
     return pod.metadata.name, pod.metadata.namespace

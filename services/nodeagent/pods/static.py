@@ -20,19 +20,19 @@ log = get_logger("static-pods")
 
 
 async def follow_static(
-    config: Config, settings: Settings, changed: Callable[[list[Pod]], None]
+    config: Config, settings: Settings, on_change: Callable[[list[Pod]], None]
 ) -> None:
     """Call `on_change` with all static pods, initially and whenever a manifest changes."""
     path = settings.static_pod_path or config.pod_manifest_path
     if not path:
         return
-    folder = DirectoryWatcher(Path(path))
+    watcher = DirectoryWatcher(Path(path))
     try:
         while True:
-            files = await folder.changed()
-            changed(await in_thread(_read_all, files, config.node_name))
+            files = await watcher.changed()
+            on_change(await in_thread(_read_all, files, config.node_name))
     finally:
-        folder.close()
+        watcher.close()
 
 
 def _read_all(files: set[Path], node_name: str) -> list[Pod]:

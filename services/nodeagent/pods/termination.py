@@ -40,7 +40,7 @@ def mount(
 
 
 async def messages(
-    runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, known: dict[str, str]
+    runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, cached: dict[str, str]
 ) -> dict[str, str]:
     """Return the termination message of each exited run; `cached` holds earlier results."""
     found: dict[str, str] = {}
@@ -48,9 +48,9 @@ async def messages(
         for run in observed.runs.get(container.name, ()):
             if run.phase is not Phase.EXITED:
                 continue
-            if (said := known.get(run.id)) is None:
-                said = await _message(runtime, root, pod, container, run)
-            found[run.id] = said
+            if (message := cached.get(run.id)) is None:
+                message = await _message(runtime, root, pod, container, run)
+            found[run.id] = message
     return found
 
 

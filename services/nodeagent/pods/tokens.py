@@ -28,7 +28,7 @@ log = get_logger("tokens")
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _CachedToken:
     token: str
     refresh_at: datetime
     expires_at: datetime
@@ -42,7 +42,7 @@ class Tokens:
     def __init__(self, client: ObjectsClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
-        self._held: dict[str, dict[TokenKey, _Held]] = {}
+        self._cache: dict[str, dict[TokenKey, _CachedToken]] = {}
         self._generation = ""
         self._outdated: set[str] = set()
         """The UIDs of running pods that still need tokens of this generation."""
@@ -64,46 +64,46 @@ class Tokens:
 
     async def of(self, pod: Pod) -> Mapping[TokenKey, str]:
         """Return the tokens for a pod's volumes. Raises ApiError if no valid one is available."""
-        wanted = token_keys(pod)
-        if not wanted:
+        keys = token_keys(pod)
+        if not keys:
             return {}
-        held = self._held.setdefault(pod.metadata.uid, {})
-        for key in wanted:
-            known, now = held.get(key), self._clock.now()
-            if known is not None and now < known.refresh_at and self._is_current(known):
+        tokens = self._cache.setdefault(pod.metadata.uid, {})
+        for key in keys:
+            cached, now = tokens.get(key), self._clock.now()
+            if cached is not None and now < cached.refresh_at and self._is_current(cached):
                 continue
             try:
-                held[key] = await self._request(pod, key, now)
+                tokens[key] = await self._request(pod, key, now)
             except ApiError as error:
-                if known is None or now >= known.expires_at:
+                if cached is None or now >= cached.expires_at:
                     raise
                 log.warning("token not renewed", pod=pod.metadata.name, why=error.message)
-        if pod.metadata.uid in self._outdated and all(map(self._is_current, held.values())):
+        if pod.metadata.uid in self._outdated and all(map(self._is_current, tokens.values())):
             self._outdated.remove(pod.metadata.uid)
             if not self._outdated:
                 self.on_refreshed()
-        return {key: held[key].token for key in wanted}
+        return {key: tokens[key].token for key in keys}
 
     def forget(self, uid: str) -> None:
         """Drop the tokens of a removed pod."""
-        self._held.pop(uid, None)
+        self._cache.pop(uid, None)
 
-    def _is_current(self, token: _Held) -> bool:
+    def _is_current(self, token: _CachedToken) -> bool:
         return token.generation == self._generation
 
-    async def _request(self, pod: Pod, key: TokenKey, asked: datetime) -> _Held:
+    async def _request(self, pod: Pod, key: TokenKey, requested_at: datetime) -> _CachedToken:
         generation = self._generation
         status = await request(self._client, pod, key)
         expires_at = timestamps.parse(status["expirationTimestamp"])
-        refresh_in = min((expires_at - asked) * REFRESH_AT, AGE_MAX)
-        return _Held(status["token"], asked + refresh_in, expires_at, generation)
+        refresh_in = min((expires_at - requested_at) * REFRESH_AT, AGE_MAX)
+        return _CachedToken(status["token"], requested_at + refresh_in, expires_at, generation)
 
 
 async def request(client: ObjectsClient, pod: Pod, key: TokenKey) -> Json:
     """Create a TokenRequest bound to the pod and return its status. Raises ApiError."""
     meta = pod.metadata
     bound = {"apiVersion": "v1", "kind": "Pod", "name": meta.name, "uid": meta.uid}
-    wanted: Json = {
+    body: Json = {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenRequest",
         "spec": {
@@ -112,12 +112,12 @@ async def request(client: ObjectsClient, pod: Pod, key: TokenKey) -> Json:
             "boundObjectRef": bound,
         },
     }
-    answer = await client.create_raw(
+    response = await client.create_raw(
         ServiceAccount.resource,
-        wanted,
+        body,
         meta.namespace,
         subresource="token",
         name=pod.spec.service_account_name or "default",
     )
-    status: Json = answer["status"]
+    status: Json = response["status"]
     return status

@@ -12,14 +12,16 @@ EFFECTIVE = 1
 
 
 def users(
-    pod: Pod, runs: Iterable[ContainerRun], known: Mapping[str, ContainerUser]
+    pod: Pod, runs: Iterable[ContainerRun], cached: Mapping[str, ContainerUser]
 ) -> dict[str, ContainerUser]:
     """Return each run's user by container ID; exited runs keep the one in `cached`."""
-    every = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    told = {each.container_id: each.user for each in every if each.user is not None} | dict(known)
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    reported = {each.container_id: each.user for each in statuses if each.user is not None} | dict(
+        cached
+    )
     found: dict[str, ContainerUser] = {}
     for run in runs:
-        user = told.get(run.id) or (_user(run.pid) if run.pid else None)
+        user = reported.get(run.id) or (_user(run.pid) if run.pid else None)
         if user is not None:
             found[run.id] = user
     return found

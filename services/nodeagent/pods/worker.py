@@ -46,7 +46,7 @@ from .reporter import MirrorReporter, Reporter
 
 RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
 """Backoff after an unexpected error."""
-PATIENCE_S = 1.0
+INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
 REPORT_DELAY_S = 0.1
 """How long a report waits for new containers to become ready or exit, to save a write."""
@@ -82,7 +82,7 @@ class PodWorker:
         """Set if admission rejected the pod."""
         self.shortage: Callable[[Pod], str] = lambda _pod: ""
         """Returns why the pod's resize must be deferred; empty if it fits."""
-        self.over = asyncio.Event()
+        self.terminated = asyncio.Event()
         """Set once the pod has terminated."""
         self._pod = pod
         self._actions = actions
@@ -94,21 +94,21 @@ class PodWorker:
         self._reporter = (MirrorReporter if is_static(pod) else Reporter)(actions, client)
         self._backoffs: dict[str, Backoff] = {}
         self._failures: dict[str, Failure] = {}
-        self._ending: PodFailure | None = None
+        self._pod_failure: PodFailure | None = None
         self._starting: StartContainer | None = None
         self._errors = 0
         self._counts = actions.prober.counts
-        self._began_s = clock.monotonic_s()
-        self._is_seen = False
+        self._created_s = clock.monotonic_s()
+        self._has_synced = False
         self.observed: Observed | None = None
         """The last observed runtime state."""
         self._is_starting = pod.status.phase == "Pending"
-        self._vanished = False
-        self._left = "begins"
+        self._is_removed = False
+        self._pending = "begins"
 
     def left(self) -> str:
         """Describe the pending work; empty once the pod is running or has terminated."""
-        return self._left or ("changed" if self._poked.is_set() else "")
+        return self._pending or ("changed" if self._poked.is_set() else "")
 
     @property
     def pod(self) -> Pod:
@@ -126,11 +126,11 @@ class PodWorker:
         if _grace(pod) != _grace(before):
             self._interrupt()
 
-    def vanish(self) -> None:
+    def mark_removed(self) -> None:
         """Handle a pod that was removed from the API: kill it at once and report no status."""
-        if self._vanished:
+        if self._is_removed:
             return
-        self._vanished = True
+        self._is_removed = True
         meta = msgspec.structs.replace(
             self._pod.metadata,
             deletion_timestamp=self._clock.now(),
@@ -155,11 +155,11 @@ class PodWorker:
 
     def fail(self, why: PodFailure) -> None:
         """Terminate the pod and mark it Failed, as for an eviction."""
-        self._ending = why
+        self._pod_failure = why
         self._poked.set()
         self._interrupt()
 
-    def provide(self) -> None:
+    def retry_now(self) -> None:
         """Retry failed starts, because an object that the pod references has changed."""
         self._failures = {}
         self._poked.set()
@@ -180,48 +180,50 @@ class PodWorker:
             try:
                 while True:
                     self._poked.clear()
-                    plan = await self._guarded()
+                    plan = await self._try_sync()
                     if plan is None or plan.steps:
                         continue  # interrupted, or steps were performed: sync again before waiting
                     if plan.finished:
-                        self.over.set()  # also if it was deleted before reporting a terminal phase
+                        self.terminated.set()  # also if it was deleted before reporting a terminal phase
                         return
-                    await self._rest(plan)
+                    await self._wait(plan)
             finally:
                 self._probes.stop()
 
-    async def _rest(self, plan: Plan) -> None:
+    async def _wait(self, plan: Plan) -> None:
         """Wait for a wake-up or for the next scheduled sync."""
-        self._left = self._put_off(plan)
+        self._pending = self._pending_reason(plan)
         self._progress.moved()
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._rest_s(plan)):
+            async with asyncio.timeout(self._wait_s(plan)):
                 await self._poked.wait()
-        self._left = "syncing"
+        self._pending = "syncing"
 
-    def _put_off(self, plan: Plan) -> str:
+    def _pending_reason(self, plan: Plan) -> str:
         """Return why the pod has not converged although there is no step to perform now."""
         if self._errors:
             return "waiting to retry"
         now = self._clock.now()
-        held = [each.waiting_status for each in self._failures.values() if each.retry_at > now]
-        for reason, message in (*plan.waiting.values(), *held):
+        backing_off = [
+            each.waiting_status for each in self._failures.values() if each.retry_at > now
+        ]
+        for reason, message in (*plan.waiting.values(), *backing_off):
             return f"{reason}: {message}"
         is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
         return "starts" if is_starting else ""
 
-    def _rest_s(self, plan: Plan) -> float:
+    def _wait_s(self, plan: Plan) -> float:
         if self._errors:
             return doubled_s(self._errors - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
         if plan.recheck_at is None:
             return VOLUMES_REFRESH_S
-        left_s = (plan.recheck_at - self._clock.now()) / timedelta(seconds=1)
-        return max(0.001, min(VOLUMES_REFRESH_S, left_s))
+        remaining_s = (plan.recheck_at - self._clock.now()) / timedelta(seconds=1)
+        return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
 
-    async def _guarded(self) -> Plan | None:
+    async def _try_sync(self) -> Plan | None:
         """Sync once; count errors so that the next sync backs off."""
-        began_s = self._clock.monotonic_s()
-        kind = "kill" if _grace(self._pod)[0] else "sync" if self._is_seen else "create"
+        started_s = self._clock.monotonic_s()
+        kind = "kill" if _grace(self._pod)[0] else "sync" if self._has_synced else "create"
         try:
             plan = await self._converge()
         except Conflict:  # the informer is about to deliver the newer pod, which wakes this worker
@@ -234,8 +236,8 @@ class PodWorker:
             self._errors = 0
             return plan
         finally:
-            self._is_seen = True
-            self._counts.record_sync(kind, self._clock.monotonic_s() - began_s)
+            self._has_synced = True
+            self._counts.record_sync(kind, self._clock.monotonic_s() - started_s)
         self._errors += 1
         return Plan()
 
@@ -244,7 +246,7 @@ class PodWorker:
         scope = asyncio.timeout(None)
         try:
             async with scope as self._converging:
-                return await self._pass()
+                return await self._sync()
         except TimeoutError:
             if scope.expired():
                 return None
@@ -252,34 +254,34 @@ class PodWorker:
         finally:
             self._converging = None
 
-    async def _pass(self) -> Plan | None:
+    async def _sync(self) -> Plan | None:
         if self.refusal is not None and not (is_terminal(self._pod) or _grace(self._pod)[0]):
-            await self._refuse(self.refusal)
+            await self._reject(self.refusal)
             return Plan()
-        seen = await self._look()
-        plan = decide(seen)
+        inputs = await self._observe()
+        plan = decide(inputs)
         if not plan.steps and self._probes.take_new_starts():
             with suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_DELAY_S):
                     await self._poked.wait()
             return None
-        resting = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
-        if resting and not (plan.finished and (is_terminal(self._pod) or self._vanished)):
-            await self._report(seen, plan)
+        is_idle = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
+        if is_idle and not (plan.finished and (is_terminal(self._pod) or self._is_removed)):
+            await self._report(inputs, plan)
         if plan.steps:
-            await self._perform_and_tell(plan, seen.observed)
-        if not plan.steps and seen.observed.running() and self._pod.spec.volumes:
-            await self._actions.refresh_volumes(self._pod, _ip(seen.observed))
-        if plan.terminal and not plan.finished and seen.observed.sandbox is None:
+            await self._perform_and_report(plan, inputs.observed)
+        if not plan.steps and inputs.observed.running() and self._pod.spec.volumes:
+            await self._actions.refresh_volumes(self._pod, _ip(inputs.observed))
+        if plan.terminal and not plan.finished and inputs.observed.sandbox is None:
             # devices are prepared before the sandbox exists
             await self._actions.release_devices(self._pod)
         if plan.finished:  # also removes resources that were created but never observed
             await self._actions.remove(self._pod)
-            if not self._vanished:
+            if not self._is_removed:
                 await self._reporter.delete(self._pod)
         return plan
 
-    async def _look(self) -> Inputs:
+    async def _observe(self) -> Inputs:
         observed = self.observed = await self._actions.runtime.inspect(self._pod.metadata.uid)
         # a container has not started until its postStart hook is done
         if self._starting is not None:
@@ -291,31 +293,31 @@ class PodWorker:
             backoffs=dict(self._backoffs),
             now=self._clock.now(),
             failures=dict(self._failures),
-            ending=self._ending,
+            ending=self._pod_failure,
             shortage=self.shortage(self._pod),
         )
 
-    async def _perform_and_tell(self, plan: Plan, observed: Observed) -> None:
+    async def _perform_and_report(self, plan: Plan, observed: Observed) -> None:
         """Perform a plan, with interim status updates if it takes long."""
-        telling = self._probes.tasks.create_task(self._tell_meanwhile(), name="telling")
+        reporting = self._probes.tasks.create_task(self._report_progress(), name="telling")
         try:
             await self._perform_all(plan, observed)
         except Rejected as error:
             if observed.sandbox is None and not is_admitted(self._pod):
                 self.refusal = Refusal(error.reason, str(error))
             else:  # there is something to clean up, or containers are shown as waiting
-                self._ending = PodFailure(error.reason, f"Pod was rejected: {error}")
+                self._pod_failure = PodFailure(error.reason, f"Pod was rejected: {error}")
                 self._actions.event(self._pod, "", "Warning", error.reason, str(error))
         finally:
-            telling.cancel()
+            reporting.cancel()
 
-    async def _tell_meanwhile(self) -> None:
-        await asyncio.sleep(PATIENCE_S)
+    async def _report_progress(self) -> None:
+        await asyncio.sleep(INTERIM_REPORT_S)
         while True:
             self._poked.clear()
             try:
-                seen = await self._look()
-                await self._report(seen, replace(decide(seen), terminal="", ending=None))
+                inputs = await self._observe()
+                await self._report(inputs, replace(decide(inputs), terminal="", ending=None))
             except ApiError as error:
                 log.debug(
                     "cannot update pod status", pod=self._pod.metadata.name, why=error.message
@@ -355,14 +357,14 @@ class PodWorker:
                 try:
                     await self._actions.create_sandbox(self._pod)
                 except StartError as error:
-                    self._note(step, "", error)
+                    self._record_failure(step, "", error)
                 else:
                     self._failures.pop("", None)
             case ResizeContainer():
                 try:
                     await self._actions.resize_container(self._pod, step)
                 except StartError as error:
-                    self._note(step, step.name, error)
+                    self._record_failure(step, step.name, error)
                 else:
                     self._failures.pop(step.name, None)
             case StartContainer():
@@ -373,9 +375,9 @@ class PodWorker:
         try:
             await self._actions.start_container(self._pod, step, _ip(observed))
         except StartError as error:
-            self._note(step, step.name, error)
-            kept = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
-            if kept is None or kept.attempt != step.attempt:
+            self._record_failure(step, step.name, error)
+            newest = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
+            if newest is None or newest.attempt != step.attempt:
                 return  # otherwise the failed start is a run, and the restart policy applies
         finally:
             self._starting = None
@@ -385,55 +387,55 @@ class PodWorker:
             image = next(each.image for each in all_containers(self._pod) if each.name == step.name)
             self._backoffs[step.name] = backoff.after(run, image)
 
-    def _note(self, step: Step, name: str, error: StartError) -> None:
+    def _record_failure(self, step: Step, name: str, error: StartError) -> None:
         """Record a failed container or sandbox step, and emit an event."""
         self._counts.failed(OPERATIONS[type(step)])
         before, now = self._failures.get(name), self._clock.now()
         image = next((each.image for each in all_containers(self._pod) if each.name == name), "")
         self._failures[name] = next_failure(before, error.reason, str(error), now, image)
-        said = error.reason if error.reason == PULL_FAILED else str(error)
-        text = f"Error: {said}" if error.event == "Failed" else said
+        detail = error.reason if error.reason == PULL_FAILED else str(error)
+        text = f"Error: {detail}" if error.event == "Failed" else detail
         event = error.event
         if not name:
             event = error.reason
-            text = f"{SANDBOX_FAILED}{said}" if event == "FailedCreatePodSandBox" else said
+            text = f"{SANDBOX_FAILED}{detail}" if event == "FailedCreatePodSandBox" else detail
         self._actions.event(self._pod, name, "Warning", event, text)
 
-    async def _report(self, seen: Inputs, plan: Plan) -> None:
+    async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""
-        if self._vanished or is_rejected(self._pod):
+        if self._is_removed or is_rejected(self._pod):
             return
         for each in events_of(self._pod, plan):
             self._actions.event(self._pod, each.container, each.type, each.reason, each.message)
-        self._know(await self._reporter.report(seen, plan))
+        self._adopt(await self._reporter.report(inputs, plan))
 
-    async def _refuse(self, why: Refusal) -> None:
+    async def _reject(self, why: Refusal) -> None:
         """Report the pod as rejected by admission."""
         status = rejected_status(self._pod, why, self._clock.now())
-        self._know(await self._reporter.tell(self._pod, status))
+        self._adopt(await self._reporter.write_status(self._pod, status))
         self._actions.event(self._pod, "", "Warning", why.reason, why.message)
 
-    def _know(self, written: Pod) -> None:
+    def _adopt(self, written: Pod) -> None:
         """Adopt the pod returned by a status write, unless a newer version has arrived."""
         if self._is_starting and written.status.phase == "Running":
             self._is_starting = False
-            self._counts.started(self._clock.monotonic_s() - self._began_s)
+            self._counts.started(self._clock.monotonic_s() - self._created_s)
         versions = written.metadata.resource_version, self._pod.metadata.resource_version
-        if int(versions[0]) >= int(versions[1]) and not self._vanished:
+        if int(versions[0]) >= int(versions[1]) and not self._is_removed:
             if written.metadata.generation != self._pod.metadata.generation:
                 self._failures = {}
-            if _wanted(written) != _wanted(self._pod):
+            if _desired_state(written) != _desired_state(self._pod):
                 self._poked.set()  # `update` will drop the watch event of this change as older
             self._pod = written
         if is_terminal(self._pod):
-            self.over.set()
+            self.terminated.set()
 
 
 def _ip(observed: Observed) -> str:
     return observed.sandbox.ip if observed.sandbox else ""
 
 
-def _wanted(pod: Pod) -> object:
+def _desired_state(pod: Pod) -> object:
     return pod.spec, pod.metadata.labels, pod.metadata.annotations, _grace(pod)
 
 

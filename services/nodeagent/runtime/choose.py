@@ -37,11 +37,11 @@ async def choose(
     config: Config, clock: Clock, settings: Settings | None = None, groups: PodGroups | None = None
 ) -> ContainerRuntime:
     """Create the configured runtime, resolving `auto`."""
-    wanted = config.runtime
-    if wanted == "auto":
-        wanted, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
-        log.info("runtime chosen", runtime=wanted, why=reason)
-    match wanted:
+    name = config.runtime
+    if name == "auto":
+        name, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
+        log.info("runtime chosen", runtime=name, why=reason)
+    match name:
         case "docker":
             from .docker.runtime import DockerRuntime
 

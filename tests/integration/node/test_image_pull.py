@@ -341,7 +341,7 @@ async def test_images_in_use_stay_and_a_power_cut_takes_what_was_not_on_disk(
     used = store.hold(pulled.layers[0])
     assert used is not None
     assert not store.remove(pulled.id)
-    store.settle()
+    store.flush()
     await pull(store, registry_.add("app:2", image(HELLO)))
     os.close(used)
     for path in (store.path / "images").iterdir():
@@ -360,7 +360,7 @@ async def test_an_image_that_goes_while_it_is_brought_to_the_disk_does_not_come_
     await pull(store, registry_.add("app:1", image(BASE)))
     (file,) = (store.path / "images").iterdir()
     with store.exclusive():
-        settling = asyncio.create_task(asyncio.to_thread(store.settle))
+        settling = asyncio.create_task(asyncio.to_thread(store.flush))
         while not waits_for_a_lock():  # noqa: ASYNC110
             await asyncio.sleep(0.001)
         file.unlink()

@@ -13,7 +13,7 @@ from ..protocol import OnChange
 from .client import CriClient, RpcError
 from .messages import POD, labels_of
 
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 """Poll interval for runtimes that send no container events."""
 
 log = get_logger("cri-runtime")
@@ -33,7 +33,7 @@ class Changes:
 
     async def follow(self) -> None:
         """Report changes until cancelled, surviving runtime restarts."""
-        before = await self._look(set())
+        before = await self._poll(set())
         while True:
             try:
                 async for event in self._client.stub.GetContainerEvents(pb.GetEventsRequest()):
@@ -43,10 +43,10 @@ class Changes:
             except RpcError as error:
                 if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                     log.warning("CRI event stream interrupted", why=error.details())
-            await asyncio.sleep(LOOK_S)
-            before = await self._look(before)
+            await asyncio.sleep(POLL_INTERVAL_S)
+            before = await self._poll(before)
 
-    async def _look(self, before: set[tuple[str, str, int]]) -> set[tuple[str, str, int]]:
+    async def _poll(self, before: set[tuple[str, str, int]]) -> set[tuple[str, str, int]]:
         """List (ID, pod UID, state) of all sandboxes and containers, and report differences."""
         try:
             sandboxes = await self._client.sandboxes()

@@ -37,12 +37,12 @@ class CriClient:
     async def version(self) -> str:
         """Return the runtime's version. Raises ConnectionError."""
         try:
-            told = await self.stub.Version(pb.VersionRequest(), timeout=CALL_TIMEOUT_S)
+            response = await self.stub.Version(pb.VersionRequest(), timeout=CALL_TIMEOUT_S)
         except RpcError as error:
             text = f"no container runtime at --cri-socket {self._config.cri_socket}"
             raise ConnectionError(f"{text}: {error.details()}") from error
-        self.runtime = told.runtime_name
-        return str(told.runtime_version)
+        self.runtime = response.runtime_name
+        return str(response.runtime_version)
 
     async def status(self) -> pb.StatusResponse:
         """Return the runtime's verbose status."""
@@ -52,23 +52,23 @@ class CriClient:
         """Return whether the runtime uses the systemd cgroup driver."""
         request = pb.RuntimeConfigRequest()
         try:
-            told = await self.stub.RuntimeConfig(request, timeout=CALL_TIMEOUT_S)
+            response = await self.stub.RuntimeConfig(request, timeout=CALL_TIMEOUT_S)
         except RpcError as error:
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             return '"SystemdCgroup":true' in status.info.get("config", "")
-        return bool(told.linux.cgroup_driver == pb.SYSTEMD)
+        return bool(response.linux.cgroup_driver == pb.SYSTEMD)
 
     async def sandboxes(self, uid: str = "") -> Sequence[pb.PodSandbox]:
         """Return this node's sandboxes, or those of a pod."""
-        wanted = pb.PodSandboxFilter(label_selector=labels_of(self._config, uid))
-        request = pb.ListPodSandboxRequest(filter=wanted)
+        selector = pb.PodSandboxFilter(label_selector=labels_of(self._config, uid))
+        request = pb.ListPodSandboxRequest(filter=selector)
         return (await self.stub.ListPodSandbox(request, timeout=CALL_TIMEOUT_S)).items
 
     async def containers(self, uid: str = "", name: str = "") -> Sequence[pb.Container]:
         """Return this node's containers, those of a pod, or the runs of one of its containers."""
-        wanted = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
-        request = pb.ListContainersRequest(filter=wanted)
+        selector = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
+        request = pb.ListContainersRequest(filter=selector)
         found = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers
         return [each for each in found if name in ("", each.metadata.name)]
 
@@ -81,24 +81,26 @@ class CriClient:
 
     async def run(self, id: str) -> ContainerRun:
         """Return a container's observed state."""
-        is_known = id in self._pids
-        request = pb.ContainerStatusRequest(container_id=id, verbose=not is_known)
-        told = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
-        if not is_known:
-            self._pids[id] = info_of(told.info).get("pid", 0)
-        if told.status.state != pb.CONTAINER_RUNNING:
+        is_cached = id in self._pids
+        request = pb.ContainerStatusRequest(container_id=id, verbose=not is_cached)
+        response = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
+        if not is_cached:
+            self._pids[id] = info_of(response.info).get("pid", 0)
+        if response.status.state != pb.CONTAINER_RUNNING:
             self._pids.pop(id, None)
-        limits = limits_of(told.status.resources.linux)
-        return run_of(told.status, self.runtime, verified_pid(self._pids.get(id, 0), id), limits)
+        limits = limits_of(response.status.resources.linux)
+        return run_of(
+            response.status, self.runtime, verified_pid(self._pids.get(id, 0), id), limits
+        )
 
     async def has_terminal(self, id: str) -> bool:
         """Return whether a container has a TTY."""
         request = pb.ContainerStatusRequest(container_id=id, verbose=True)
-        told = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
-        return bool(info_of(told.info)["runtimeSpec"]["process"].get("terminal"))
+        response = await self.stub.ContainerStatus(request, timeout=CALL_TIMEOUT_S)
+        return bool(info_of(response.info)["runtimeSpec"]["process"].get("terminal"))
 
 
-async def asked(reason: str, call: Awaitable[T]) -> T:
+async def checked_call(reason: str, call: Awaitable[T]) -> T:
     """Await an RPC; raise StartError with `reason` if it fails."""
     try:
         return await call
@@ -106,6 +108,6 @@ async def asked(reason: str, call: Awaitable[T]) -> T:
         raise StartError(reason, error.details() or error.code().name) from error
 
 
-def info_of(told: Mapping[str, str]) -> dict[str, Any]:
+def info_of(info: Mapping[str, str]) -> dict[str, Any]:
     """Parse the verbose `info` that containerd and CRI-O add to a status response."""
-    return dict(orjson.loads(told.get("info", "{}")))
+    return dict(orjson.loads(info.get("info", "{}")))

@@ -22,18 +22,18 @@ def now_ticks() -> int:
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * TICKS_PER_S)
 
 
-def end_command(id: str, container: int, command: Sequence[str], since_ticks: int) -> None:
+def kill_command(id: str, container: int, command: Sequence[str], since_ticks: int) -> None:
     """Kill an exec process in a container, together with its process group.
 
     `container` is the PID of the first process of container `id`. Blocks for milliseconds.
     """
-    mounts = _mounts(container)
-    inside = {pid for pid in _pids() if mounts and _mounts(pid) == mounts}
+    mounts = _mount_namespace(container)
+    inside = {pid for pid in _pids() if mounts and _mount_namespace(pid) == mounts}
     for pid in sorted(inside - {container}):
         with suppress(OSError):  # the process has exited
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
-            is_ours = words[-len(command) :][1:] == [os.fsencode(each) for each in command[1:]]
-            if _parent(pid) not in inside and is_ours and int(start_time(pid) or 0) >= since_ticks:
+            argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
+            matches = argv[-len(command) :][1:] == [os.fsencode(each) for each in command[1:]]
+            if _parent(pid) not in inside and matches and int(start_time(pid) or 0) >= since_ticks:
                 send_signal(pid, id, signal.SIGKILL, to_group=True)
                 return
 
@@ -42,7 +42,7 @@ def _pids() -> list[int]:
     return [int(name) for name in os.listdir("/proc") if name.isdecimal()]
 
 
-def _mounts(pid: int) -> str:
+def _mount_namespace(pid: int) -> str:
     """Return a process's mount namespace; empty if the process has exited."""
     try:
         return os.readlink(f"/proc/{pid}/ns/mnt")

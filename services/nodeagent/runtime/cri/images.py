@@ -29,16 +29,17 @@ class CriImages:
 
     async def folder(self) -> Path | None:
         """Return the runtime's image directory; None if it is not on this host."""
-        told = await self._stub.ImageFsInfo(pb.ImageFsInfoRequest(), timeout=CALL_TIMEOUT_S)
-        paths = (Path(each.fs_id.mountpoint) for each in told.image_filesystems)
+        response = await self._stub.ImageFsInfo(pb.ImageFsInfoRequest(), timeout=CALL_TIMEOUT_S)
+        paths = (Path(each.fs_id.mountpoint) for each in response.image_filesystems)
         return next((each for each in paths if each.is_absolute() and each.is_dir()), None)
 
     async def list(self) -> list[Image]:
-        told = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)
+        response = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)
         sandbox = await self.find_image(self.sandbox_image) if self.sandbox_image else None
-        images = map(image_of, told.images)
+        images = map(image_of, response.images)
         return [
-            replace(it, pinned=True) if sandbox and it.id == sandbox.id else it for it in images
+            replace(image, pinned=True) if sandbox and image.id == sandbox.id else image
+            for image in images
         ]
 
     async def remove(self, id: str) -> None:
@@ -49,8 +50,8 @@ class CriImages:
     async def find_image(self, name: str) -> Image | None:
         """Look up an image by name. Raises StartError for an invalid name."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=str(_reference(name))))
-        told = await self._stub.ImageStatus(request, timeout=CALL_TIMEOUT_S)
-        return image_of(told.image) if told.HasField("image") else None
+        response = await self._stub.ImageStatus(request, timeout=CALL_TIMEOUT_S)
+        return image_of(response.image) if response.HasField("image") else None
 
     async def pull_image(self, config: ContainerConfig) -> Image:
         """Pull a container's image. Raises StartError with the runtime's error."""

@@ -21,7 +21,7 @@ from ..protocol import LogLine
 from .client import CALL_TIMEOUT_S, CriClient, RpcError
 from .messages import LOG, POD
 
-LOOK_S = 10.0
+ROTATE_INTERVAL_S = 10.0
 """Interval between checks for log rotation."""
 
 
@@ -44,15 +44,15 @@ class Logs:
         """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
         with closing(LogReader(self._path(uid, name, attempt), tail)) as reader:
             if not follow:
-                for piece in reader.read(reader.present_bytes):
-                    yield piece
+                for line in reader.read(reader.present_bytes):
+                    yield line
                 return
             while True:
                 # checked first, so that no output is missed
-                goes_on = await self._is_running(uid, name, attempt)
-                for piece in reader.read():
-                    yield piece
-                if not goes_on:
+                is_running = await self._is_running(uid, name, attempt)
+                for line in reader.read():
+                    yield line
+                if not is_running:
                     return
                 await asyncio.sleep(POLL_S)
 
@@ -62,29 +62,29 @@ class Logs:
             for each in await self._client.containers(uid, name)
         )
 
-    async def keep_short(self) -> None:
+    async def rotate(self) -> None:
         """Rotate oversized logs until cancelled."""
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(ROTATE_INTERVAL_S)
             try:
                 found = await self._client.containers()
                 for each in found:
                     if each.state == pb.CONTAINER_RUNNING:
-                        await self._shorten(each)
+                        await self._rotate_if_needed(each)
             except RpcError:  # the runtime is down, or the container has just exited
                 continue
 
-    async def _shorten(self, run: pb.Container) -> None:
+    async def _rotate_if_needed(self, run: pb.Container) -> None:
         path = self._path(run.labels[POD], run.metadata.name, run.metadata.attempt)
         if path.exists() and path.stat().st_size > self._settings.container_log_max_size:
-            move(path, self._settings.container_log_max_files)
+            rotate_files(path, self._settings.container_log_max_files)
             request = pb.ReopenContainerLogRequest(container_id=run.id)
             await self._client.stub.ReopenContainerLog(request, timeout=CALL_TIMEOUT_S)
-            named = run.labels[POD], run.metadata.name, run.metadata.attempt
-            for link in log_links.find(self.root.parent, *named):
+            run_key = run.labels[POD], run.metadata.name, run.metadata.attempt
+            for link in log_links.find(self.root.parent, *run_key):
                 log_links.renew(link, path)
 
-    def make_room(self, uid: str, path: str) -> None:
+    def create_dir(self, uid: str, path: str) -> None:
         """Create the directory of a log file."""
         (self.root / uid / path).parent.mkdir(parents=True, exist_ok=True)
 
@@ -100,7 +100,7 @@ class Logs:
         return self.root / uid / name / str(attempt) / LOG
 
 
-def move(log: Path, files_max: int) -> None:
+def rotate_files(log: Path, files_max: int) -> None:
     """Rotate a log, keeping at most `files_max` files."""
     files = [log, *(log.with_name(f"{LOG}.{number}") for number in range(1, files_max))]
     for newer, older in reversed(list(pairwise(files))):

@@ -40,8 +40,8 @@ Profile = pb.SecurityProfile
 
 def labels_of(node: Config, uid: str = "") -> dict[str, str]:
     """Return the labels of everything that belongs to this node, or to one of its pods."""
-    ours = {CLUSTER: node.bridge, NODE: node.node_name}
-    return {**ours, POD: uid} if uid else ours
+    labels = {CLUSTER: node.bridge, NODE: node.node_name}
+    return {**labels, POD: uid} if uid else labels
 
 
 def sandbox_config(
@@ -93,8 +93,8 @@ def container_config(
         envs=[pb.KeyValue(key=key, value=value.encode()) for key, value in config.env.items()],
         mounts=[_mount(each) for each in mounts],
         devices=[
-            pb.Device(container_path=here, host_path=there, permissions="rwm")
-            for here, there in config.devices.items()
+            pb.Device(container_path=container_path, host_path=host_path, permissions="rwm")
+            for container_path, host_path in config.devices.items()
         ],
         CDI_devices=[pb.CDIDevice(name=each) for each in config.cdi_devices],
         labels=labels,
@@ -123,50 +123,50 @@ def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResourc
     )
 
 
-def limits_of(told: pb.LinuxContainerResources) -> Limits:
+def limits_of(resources: pb.LinuxContainerResources) -> Limits:
     """Convert CRI resources to limits."""
-    period_us, shares = told.cpu_period or PERIOD_US, told.cpu_shares
+    period_us, shares = resources.cpu_period or PERIOD_US, resources.cpu_shares
     return Limits(
-        cpu_milli=max(0, told.cpu_quota) * MILLI // period_us,
-        memory_bytes=told.memory_limit_in_bytes,
+        cpu_milli=max(0, resources.cpu_quota) * MILLI // period_us,
+        memory_bytes=resources.memory_limit_in_bytes,
         cpu_request_milli=-(-shares * MILLI // SHARES_PER_CPU) if shares > SHARES_MIN else 0,
     )
 
 
-def run_of(told: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -> ContainerRun:
+def run_of(status: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -> ContainerRun:
     """Convert a CRI container status to a ContainerRun."""
-    is_running = told.state == pb.CONTAINER_RUNNING
-    code = 0 if is_running else told.exit_code
+    is_running = status.state == pb.CONTAINER_RUNNING
+    code = 0 if is_running else status.exit_code
     return ContainerRun(
-        name=told.metadata.name,
-        attempt=told.metadata.attempt,
-        id=f"{runtime}://{told.id}",
-        image=told.image.image,
-        image_id=told.image_ref,
+        name=status.metadata.name,
+        attempt=status.metadata.attempt,
+        id=f"{runtime}://{status.id}",
+        image=status.image.image,
+        image_id=status.image_ref,
         phase=Phase.RUNNING if is_running else Phase.EXITED,
-        started_at=moment(told.started_at or told.created_at),
-        finished_at=None if is_running else moment(told.finished_at or told.created_at),
+        started_at=from_nanos(status.started_at or status.created_at),
+        finished_at=None if is_running else from_nanos(status.finished_at or status.created_at),
         exit_code=code,
-        reason="" if is_running else told.reason or ("Error" if code else "Completed"),
-        message=told.message,
+        reason="" if is_running else status.reason or ("Error" if code else "Completed"),
+        message=status.message,
         limits=limits,
         pid=pid if is_running else 0,
-        spec_image=told.labels.get(IMAGE, ""),
+        spec_image=status.labels.get(IMAGE, ""),
     )
 
 
-def image_of(told: pb.Image) -> Image:
+def image_of(image: pb.Image) -> Image:
     """Convert a CRI image to an Image."""
     return Image(
-        id=told.id,
-        names=(*told.repo_tags, *told.repo_digests),
-        size_bytes=told.size,
-        user=str(told.uid.value) if told.HasField("uid") else told.username,
-        pinned=told.pinned,
+        id=image.id,
+        names=(*image.repo_tags, *image.repo_digests),
+        size_bytes=image.size,
+        user=str(image.uid.value) if image.HasField("uid") else image.username,
+        pinned=image.pinned,
     )
 
 
-def moment(nanos: int) -> datetime:
+def from_nanos(nanos: int) -> datetime:
     """Convert Unix nanoseconds to a datetime."""
     return EPOCH + timedelta(microseconds=nanos // NANOS_PER_MICRO)
 
@@ -214,17 +214,17 @@ def _security(
     return context
 
 
-def _profile(wanted: str, own: str) -> pb.SecurityProfile:
-    if wanted == UNCONFINED:
+def _profile(profile: str, localhost_ref: str) -> pb.SecurityProfile:
+    if profile == UNCONFINED:
         return Profile(profile_type=Profile.Unconfined)
-    if wanted == RUNTIME_DEFAULT:
+    if profile == RUNTIME_DEFAULT:
         return Profile(profile_type=Profile.RuntimeDefault)
-    return Profile(profile_type=Profile.Localhost, localhost_ref=own)
+    return Profile(profile_type=Profile.Localhost, localhost_ref=localhost_ref)
 
 
 def _apparmor(security: Security) -> str:
-    usual: Mapping[str, str] = {UNCONFINED: "unconfined", RUNTIME_DEFAULT: "runtime/default"}
-    return usual.get(security.apparmor, f"localhost/{security.apparmor}")
+    builtin: Mapping[str, str] = {UNCONFINED: "unconfined", RUNTIME_DEFAULT: "runtime/default"}
+    return builtin.get(security.apparmor, f"localhost/{security.apparmor}")
 
 
 def _mount(bound: BoundMount) -> pb.Mount:

@@ -13,16 +13,16 @@ from pathlib import Path
 
 from pybernetes.machinery.dataclass import dataclass
 
-NOTES = Path("/run/pybernetes/cni")
+RESULTS_DIR = Path("/run/pybernetes/cni")
 """The CNI result of each pod, by UID; shared by all agents of the host, like the plugin."""
 CONFIGURATION = "10-pybernetes.conflist"
 PLUGIN, LOOPBACK = "pybernetes", "loopback"
-USUAL_PLUGINS, USUAL_CONFIGURATIONS = "/opt/cni/bin", "/etc/cni/net.d"
+DEFAULT_PLUGIN_DIR, DEFAULT_CONFIG_DIR = "/opt/cni/bin", "/etc/cni/net.d"
 VERSION = "0.3.1"
 SCRIPT = f"""#!/bin/sh
 # Made by Pybernetes' node agent, which joins pods to its bridge itself. A CNI plugin.
 uid=${{CNI_ARGS##*K8S_POD_UID=}}
-note={NOTES}/${{uid%%;*}}
+note={RESULTS_DIR}/${{uid%%;*}}
 case "$CNI_COMMAND:$CNI_IFNAME" in
 VERSION:*) echo '{{"cniVersion": "{VERSION}", "supportedVersions": ["{VERSION}"]}}' ;;
 ADD:lo) echo '{{"cniVersion": "{VERSION}"}}' ;;
@@ -35,58 +35,58 @@ esac
 
 
 @dataclass(frozen=True, slots=True)
-class Folders:
+class CniDirs:
     """The runtime's directories for CNI plugins and network configurations."""
 
     plugins: Path
     configurations: Path
 
 
-def folders(info: Mapping[str, str]) -> Folders:
+def cni_dirs(info: Mapping[str, str]) -> CniDirs:
     """Return the CNI directories from the runtime's status, or the defaults."""
-    told = json.loads(info.get("cniconfig", "{}"))
-    plugins = (told.get("PluginDirs") or [USUAL_PLUGINS])[0]
-    return Folders(Path(plugins), Path(told.get("PluginConfDir") or USUAL_CONFIGURATIONS))
+    cni_config = json.loads(info.get("cniconfig", "{}"))
+    plugins = (cni_config.get("PluginDirs") or [DEFAULT_PLUGIN_DIR])[0]
+    return CniDirs(Path(plugins), Path(cni_config.get("PluginConfDir") or DEFAULT_CONFIG_DIR))
 
 
-def install(where: Folders) -> None:
+def install(dirs: CniDirs) -> None:
     """Install our CNI plugin and configuration. Idempotent."""
-    for folder in (where.plugins, where.configurations):
+    for folder in (dirs.plugins, dirs.configurations):
         folder.mkdir(parents=True, exist_ok=True)
-    _write(where.plugins / PLUGIN, SCRIPT, 0o755)
-    if not (where.plugins / LOOPBACK).exists():  # required by containerd before 2.0
-        _write(where.plugins / LOOPBACK, SCRIPT, 0o755)
+    _write(dirs.plugins / PLUGIN, SCRIPT, 0o755)
+    if not (dirs.plugins / LOOPBACK).exists():  # required by containerd before 2.0
+        _write(dirs.plugins / LOOPBACK, SCRIPT, 0o755)
     tree = {"cniVersion": VERSION, "name": PLUGIN, "plugins": [{"type": PLUGIN}]}
-    _write(where.configurations / CONFIGURATION, json.dumps(tree), 0o644)
+    _write(dirs.configurations / CONFIGURATION, json.dumps(tree), 0o644)
 
 
-def is_ours(where: Folders) -> bool:
+def is_active(dirs: CniDirs) -> bool:
     """Return whether our configuration is the active one, which is the first by name."""
-    names = sorted(path.name for path in where.configurations.glob("*.conf*"))
+    names = sorted(path.name for path in dirs.configurations.glob("*.conf*"))
     return names[:1] == [CONFIGURATION]
 
 
-def note(uid: str, address: IPv4Interface) -> None:
+def record_address(uid: str, address: IPv4Interface) -> None:
     """Record the address that the plugin returns for a pod."""
     tree = {
         "cniVersion": VERSION,
         "interfaces": [{"name": "eth0", "sandbox": "pod"}],
         "ips": [{"version": "4", "interface": 0, "address": str(address)}],
     }
-    NOTES.mkdir(parents=True, exist_ok=True)
-    _write(NOTES / uid, json.dumps(tree), 0o644)
+    RESULTS_DIR.mkdir(parents=True, exist_ok=True)
+    _write(RESULTS_DIR / uid, json.dumps(tree), 0o644)
 
 
 def forget(uid: str) -> None:
     """Remove a pod's recorded address."""
-    (NOTES / uid).unlink(missing_ok=True)
+    (RESULTS_DIR / uid).unlink(missing_ok=True)
 
 
 def _write(path: Path, text: str, mode: int) -> None:
     """Replace a file atomically, since other agents and the runtime may be reading it."""
     if path.exists() and path.read_text() == text:
         return
-    fresh = path.with_name(f".{path.name}.{os.getpid()}")
-    fresh.write_text(text)
-    fresh.chmod(mode)
-    fresh.replace(path)
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    temporary.write_text(text)
+    temporary.chmod(mode)
+    temporary.replace(path)

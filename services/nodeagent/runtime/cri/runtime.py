@@ -41,8 +41,8 @@ from ..pulling import ensure_image
 from ..refusals import refuse_apparmor, refuse_root, seccomp_path
 from ..sandbox_files import SandboxFiles
 from .changes import Changes
-from .client import CALL_TIMEOUT_S, CriClient, RpcError, asked
-from .commands import end_command, now_ticks
+from .client import CALL_TIMEOUT_S, CriClient, RpcError, checked_call
+from .commands import kill_command, now_ticks
 from .images import CriImages
 from .logs import Logs
 from .messages import POD, STOP_SIGNAL, container_config, resources_of
@@ -83,18 +83,18 @@ class CriRuntime(ContainerRuntime):
         self._images.sandbox_image = settings.get("sandboxImage", "")
         self.folder = await self._images.folder()
         await self._sandboxes.start(status)
-        self.uses_bridge = self._sandboxes.joins
-        self.uses_pod_cgroups = not self._sandboxes.by_systemd
+        self.uses_bridge = self._sandboxes.uses_bridge
+        self.uses_pod_cgroups = not self._sandboxes.uses_systemd
 
     async def run_events(self) -> None:
         """Watch for container changes and rotate logs until cancelled."""
-        changes = Changes(self._config, self._client, self._on_change, self._note_fault)
+        changes = Changes(self._config, self._client, self._on_change, self._set_fault)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(changes.follow(), name="cri-changes")
-            tasks.create_task(self._logs.keep_short(), name="cri-logs")
+            tasks.create_task(self._logs.rotate(), name="cri-logs")
 
-    def _note_fault(self, why: str) -> None:
-        self.fault = why
+    def _set_fault(self, message: str) -> None:
+        self.fault = message
 
     async def close(self) -> None:
         await self._client.channel.close()
@@ -136,8 +136,8 @@ class CriRuntime(ContainerRuntime):
         sandbox = await self._sandboxes.ready(uid)
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
-        await self._forget_runs(uid, config)
-        described = container_config(
+        await self._remove_old_runs(uid, config)
+        cri_config = container_config(
             self._config,
             pod,
             replace(config, oom_score=attainable(config.oom_score)),
@@ -146,21 +146,23 @@ class CriRuntime(ContainerRuntime):
             str(seccomp_path(self._config, config.security.seccomp) or ""),
             await self._client.running(uid, config.target) if config.target else "",
         )
-        await in_thread(self._logs.make_room, uid, described.log_path)
+        await in_thread(self._logs.create_dir, uid, cri_config.log_path)
         request = pb.CreateContainerRequest(
             pod_sandbox_id=sandbox.id,
-            config=described,
+            config=cri_config,
             sandbox_config=self._sandboxes.describe(pod, sandbox.metadata.attempt),
         )
         await finish(self._create(request, config.log_link))
 
     async def _create(self, request: pb.CreateContainerRequest, log_link: Path | None) -> None:
         stub = self._client.stub
-        made = stub.CreateContainer(request, timeout=CALL_TIMEOUT_S)
-        id = (await asked("CreateContainerError", made)).container_id
+        call = stub.CreateContainer(request, timeout=CALL_TIMEOUT_S)
+        id = (await checked_call("CreateContainerError", call)).container_id
         try:
             start = pb.StartContainerRequest(container_id=id)
-            await asked("RunContainerError", stub.StartContainer(start, timeout=CALL_TIMEOUT_S))
+            await checked_call(
+                "RunContainerError", stub.StartContainer(start, timeout=CALL_TIMEOUT_S)
+            )
         except StartError:
             status = pb.ContainerStatusRequest(container_id=id)
             found = await stub.ContainerStatus(status, timeout=CALL_TIMEOUT_S)
@@ -173,7 +175,7 @@ class CriRuntime(ContainerRuntime):
                 log_link, Path(request.sandbox_config.log_directory, request.config.log_path)
             )
 
-    async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
+    async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
         found = sorted(
             await self._client.containers(uid, config.name), key=lambda each: each.metadata.attempt
@@ -193,10 +195,10 @@ class CriRuntime(ContainerRuntime):
             if each.state != pb.CONTAINER_RUNNING:
                 continue
             wait_s = ceil(grace_s)
-            if wait_s and (wanted := each.labels.get(STOP_SIGNAL)):
+            if wait_s and (stop_signal := each.labels.get(STOP_SIGNAL)):
                 with suppress(ProcessLookupError, TimeoutError):
                     pid = (await self._client.run(each.id)).pid
-                    send_signal(pid, each.id, signal.Signals[wanted])
+                    send_signal(pid, each.id, signal.Signals[stop_signal])
                     wait_s = 0
                     async with asyncio.timeout(grace_s):
                         await gone(pid)
@@ -207,7 +209,7 @@ class CriRuntime(ContainerRuntime):
         id = await self._client.running(uid, name)
         request = pb.UpdateContainerResourcesRequest(container_id=id, linux=resources_of(limits))
         call = self._client.stub.UpdateContainerResources(request, timeout=CALL_TIMEOUT_S)
-        await asked("ResizeError", call)
+        await checked_call("ResizeError", call)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return each container's log usage; writable layers are not measured."""
@@ -246,13 +248,13 @@ class CriRuntime(ContainerRuntime):
             container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
         )
         call = self._client.stub.Exec(request, timeout=CALL_TIMEOUT_S)
-        url = (await asked("ExecError", call)).url
+        url = (await checked_call("ExecError", call)).url
         session = await connect(ExecSession, url, tty=tty, stdin=stdin)
 
         async def end() -> None:
             with suppress(RpcError):  # the container is gone, and the command with it
                 pid = (await self._client.run(id)).pid
-                await in_thread(end_command, id, pid, command, since)
+                await in_thread(kill_command, id, pid, command, since)
 
         session.end = end
         return session
@@ -264,7 +266,7 @@ class CriRuntime(ContainerRuntime):
             container_id=id, tty=tty, stdin=stdin, stdout=True, stderr=not tty
         )
         call = self._client.stub.Attach(request, timeout=CALL_TIMEOUT_S)
-        url = (await asked("AttachError", call)).url
+        url = (await checked_call("AttachError", call)).url
         return await connect(AttachSession, url, tty=tty, stdin=stdin)
 
     async def dial(self, uid: str, port: int) -> socket.socket:

@@ -20,12 +20,12 @@ from ..process import network as bridges
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
 from . import network
-from .client import CALL_TIMEOUT_S, CriClient, RpcError, asked, info_of
-from .messages import moment, sandbox_config
+from .client import CALL_TIMEOUT_S, CriClient, RpcError, checked_call, info_of
+from .messages import from_nanos, sandbox_config
 
-NETWORK_LOOKS, NETWORK_LOOK_S = 100, 0.1
+NETWORK_POLLS, NETWORK_POLL_S = 100, 0.1
 """Polling while the runtime loads its CNI configuration."""
-REMOVALS, REMOVAL_S = 50, 0.1
+REMOVE_ATTEMPTS, REMOVE_RETRY_S = 50, 0.1
 """Removal retries: a crashed agent's container start may still be in progress."""
 SYSTEMD_PARENT = "kubepods.slice"
 """The systemd cgroup driver requires a slice as the parent."""
@@ -39,33 +39,33 @@ class CriSandboxes:
         self._client = client
         self._files = files
         self._logs = logs
-        self.joins = True
+        self.uses_bridge = True
         """Whether pods attach to our bridge rather than to the runtime's own network."""
-        self.by_systemd = False
+        self.uses_systemd = False
 
     async def start(self, status: pb.StatusResponse) -> None:
         """Install our CNI plugin if the runtime has no network."""
-        self.by_systemd = await self._client.has_systemd(status)
-        where = network.folders(status.info)
+        self.uses_systemd = await self._client.has_systemd(status)
+        dirs = network.cni_dirs(status.info)
         if not _has_network(status):
-            await in_thread(network.install, where)
-            await self._until_networked()
-        self.joins = await in_thread(network.is_ours, where)
-        if self.joins:
-            await in_thread(network.install, where)
+            await in_thread(network.install, dirs)
+            await self._wait_for_network()
+        self.uses_bridge = await in_thread(network.is_active, dirs)
+        if self.uses_bridge:
+            await in_thread(network.install, dirs)
         # With another CNI plugin too, such as Podman's: the agent listens on the node's IP.
-        if self.joins or not await in_thread(_is_local, self._config.node_ip):
+        if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
             node = bridges.within(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node)
 
-    async def _until_networked(self) -> None:
-        for _ in range(NETWORK_LOOKS):
+    async def _wait_for_network(self) -> None:
+        for _ in range(NETWORK_POLLS):
             status = await self._client.status()
             if _has_network(status):
                 return
-            await asyncio.sleep(NETWORK_LOOK_S)
-        why = [each.message for each in status.status.conditions if not each.status]
-        raise OSError(f"{self._client.runtime} has no network for pods: {', '.join(why)}")
+            await asyncio.sleep(NETWORK_POLL_S)
+        messages = [each.message for each in status.status.conditions if not each.status]
+        raise OSError(f"{self._client.runtime} has no network for pods: {', '.join(messages)}")
 
     async def ready(self, uid: str) -> pb.PodSandbox | None:
         """Return the pod's ready sandbox, if any."""
@@ -78,10 +78,10 @@ class CriSandboxes:
         if found is None:
             return None
         pod = self._files.load(uid)
-        is_joined = pod.host_network or not self.joins
+        is_joined = pod.host_network or not self.uses_bridge
         if not is_joined:
             is_joined = await in_thread(bridges.is_joined, bridges.interface_of(uid))
-        return Sandbox(pod.ip, moment(found.created_at)) if is_joined else None
+        return Sandbox(pod.ip, from_nanos(found.created_at)) if is_joined else None
 
     def describe(self, pod: SandboxConfig, attempt: int) -> pb.PodSandboxConfig:
         """Return the sandbox config, which is sent on creation and with each container."""
@@ -95,7 +95,7 @@ class CriSandboxes:
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
         await self.stop(pod.uid)
-        if self.by_systemd:
+        if self.uses_systemd:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
         try:
             await finish(self._create(pod))
@@ -103,24 +103,24 @@ class CriSandboxes:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
 
     async def _create(self, pod: SandboxConfig) -> None:
-        before = [each.metadata.attempt for each in await self._client.sandboxes(pod.uid)]
+        attempts = [each.metadata.attempt for each in await self._client.sandboxes(pod.uid)]
         self._files.save(pod)
         address = bridges.within(pod.ip, self._config.cluster_cidr)
-        if self.joins:
-            await in_thread(network.note, pod.uid, address)
-        described = self.describe(pod, 1 + max(before, default=-1))
-        request = pb.RunPodSandboxRequest(config=described, runtime_handler=pod.handler)
+        if self.uses_bridge:
+            await in_thread(network.record_address, pod.uid, address)
+        cri_config = self.describe(pod, 1 + max(attempts, default=-1))
+        request = pb.RunPodSandboxRequest(config=cri_config, runtime_handler=pod.handler)
         call = self._client.stub.RunPodSandbox(request, timeout=CALL_TIMEOUT_S)
-        id = (await asked("FailedCreatePodSandBox", call)).pod_sandbox_id
+        id = (await checked_call("FailedCreatePodSandBox", call)).pod_sandbox_id
         if pod.host_network:
             return
-        if self.joins:
+        if self.uses_bridge:
             gateway, bridge = self._config.node_ip, self._config.bridge
             interface = bridges.interface_of(pod.uid)
-            with network_namespace(await self._pid(id), id) as place:
+            with network_namespace(await self._pid(id), id) as namespace:
                 await in_thread(
                     bridges.join_namespace,
-                    place,
+                    namespace,
                     address,
                     gateway,
                     bridge,
@@ -162,20 +162,20 @@ class CriSandboxes:
 
     async def _remove(self, request: pb.RemovePodSandboxRequest) -> None:
         """Remove a sandbox, retrying while one of its containers is still starting."""
-        for left in reversed(range(REMOVALS)):
+        for retries_left in reversed(range(REMOVE_ATTEMPTS)):
             try:
                 await self._client.stub.RemovePodSandbox(request, timeout=CALL_TIMEOUT_S)
                 return
             except RpcError:
-                if not left:
+                if not retries_left:
                     raise
-            await asyncio.sleep(REMOVAL_S)
+            await asyncio.sleep(REMOVE_RETRY_S)
 
 
 def _is_local(ip: str) -> bool:
     with Netlink() as links:
-        own = {str(address.ip) for _, address in links.all_addresses()}
-    return ip in own or ip.startswith("127.")
+        local = {str(address.ip) for _, address in links.all_addresses()}
+    return ip in local or ip.startswith("127.")
 
 
 def _has_network(status: pb.StatusResponse) -> bool:

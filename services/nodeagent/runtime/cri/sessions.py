@@ -18,7 +18,7 @@ from pybernetes.transport.spdy.frames import SpdyError
 from ..protocol import StartError
 
 PROTOCOL = "v4.channel.k8s.io"
-BEGIN_S = 30.0
+CONNECT_TIMEOUT_S = 30.0
 READ_BYTES = 1 << 16
 HEAD_BYTES_MAX = 1 << 14
 FAILED = 126
@@ -38,7 +38,7 @@ class Session:
         kinds += ["resize"] if tty else ["stderr"]
         self._streams = {kind: self._spdy.open({"streamtype": kind}) for kind in kinds}
         self._status = b""
-        self.is_over = False
+        self.has_exited = False
         """The process has exited and all its output has been read."""
 
     async def write(self, data: bytes) -> None:
@@ -81,9 +81,9 @@ class Session:
                     open_.discard(kind)
             with suppress(ConnectionError):
                 await self._flush()
-        if why := failure(self._status):
-            yield ("stderr" if "stderr" in self._streams else "stdout"), f"{why}\n".encode()
-        self.is_over = True
+        if message := failure(self._status):
+            yield ("stderr" if "stderr" in self._streams else "stdout"), f"{message}\n".encode()
+        self.has_exited = True
 
     async def wait(self) -> int:
         """Return the exit code; the output must be consumed first."""
@@ -125,7 +125,7 @@ class ExecSession(Session):
 
     async def close(self) -> None:
         """Kill the command if it is still running, and close the connection."""
-        if not self.is_over:
+        if not self.has_exited:
             await self.end()
         await super().close()
 
@@ -135,26 +135,28 @@ Kind = TypeVar("Kind", bound=Session)
 
 async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind:
     """Open a session at the runtime's streaming URL. Raises StartError."""
-    to = urlsplit(url)
-    path = f"{to.path}?{to.query}" if to.query else to.path
+    parts = urlsplit(url)
+    path = f"{parts.path}?{parts.query}" if parts.query else parts.path
     head = (
-        f"POST {path} HTTP/1.1\r\nHost: {to.netloc}\r\nContent-Length: 0\r\n"
+        f"POST {path} HTTP/1.1\r\nHost: {parts.netloc}\r\nContent-Length: 0\r\n"
         f"Connection: Upgrade\r\nUpgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: {PROTOCOL}\r\n\r\n"
     )
     writer = None
     try:
-        async with asyncio.timeout(BEGIN_S):
-            reader, writer = await asyncio.open_connection(to.hostname, to.port)
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
             writer.write(head.encode())
-            answer = await reader.readuntil(b"\r\n\r\n")
-            if answer.split(b" ", 2)[1] != b"101":
-                raise StartError("ExecError", answer.splitlines()[0].decode(errors="replace"))
+            response = await reader.readuntil(b"\r\n\r\n")
+            if response.split(b" ", 2)[1] != b"101":
+                raise StartError("ExecError", response.splitlines()[0].decode(errors="replace"))
             session = kind(reader, writer, tty=tty, stdin=stdin)
             await session.begin()
             writer = None
             return session
     except (OSError, EOFError, SpdyError, TimeoutError) as error:
-        raise StartError("ExecError", f"the runtime's streams at {to.netloc}: {error}") from error
+        raise StartError(
+            "ExecError", f"the runtime's streams at {parts.netloc}: {error}"
+        ) from error
     finally:
         if writer is not None:
             writer.close()
@@ -162,16 +164,16 @@ async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind
 
 def exit_code(status: bytes) -> int:
     """Return the exit code in the final Status; FAILED if the stream was cut off."""
-    told: Mapping[str, Any] = orjson.loads(status) if status else {}
-    if told.get("status") == "Success":
+    tree: Mapping[str, Any] = orjson.loads(status) if status else {}
+    if tree.get("status") == "Success":
         return 0
-    causes = told.get("details", {}).get("causes", ())
+    causes = tree.get("details", {}).get("causes", ())
     codes = [each["message"] for each in causes if each.get("reason") == "ExitCode"]
     return int(codes[0]) if codes else FAILED
 
 
 def failure(status: bytes) -> str:
     """Return why the runtime could not run a command; empty if it ran, with any exit code."""
-    told: Mapping[str, Any] = orjson.loads(status) if status else {}
-    is_over = told.get("status") != "Failure" or told.get("reason") == "NonZeroExitCode"
-    return "" if is_over else str(told.get("message", ""))
+    tree: Mapping[str, Any] = orjson.loads(status) if status else {}
+    has_run = tree.get("status") != "Failure" or tree.get("reason") == "NonZeroExitCode"
+    return "" if has_run else str(tree.get("message", ""))

@@ -23,7 +23,7 @@ from .trees import CLUSTER, pairs
 BAD_REQUEST, NOT_FOUND, CONFLICT = 400, 404, 409
 API_VERSION = (1, 45)
 """The API of Docker 26.1, the newest tested version. Later ones drop fields."""
-NETWORK_LOOKS, NETWORK_LOOK_S = 50, 0.1
+NETWORK_POLLS, NETWORK_POLL_S = 50, 0.1
 """Polling while another node creates the network."""
 UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
 UNPROTECTED_SINCE = 28
@@ -107,10 +107,10 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
         await docker.networks.create(tree)
     except DockerError as error:
         # Another node may be creating it: its subnet is reserved before it is listed.
-        for _ in range(NETWORK_LOOKS):
+        for _ in range(NETWORK_POLLS):
             if fits(await _network(docker, config.bridge)):
                 return
-            await asyncio.sleep(NETWORK_LOOK_S)
+            await asyncio.sleep(NETWORK_POLL_S)
         text = f"docker network {config.bridge} ({config.cluster_cidr}): {error.message}"
         raise OSError(text) from error
 

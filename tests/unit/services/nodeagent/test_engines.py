@@ -137,20 +137,20 @@ def test_how_a_command_ended_is_read_from_the_runtimes_status(
 
 def test_our_network_is_used_unless_another_one_comes_first(tmp_path: Path) -> None:
     told = {"PluginDirs": [f"{tmp_path}/bin"], "PluginConfDir": f"{tmp_path}/net.d"}
-    where = network.folders({"cniconfig": json.dumps(told)})
-    assert network.folders({}).plugins == Path("/opt/cni/bin")
-    assert not network.is_ours(where)
+    where = network.cni_dirs({"cniconfig": json.dumps(told)})
+    assert network.cni_dirs({}).plugins == Path("/opt/cni/bin")
+    assert not network.is_active(where)
     network.install(where)
-    assert network.is_ours(where)
+    assert network.is_active(where)
     (where.configurations / "05-other.conflist").touch()
-    assert not network.is_ours(where)
+    assert not network.is_active(where)
 
 
 def test_no_more_files_of_a_log_are_kept_than_wanted(tmp_path: Path) -> None:
     log = tmp_path / "log"
     for number in range(4):
         log.write_text(str(number))
-        logs.move(log, 3)
+        logs.rotate_files(log, 3)
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {
         "log.1": "3",
         "log.2": "2",

@@ -32,6 +32,6 @@ async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_
         worker.end()
         for _ in range(turns):
             await asyncio.sleep(0)
-        worker.vanish()
-    assert worker.over.is_set()
+        worker.mark_removed()
+    assert worker.terminated.is_set()
     assert (await runtime.inspect("u")).sandbox is None
