@@ -1,4 +1,4 @@
-"""Validation of a Service by its type, and the fields that an update keeps.
+"""Validation of a Service by its type, and of the fields that are immutable on update.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateService,
 ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate), and initIPFamilies of the Service
@@ -41,7 +41,7 @@ def type_of(service: Json) -> str:
 
 
 def is_headless(service: Json) -> bool:
-    """Return whether the service is a name for its pods and nothing more."""
+    """Return whether the Service is headless (`clusterIP: None`)."""
     return trees.items(service, "spec.clusterIPs") == [HEADLESS]
 
 
@@ -52,13 +52,13 @@ def is_open(service: Json) -> bool:
 
 
 def has_health_port(service: Json) -> bool:
-    """Return whether nodes tell load balancers if they have pods of the service."""
+    """Return whether the Service needs a healthCheckNodePort."""
     is_local = trees.text(service, "spec.externalTrafficPolicy") == "Local"
     return is_local and type_of(service) == "LoadBalancer"
 
 
 def validate_hints(service: Json) -> Causes:
-    """Yield where annotations that mean the same contradict each other, or the type."""
+    """Require the old and new topology annotations to agree if both are set."""
     annotations = trees.annotations_of(service)
     old, new = annotations.get(OLD_HINTS), annotations.get(HINTS)
     if None not in (old, new) and old != new:
@@ -67,7 +67,7 @@ def validate_hints(service: Json) -> Causes:
 
 
 def validate_service(service: Json) -> Causes:
-    """Yield what is wrong with the spec."""
+    """Validate a Service's spec."""
     spec, kind = trees.members(service, "spec"), type_of(service)
     if not spec.get("ports") and not is_headless(service) and kind != "ExternalName":
         yield checks.required("spec.ports")
@@ -92,7 +92,7 @@ def validate_service(service: Json) -> Causes:
 
 
 def validate_service_update(new: Json, old: Json) -> Causes:
-    """Yield what may not change: addresses and families stay, but a second one may go."""
+    """Forbid changing cluster IPs and IP families, except to add or release the secondary one."""
     kinds = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
     if "ExternalName" not in kinds and not any(_validate_addresses(trees.members(new, "spec"))):
@@ -111,9 +111,10 @@ def validate_service_update(new: Json, old: Json) -> Causes:
 
 
 def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
-    """Yield what a single-stack cluster of the `configured` IP family refuses.
+    """Validate IP families for a single-stack cluster of the `configured` family.
 
-    An update that leaves the families as they are passes: earlier releases stored such Services.
+    An update that leaves the families unchanged passes, since earlier releases stored such
+    Services.
     """
     spec, before = trees.members(new, "spec"), trees.members(old, "spec")
     is_unchanged = all(spec.get(key) == before.get(key) for key in ("ipFamilies", "ipFamilyPolicy"))
@@ -134,7 +135,7 @@ def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
 
 
 def _contradictions(spec: Json, before: Json, configured: str) -> Causes:
-    """Yield where the lists do not fit the policy, and addresses of a family that is missing."""
+    """Check clusterIPs and ipFamilies against ipFamilyPolicy and the cluster's IP family."""
     field, policy = "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy")
     addresses, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
     if policy == "SingleStack":
@@ -152,7 +153,7 @@ def _contradictions(spec: Json, before: Json, configured: str) -> Causes:
 
 
 def validate_balancer_status(service: Json) -> Causes:
-    """Yield what is wrong with what a load balancer's controller reports."""
+    """Validate status.loadBalancer."""
     path = "status.loadBalancer.ingress"
     points = trees.items(service, path)
     if points and type_of(service) != "LoadBalancer":
@@ -309,7 +310,7 @@ def _validate_traffic(service: Json) -> Causes:
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         )
         yield checks.invalid("spec.healthCheckNodePort", port, text)
-    elif port:  # one that is not given is allocated later
+    elif port:  # if unset, it is allocated later
         yield from checks.port("spec.healthCheckNodePort", port)
     if (inner := spec.get("internalTrafficPolicy")) is not None:
         yield from checks.chosen("spec.internalTrafficPolicy", inner, _POLICIES)
@@ -319,7 +320,7 @@ def _validate_traffic(service: Json) -> Causes:
 
 
 def _validate_kept(new: Json, old: Json, key: str, single: str) -> Causes:
-    """The first value stays, and the second is given up on purpose only."""
+    """The primary value is immutable; releasing the secondary one requires SingleStack."""
     field = f"spec.{key}"
     after, before = trees.items(new, field), trees.items(old, field)
     if len(after) == len(before):

@@ -26,12 +26,12 @@ AFFINITY_TIMEOUT_S = 10_800
 
 
 def needs_cluster_ip(service: Json) -> bool:
-    """Return whether the service has a virtual address: neither headless nor ExternalName."""
+    """Return whether the Service has a cluster IP: it is neither headless nor ExternalName."""
     return type_of(service) != "ExternalName" and trees.text(service, "spec.clusterIP") != HEADLESS
 
 
 def needs_node_ports(service: Json) -> bool:
-    """Return whether each port is open on every node too."""
+    """Return whether each port needs a node port."""
     kind = type_of(service)
     if kind == "LoadBalancer":
         return trees.at(service, "spec.allocateLoadBalancerNodePorts") is not False
@@ -39,7 +39,7 @@ def needs_node_ports(service: Json) -> bool:
 
 
 def set_cluster_ip(service: Json, address: str) -> None:
-    """Write an allocated address, in place."""
+    """Set the allocated cluster IP, in place."""
     spec = trees.ensure(service, "spec")
     spec["clusterIP"] = address
     spec["clusterIPs"] = [address]
@@ -52,17 +52,17 @@ def ports_without_node_port(service: Json) -> Iterator[Json]:
 
 
 def node_ports(service: Json) -> list[int]:
-    """Return the node ports that a service holds or asks for."""
+    """Return the node ports that a Service has or requests."""
     return [port["nodePort"] for port in trees.items(service, "spec.ports") if port.get("nodePort")]
 
 
 def health_port(service: Json) -> int:
-    """Return the port on which nodes say whether they have pods of the service; 0: none yet."""
+    """Return the healthCheckNodePort, or 0 if it is not allocated."""
     return trees.count(service, "spec.healthCheckNodePort")
 
 
 def external_ip(service: Json) -> str:
-    """Return what `kubectl get services` shows as EXTERNAL-IP."""
+    """Return the EXTERNAL-IP column of `kubectl get services`."""
     kind = type_of(service)
     extra = trees.items(service, "spec.externalIPs")
     if kind in ("ClusterIP", "NodePort"):
@@ -77,7 +77,7 @@ def external_ip(service: Json) -> str:
 
 
 def ports_text(service: Json) -> str:
-    """Return what `kubectl get services` shows as PORT(S)."""
+    """Return the PORT(S) column of `kubectl get services`."""
     shown = []
     for port in trees.items(service, "spec.ports"):
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
@@ -115,7 +115,7 @@ class Services(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in what depends on the type, and target ports."""
+        """Default target ports, session affinity and the type-dependent fields."""
         spec = trees.ensure(obj, "spec")
         kind = type_of(obj)
         for port in trees.items(spec, "ports"):
@@ -137,7 +137,7 @@ class Services(Strategy):
                     point.setdefault("ipMode", "VIP")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start without a load balancer; settle families of addresses."""
+        """Clear the load balancer status, and default clusterIPs and the IP families."""
         obj["status"] = {"loadBalancer": {}}
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
@@ -145,7 +145,9 @@ class Services(Strategy):
         _settle_families(obj, {})
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep what was allocated and is not mentioned; drop what does not go with a new type."""
+        """Keep allocated values that the update omits; drop fields that the new type does
+        not use.
+        """
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource:
             return
@@ -165,15 +167,14 @@ class Services(Strategy):
         _settle_families(new, kept)
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """Yield what is wrong with the annotations."""
+        """Validate the topology annotations."""
         yield from validate_hints(obj)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from validate_service(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Addresses stay, as long as the service has one; reports are about load balancers."""
+        """Validate the immutable cluster IPs, or the load balancer status."""
         if subresource == "status":
             yield from validate_balancer_status(new)
         else:
@@ -181,7 +182,7 @@ class Services(Strategy):
 
 
 def _drop_what_went(new: Json, old: Json) -> None:
-    """Forget what the old type needed and the new one does not, if the update merely repeats it."""
+    """Drop the fields that only the old type used, unless the update changes them."""
     spec, kept = trees.ensure(new, "spec"), trees.members(old, "spec")
     after, before = type_of(new), type_of(old)
     gone: list[str] = []
@@ -205,7 +206,7 @@ def _drop_what_went(new: Json, old: Json) -> None:
 
 
 def _settle_addresses(spec: Json, kept: Json) -> None:
-    """Make clusterIPs follow clusterIP, for callers who know only the older of the two."""
+    """Sync clusterIPs with clusterIP, for clients that only know clusterIP."""
     same = spec.get("clusterIP") == kept.get("clusterIP")
     if same and not spec.get("clusterIPs"):
         keep(spec, kept, "clusterIPs")
@@ -216,7 +217,8 @@ def _settle_addresses(spec: Json, kept: Json) -> None:
 def _settle_families(service: Json, kept: Json) -> None:
     """Default the IP families: a headless Service without a selector has both.
 
-    The family of an IPv6 address is left out, because `validate_families` tells the two apart.
+    ipFamilies is not defaulted from an IPv6 address, because `validate_families` reports the two
+    cases differently.
     """
     spec = trees.ensure(service, "spec")
     if type_of(service) == "ExternalName":

@@ -43,7 +43,9 @@ class ServiceAccounts(Strategy):
     columns = (cols.NAME, cols.AGE)
 
     def default(self, obj: Json) -> None:
-        """Of its secrets an account knows the names: they are in its namespace."""
+        """Keep only the name of each Secret reference; they are in the ServiceAccount's
+        namespace.
+        """
         for secret in trees.items(obj, "secrets"):
             for key in [key for key in secret if key != "name"]:
                 del secret[key]
@@ -68,9 +70,8 @@ class PodTemplates(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults."""
+        """Default the pod template."""
         default_template(obj, "template.spec")
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the template."""
         yield from validate_template(trees.members(obj, "template"), "template")

@@ -57,7 +57,7 @@ class StatefulSets(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults, the update strategy and what becomes of claims."""
+        """Default the pod template, the update strategy and the PVC retention policy."""
         default_template(obj)
         spec = trees.ensure(obj, "spec")
         strategy = trees.ensure(spec, "updateStrategy")
@@ -73,7 +73,6 @@ class StatefulSets(Strategy):
         retention.setdefault("whenScaled", "Retain")
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         spec = trees.members(obj, "spec")
         policy = spec.get("podManagementPolicy") or ""
         if policy not in _MANAGEMENT:
@@ -92,14 +91,14 @@ class StatefulSets(Strategy):
         )
 
     def validate_create(self, obj: Json) -> Causes:
-        """Yield what is wrong with what stays."""
+        """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
         if name := trees.text(obj, "spec.serviceName"):
             yield from checks.named("spec.serviceName", name, names.dns1123_label)
         for path, claim in trees.indexed(obj, "spec.volumeClaimTemplates"):
             yield from validate_claim_spec(trees.members(claim, "spec"), f"{path}.spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Identity stays: names, selector, claims. A report makes sense."""
+        """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
         if subresource == "status":
             numbers = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
             status, most = trees.members(new, "status"), "status.readyReplicas"
@@ -135,7 +134,10 @@ def _validate_stateful_strategy(strategy: Json) -> Causes:
 
 
 def _as_the_controller_fills_it(obj: Json) -> Json:
-    """Return the set with a template that has its claims as volumes, and no names of its own."""
+    """Return the StatefulSet with its pod template as the controller completes it.
+
+    The volumeClaimTemplates become volumes; hostname and subdomain are dropped.
+    """
     spec, template = trees.members(obj, "spec"), trees.members(obj, "spec.template")
     pods = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
     claimed = [trees.name_of(claim) for claim in trees.items(spec, "volumeClaimTemplates")]
@@ -173,7 +175,7 @@ class DaemonSets(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Fill in the template's defaults and the update strategy."""
+        """Default the pod template and the update strategy."""
         default_template(obj)
         strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
@@ -182,13 +184,13 @@ class DaemonSets(Strategy):
             rolling.setdefault("maxSurge", 0)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Count generations of the template too, in an annotation that no caller sets."""
+        """Initialize the server-owned template generation annotation."""
         super().prepare_for_create(obj, ctx)
         annotations = trees.ensure(trees.ensure(obj, "metadata"), "annotations")
         annotations[_TEMPLATE_GENERATION] = "1"
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Count a change of the template."""
+        """Increment the template generation if the template changes."""
         super().prepare_for_update(new, old, ctx)
         number = trees.annotations_of(old).get(_TEMPLATE_GENERATION, "1")
         is_same = trees.at(new, "spec.template") == trees.at(old, "spec.template")
@@ -196,7 +198,6 @@ class DaemonSets(Strategy):
         annotations[_TEMPLATE_GENERATION] = number if is_same else str(int(number) + 1)
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         selector = trees.at(obj, "spec.selector")
         yield from checks.label_selector("spec.selector", selector)
         if workloads.matches(selector, workloads.template_labels(obj)) is False:
@@ -211,7 +212,7 @@ class DaemonSets(Strategy):
         yield from workloads.validate_counts(obj, "revisionHistoryLimit")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The selector stays; a report makes sense."""
+        """The selector is immutable; a status update must have non-negative counts."""
         if subresource == "status":
             for key in _DAEMON_COUNTS:
                 yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
@@ -263,11 +264,11 @@ class ControllerRevisions(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Revisions count from 0."""
+        """Require a non-negative revision."""
         yield from checks.at_least("revision", obj.get("revision"), 0)
 
     def validate_create(self, obj: Json) -> Causes:
-        """A revision keeps an object."""
+        """Require `data` to be a JSON object."""
         data = obj.get("data")
         if data is None:
             yield checks.required("data", "data is mandatory")
@@ -275,5 +276,5 @@ class ControllerRevisions(Strategy):
             yield checks.required("data", "data must be a valid JSON object")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What was, stays."""
+        """The data is immutable."""
         yield from checks.immutable("data", new.get("data"), old.get("data"))

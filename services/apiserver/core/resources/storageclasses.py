@@ -51,7 +51,7 @@ class StorageClasses(Strategy):
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Somebody who makes volumes, how, and where."""
+        """Validate the provisioner, parameters, policies and allowedTopologies."""
         yield from _driver("provisioner", obj.get("provisioner"))
         yield from _parameters(trees.members(obj, "parameters"))
         yield from checks.one_of("reclaimPolicy", obj.get("reclaimPolicy"), _RECLAIM_POLICIES)
@@ -72,7 +72,7 @@ class StorageClasses(Strategy):
             seen.append(wanted)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What volumes were made by, stays."""
+        """The provisioner, parameters, reclaimPolicy and volumeBindingMode are immutable."""
         for key in ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"):
             yield from checks.immutable(key, new.get(key), old.get(key))
 
@@ -85,7 +85,7 @@ class VolumeAttributesClasses(Strategy):
     columns = (cols.NAME, cols.at("DriverName", "driverName"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:
-        """A driver, and what it is to be told."""
+        """Require a driverName and at least one parameter."""
         parameters = trees.members(obj, "parameters")
         yield from _driver("driverName", obj.get("driverName"))
         yield from _parameters(parameters)
@@ -93,7 +93,7 @@ class VolumeAttributesClasses(Strategy):
             yield checks.required("parameters", "must contain at least one key/value pair")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """What volumes were told, stays."""
+        """The driverName and parameters are immutable."""
         for key in ("driverName", "parameters"):
             if new.get(key) != old.get(key):
                 yield checks.forbidden(key, f"updates to {key} are forbidden.")

@@ -21,7 +21,7 @@ _FINEST: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
 
 
 class VerticalPodAutoscalers(Strategy):
-    """Served as the custom resource of the same name is elsewhere."""
+    """autoscaling.k8s.io/v1 VerticalPodAutoscaler, built in here but a CRD upstream."""
 
     has_status = True
     has_generation = True
@@ -39,11 +39,11 @@ class VerticalPodAutoscalers(Strategy):
     )
 
     def default(self, obj: Json) -> None:
-        """Without a policy old pods are made anew."""
+        """Default the update mode to Recreate."""
         trees.ensure(obj, "spec").setdefault("updatePolicy", {"updateMode": DEFAULT_MODE})
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
+        """Validate the update policy, recommenders and container policies."""
         spec = trees.members(obj, "spec")
         policy = trees.members(spec, "updatePolicy")
         if not policy.get("updateMode"):

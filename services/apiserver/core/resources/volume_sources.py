@@ -32,7 +32,7 @@ NEEDED: Final[Mapping[str, tuple[str, ...]]] = {
     "scaleIO": ("gateway", "system", "volumeName"),
     "vsphereVolume": ("volumePath",),
 }
-"""What each kind cannot do without."""
+"""The required fields of each volume source."""
 
 _HOST_PATHS = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File")
 _HOST_PATH_TYPES = (*_HOST_PATHS, "FileOrCreate", "Socket")
@@ -61,7 +61,7 @@ _AZURE_BLOB = "https://{account-name}.blob.core.windows.net/{container-name}/{di
 
 
 def validate_source(kind: str, source: Json, field: str) -> Causes:
-    """Yield what is wrong with a source of a kind at `field`."""
+    """Validate a volume source of the given kind at `field`."""
     for key in NEEDED.get(kind, ()):
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
@@ -71,14 +71,14 @@ def validate_source(kind: str, source: Json, field: str) -> Causes:
 
 
 def validate_portal(source: Json, volume: str, path: str, shown: str) -> Causes:
-    """Yield whether name and portal of an iSCSI volume are too long together."""
+    """Check the combined length of an iSCSI volume's name and portal."""
     portal = f"{volume}:{source.get('targetPortal') or ''}"
     if source.get("initiatorName") is not None and len(portal.encode()) > _PORTAL_LENGTH_MAX:
         yield checks.invalid(path, shown, _PORTAL)
 
 
 def validate_secret(source: Json, field: str, *keys: str) -> Causes:
-    """Yield which parts of the secret are missing that a source refers to, if it does."""
+    """Require the given keys in a source's secretRef, if it has one."""
     secret = source.get("secretRef")
     if isinstance(secret, dict):
         for key in keys:

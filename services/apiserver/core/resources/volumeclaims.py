@@ -39,22 +39,23 @@ class PersistentVolumeClaims(Strategy):
     columns = volume_columns.CLAIMS
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start as Pending; say in the old way and in the new one where the data comes from."""
+        """Set the phase to Pending, and sync dataSource with dataSourceRef."""
         obj["status"] = {"phase": "Pending"}
         _settle_sources(trees.ensure(obj, "spec"), None)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep what this endpoint may not change."""
+        """Also sync dataSource with dataSourceRef."""
         super().prepare_for_update(new, old, ctx)
         if not ctx.subresource:
             _settle_sources(trees.ensure(new, "spec"), trees.at(old, "spec.dataSource"))
 
     def validate(self, obj: Json) -> Causes:
-        """Yield what is wrong with the spec."""
         yield from validate_claim_spec(trees.members(obj, "spec"), "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """A claim is bound once, and may grow from then on; nothing else of it changes."""
+        """The spec is immutable, except to bind once and, when bound, to resize or change
+        the VAC.
+        """
         if subresource:
             return
         after, before = dict(trees.members(new, "spec")), dict(trees.members(old, "spec"))
@@ -84,7 +85,7 @@ class PersistentVolumeClaims(Strategy):
 
 
 def validate_claim_spec(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the spec of a claim at `field`."""
+    """Validate the PVC spec at `field`."""
     if not spec.get("accessModes"):
         yield checks.required(f"{field}.accessModes", "at least 1 access mode is required")
     yield from checks.label_selector(f"{field}.selector", spec.get("selector"))
@@ -102,7 +103,7 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
 
 
 def validate_access_modes(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the ways in which a volume is mounted."""
+    """Validate the accessModes of a PV or PVC."""
     field, modes = f"{field}.accessModes", trees.items(spec, "accessModes")
     for mode in modes:
         if mode not in ACCESS_MODES:
@@ -112,13 +113,13 @@ def validate_access_modes(spec: Json, field: str) -> Causes:
 
 
 def validate_class(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the name of a storage class, if there is one."""
+    """Validate the storageClassName, if set."""
     if found := spec.get("storageClassName"):
         yield from checks.named(field, found, names.dns1123_subdomain)
 
 
 def validate_volume_mode(spec: Json, field: str) -> Causes:
-    """Yield what is wrong with the mode of a volume, if it is given."""
+    """Validate the volumeMode, if set."""
     mode = spec.get("volumeMode")
     if mode is not None and mode not in VOLUME_MODES:
         yield checks.not_supported(f"{field}.volumeMode", mode, VOLUME_MODES)
@@ -149,7 +150,7 @@ def _validate_sources(spec: Json, field: str) -> Causes:
 
 
 def _settle_sources(spec: Json, before: Any) -> None:
-    """The older of the two fields knows claims and snapshots only."""
+    """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
     old, new = spec.get("dataSource"), spec.get("dataSourceRef")
     if old and before is None and (old.get("apiGroup") or "", old.get("kind")) not in _OLD_SOURCES:
         spec.pop("dataSource")
@@ -161,9 +162,9 @@ def _settle_sources(spec: Json, before: Any) -> None:
 
 
 def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
-    """The class may be named late, and move from the annotation that it had once to its field.
+    """Allow storageClassName to be set late, or migrated from the beta annotation.
 
-    What is allowed is made equal in `after` and `before`.
+    An allowed change is removed from `after`, so that it compares equal to `before`.
     """
     said, was = trees.annotations_of(new).get(OLD_CLASS), trees.annotations_of(old).get(OLD_CLASS)
     found = after.get("storageClassName")

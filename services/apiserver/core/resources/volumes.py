@@ -1,4 +1,4 @@
-"""The volumes of a pod, or of a template for pods.
+"""Validation of the volumes of a pod or pod template.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateVolumes, validateVolumeSource,
 validateProjectionSources).
@@ -25,7 +25,7 @@ KINDS: Final = (
     *("photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO"),
     *("csi", "ephemeral", "image"),
 )
-"""Sources, in the order in which they are looked at: the first one counts."""
+"""Volume sources in validation order; the first one that is set is used."""
 
 _SPELLED = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
 _SPELLED_INSIDE = {"gcePersistentDisk": "persistentDisk"}
@@ -43,7 +43,7 @@ _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 def validate_volumes(
     spec: Json, field: str, *, is_pod: bool
 ) -> tuple[dict[str, Json], list[Cause]]:
-    """Return the volumes of a pod spec that are without fault, by name, and all faults."""
+    """Validate a pod's volumes. Return the valid ones by name, and all errors."""
     good: dict[str, Json] = {}
     causes: list[Cause] = []
     for path, volume in trees.indexed(spec, "volumes", f"{field}."):
@@ -60,7 +60,7 @@ def validate_volumes(
 
 
 def validate_made_claims(pod: Json) -> Causes:
-    """Yield which claims cannot be made for a pod's volumes: they bear the pod's name."""
+    """Validate the names of the PVCs that are generated for a pod's ephemeral volumes."""
     name, made = trees.name_of(pod), set()
     for path, volume in trees.indexed(pod, "spec.volumes"):
         if volume.get("ephemeral") is not None:
@@ -107,7 +107,7 @@ def _mode(value: Any, field: str) -> Causes:
 
 
 def _keys(key: str) -> Callable[[Json, str], Causes]:
-    """Return the rule of a source that shows the keys of an object, named by a field, as files."""
+    """Return the validator for a Secret or ConfigMap source whose name is in the field `key`."""
 
     def rule(source: Json, field: str) -> Causes:
         if not source.get(key):
@@ -128,7 +128,7 @@ def _items(source: Json, field: str) -> Causes:
 
 
 def _downward(source: Json, field: str) -> Causes:
-    """Files are blamed on their list."""
+    """Validate a downwardAPI source. Item errors are reported at the source's path."""
     yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
     for item in trees.items(source, "items"):
         of_field, of_resource = item.get("fieldRef"), item.get("resourceFieldRef")
@@ -155,7 +155,7 @@ def _projected(source: Json, field: str) -> Causes:
         given = [kind for kind in _PROJECTIONS if each.get(kind) is not None]
         for kind in given:
             part, at = each[kind], f"{path}.{kind}"
-            # What a token's path lacks is blamed on the volume.
+            # Errors in a token's path are reported at the volume.
             yield from _PROJECTIONS[kind](part, field if kind == "serviceAccountToken" else at, at)
             for shown, place in _paths(kind, part):
                 if place in taken:
@@ -167,7 +167,7 @@ def _projected(source: Json, field: str) -> Causes:
 
 
 def _paths(kind: str, part: Json) -> Iterator[tuple[str, str]]:
-    """Yield the paths of a projection, each behind what is shown if it is there already."""
+    """Yield (value to report, path) for each file of a projection, to detect duplicates."""
     if kind == "podCertificate":
         found = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
     elif kind == "clusterTrustBundle":

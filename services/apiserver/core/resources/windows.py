@@ -24,7 +24,7 @@ _NOT_IN_USER = re.compile(r'["/\\:;|=,+*?<>@\[\]]')
 
 
 def validate_windows_options(options: Any, field: str) -> Causes:
-    """Yield what is wrong with the windowsOptions of a securityContext."""
+    """Validate the windowsOptions of a securityContext."""
     if not isinstance(options, dict):
         return
     name = options.get("gmsaCredentialSpecName")

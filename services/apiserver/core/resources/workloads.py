@@ -21,7 +21,7 @@ _PERCENT_MAX = 100
 
 
 def validate_selector(obj: Json, kind: str) -> Causes:
-    """The selector of a kind must be there, and select something."""
+    """Require a valid, non-empty selector."""
     selector = trees.at(obj, "spec.selector")
     if selector is None:
         yield checks.required("spec.selector")
@@ -31,15 +31,15 @@ def validate_selector(obj: Json, kind: str) -> Causes:
 
 
 def not_empty(selector: Json, kind: str) -> Causes:
-    """A selector must have conditions."""
+    """Reject an empty selector."""
     if not selector.get("matchLabels") and not selector.get("matchExpressions"):
         yield checks.invalid("spec.selector", selector, f"empty selector is invalid for {kind}")
 
 
 def validate_pods(obj: Json, kind: str, *, unreadable: str = "invalid label selector") -> Causes:
-    """The template must be sound, match the selector, and make pods that run for ever.
+    """Require a valid pod template that matches the selector and has restartPolicy Always.
 
-    Without a selector that can be read, that alone is said: `unreadable`.
+    If the selector is invalid, only that is reported, with the message `unreadable`.
     """
     selector = trees.at(obj, "spec.selector")
     is_match = matches(selector, template_labels(obj))
@@ -54,7 +54,7 @@ def validate_pods(obj: Json, kind: str, *, unreadable: str = "invalid label sele
 
 
 def validate_endless(template: Json, kind: str) -> Causes:
-    """Pods that are replaced when they end must not end by themselves."""
+    """Require restartPolicy Always, and forbid activeDeadlineSeconds."""
     spec, field = trees.members(template, "spec"), "spec.template.spec"
     if spec.get("restartPolicy") != "Always":
         policy = spec.get("restartPolicy") or ""
@@ -65,7 +65,7 @@ def validate_endless(template: Json, kind: str) -> Causes:
 
 
 def unmatched(obj: Json) -> Cause:
-    """Return the cause for a template whose pods the selector does not select."""
+    """Return the error for template labels that do not match the selector."""
     shown = template_labels(obj) or None
     return checks.invalid("spec.template.metadata.labels", shown, UNMATCHED)
 
@@ -76,13 +76,13 @@ def template_labels(obj: Json) -> dict[str, str]:
 
 
 def validate_counts(obj: Json, *names: str) -> Causes:
-    """Numbers of the spec must not be negative."""
+    """Require the named spec fields to be non-negative."""
     for name in names:
         yield from checks.at_least(f"spec.{name}", trees.at(obj, f"spec.{name}"), 0)
 
 
 def validate_share(field: str, value: Any, *, at_most_all: bool = False) -> Causes:
-    """A number of pods, or a percentage of them, must make sense."""
+    """Validate a non-negative integer or a percentage."""
     if isinstance(value, str):
         try:
             intstr.percent(value)
@@ -101,7 +101,7 @@ def validate_share(field: str, value: Any, *, at_most_all: bool = False) -> Caus
 
 
 def at_most(field: str, value: Any) -> Causes:
-    """A percentage must not be above all."""
+    """Reject a percentage above 100%."""
     if isinstance(value, str) and _percent(value) > _PERCENT_MAX:
         yield checks.invalid(field, value, f"must not be greater than {_PERCENT_MAX}%")
 
@@ -109,23 +109,23 @@ def at_most(field: str, value: Any) -> Causes:
 def _percent(value: str) -> int:
     try:
         return intstr.percent(value)
-    except ValueError:  # has been reported
+    except ValueError:  # already reported
         return 0
 
 
 def is_zero(value: Any) -> bool:
-    """Return whether a share is nothing, as a number or as a percentage."""
+    """Return whether an integer or percentage is zero."""
     return value in (0, "0%")
 
 
 def ready(obj: Json) -> str:
-    """Return `ready/wanted` replicas."""
+    """Return `ready/desired` replicas."""
     wanted = trees.count(obj, "spec.replicas")
     return f"{trees.count(obj, 'status.readyReplicas')}/{wanted}"
 
 
 def matches(selector: Mapping[str, Any] | None, found: Mapping[str, str]) -> bool | None:
-    """Tell whether a selector selects labels: none selects nothing. None: it cannot be read."""
+    """Return whether a selector matches labels (False if unset), or None if it is invalid."""
     if selector is None:
         return False
     if any(checks.label_selector("", selector)):
@@ -137,9 +137,9 @@ def matches(selector: Mapping[str, Any] | None, found: Mapping[str, str]) -> boo
 
 
 def validate_counted(status: Json, *numbers: str, ready_at_most: str = "") -> Causes:
-    """Numbers of a status must not be negative, nor exceed the replicas there are.
+    """Require status counts to be non-negative and at most status.replicas.
 
-    `ready_at_most` says how an excess of available replicas over ready ones is put.
+    `ready_at_most` is the field name to report if availableReplicas exceeds readyReplicas.
     """
     for name in ("replicas", *numbers, "observedGeneration", "collisionCount"):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)

@@ -24,7 +24,7 @@ _SCOPES: Final = ("*", "Cluster", "Namespaced")
 
 
 def rule(path: str, found: Json) -> Causes:
-    """A rule names operations, and the resources that they are done to."""
+    """Validate a rule's operations, API groups, versions, resources and scope."""
     field, operations = f"{path}.operations", trees.items(found, "operations")
     yield from checks.all_or_some(field, operations, "operations")
     for index, operation in enumerate(operations):
@@ -43,7 +43,7 @@ def rule(path: str, found: Json) -> Causes:
 
 
 def match_resources(path: str, found: Json) -> Causes:
-    """What a policy is about: selectors, and rules for and against."""
+    """Validate a policy's matchResources: selectors, resourceRules and excludeResourceRules."""
     yield from checks.chosen(f"{path}.matchPolicy", found.get("matchPolicy"), MATCH_POLICIES)
     for key in ("namespaceSelector", "objectSelector"):
         if found.get(key) is None:
@@ -61,9 +61,9 @@ def match_resources(path: str, found: Json) -> Causes:
 
 
 def conditions(path: str, listed: Sequence[Any], *, params: bool = False) -> Causes:
-    """Each condition has a name of its own, and says something true or false.
+    """Require each matchCondition to have a unique name and a boolean expression.
 
-    `params`: there are some that it can speak of.
+    `params`: whether expressions may use the `params` variable.
     """
     if len(listed) > CONDITIONS_MAX:
         yield checks.too_many(path, len(listed), CONDITIONS_MAX)
@@ -81,18 +81,18 @@ def conditions(path: str, listed: Sequence[Any], *, params: bool = False) -> Cau
 
 
 def _condition(field: str, text: str, *, params: bool) -> Causes:
-    from ..admission import expressions  # CEL is loaded with the first expression
+    from ..admission import expressions  # lazy: CEL is slow to import
 
     if fault := expressions.condition_fault(text, params=params):
         yield checks.invalid(field, text, fault)
 
 
 def _resources(field: str, listed: Sequence[str]) -> Causes:
-    """No resource may be meant twice: `pods/*` covers `pods/log`, and `*/*` everything."""
+    """Forbid overlapping resources: `pods/*` covers `pods/log`, and `*/*` covers everything."""
     if not listed:
         yield checks.required(field)
-    whole: set[str] = set()  # resources all of whose subresources are meant
-    everywhere: set[str] = set()  # subresources that are meant of all resources
+    whole: set[str] = set()  # resources listed as `resource/*`
+    everywhere: set[str] = set()  # subresources listed as `*/subresource`
     for index, text in enumerate(listed):
         resource, slash, subresource = text.partition("/")
         if not text:

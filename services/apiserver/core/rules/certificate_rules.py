@@ -1,7 +1,7 @@
 """Validation of PEM certificates and certificate requests.
 
-Source: Kubernetes pkg/apis/certificates/validation/validation.go. Differs: what is wrong within a
-block is said in fewer words than Go's parser has.
+Source: Kubernetes pkg/apis/certificates/validation/validation.go. Differs: errors within a PEM
+block are less detailed than those of Go's parser.
 """
 
 import re
@@ -14,7 +14,7 @@ _BLOCK: Final = re.compile(rb"-----BEGIN ([^\n-]*)-----\s*\n(.*?\n)-----END \1--
 
 
 def request_fault(pem: bytes) -> str:
-    """Return what is wrong with a request for a certificate; "" if it is signed as it should be."""
+    """Return the error in a PEM CSR, or "" if it is well-formed and correctly signed."""
     from cryptography import x509
 
     block = _BLOCK.search(pem)
@@ -28,7 +28,7 @@ def request_fault(pem: bytes) -> str:
 
 
 def chain_fault(pem: bytes) -> str:
-    """Return what is wrong with a chain of certificates; "" if nothing is, or if it is empty."""
+    """Return the error in a PEM certificate chain, or "" if it is valid or empty."""
     from cryptography import x509
 
     if not pem:
@@ -48,7 +48,7 @@ def chain_fault(pem: bytes) -> str:
 
 
 def organizations(pem: bytes) -> list[str]:
-    """Return the organizations (O) that a request names, which has been found to be good."""
+    """Return the subject organizations (O) of an already validated CSR."""
     from cryptography import x509
 
     subject = x509.load_pem_x509_csr(pem).subject
