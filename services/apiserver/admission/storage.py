@@ -10,7 +10,7 @@ from pybernetes.machinery import errors, quantity, timestamps, volumes
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.resources.volume_columns import OLD_CLASS
+from ..core.resources.volume_columns import BETA_CLASS_ANNOTATION
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..storage.cache import Caches
@@ -43,7 +43,9 @@ class DefaultStorageClass:
         claim = attributes.new
         assert claim is not None
         spec = trees.ensure(claim, "spec")
-        if spec.get("storageClassName") is not None or OLD_CLASS in trees.annotations_of(claim):
+        if spec.get(
+            "storageClassName"
+        ) is not None or BETA_CLASS_ANNOTATION in trees.annotations_of(claim):
             return
         if found := volumes.default_class(self._classes()):
             spec["storageClassName"] = found
@@ -123,5 +125,5 @@ def _grows(new: Json, old: Json) -> bool:
 
 
 def _class_of(claim: Json) -> str:
-    old = trees.annotations_of(claim).get(OLD_CLASS)
+    old = trees.annotations_of(claim).get(BETA_CLASS_ANNOTATION)
     return trees.text(claim, "spec.storageClassName") if old is None else old

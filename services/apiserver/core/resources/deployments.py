@@ -68,7 +68,9 @@ class Deployments(Strategy):
         if subresource == "status":
             numbers = ("updatedReplicas", "readyReplicas", "availableReplicas")
             status = trees.members(new, "status")
-            yield from workloads.validate_counted(status, *numbers, ready_at_most="readyReplicas")
+            yield from workloads.validate_status_counts(
+                status, *numbers, ready_at_most="readyReplicas"
+            )
             return
         yield from checks.immutable(
             "spec.selector", trees.at(new, "spec.selector"), trees.at(old, "spec.selector")
@@ -87,8 +89,8 @@ def _validate_strategy(strategy: Json, field: str) -> Causes:
     else:
         unavailable, surge = (trees.at(rolling, key) or 0 for key in ("maxUnavailable", "maxSurge"))
         path = f"{field}.rollingUpdate.maxUnavailable"
-        yield from workloads.validate_share(path, unavailable)
-        yield from workloads.validate_share(f"{field}.rollingUpdate.maxSurge", surge)
+        yield from workloads.validate_int_or_percent(path, unavailable)
+        yield from workloads.validate_int_or_percent(f"{field}.rollingUpdate.maxSurge", surge)
         if workloads.is_zero(unavailable) and workloads.is_zero(surge):
             yield checks.invalid(path, unavailable, "may not be 0 when `maxSurge` is 0")
-        yield from workloads.at_most(path, unavailable)
+        yield from workloads.at_most_100_percent(path, unavailable)

@@ -55,8 +55,10 @@ class PodDisruptionBudgets(Strategy):
             yield checks.invalid(
                 "spec", value, "minAvailable and maxUnavailable cannot be both set"
             )
-        yield from workloads.validate_share("spec.minAvailable", min_available, at_most_all=True)
-        yield from workloads.validate_share(
+        yield from workloads.validate_int_or_percent(
+            "spec.minAvailable", min_available, at_most_all=True
+        )
+        yield from workloads.validate_int_or_percent(
             "spec.maxUnavailable", max_unavailable, at_most_all=True
         )
         yield from checks.label_selector("spec.selector", spec.get("selector"))

@@ -122,7 +122,7 @@ class Jobs(Strategy):
             yield checks.required("spec.selector")
         yield from checks.label_selector("spec.selector", selector)
         if workloads.matches(selector, found) is False:
-            yield workloads.unmatched(obj)
+            yield workloads.selector_mismatch(obj)
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
             last = f"{trees.name_of(obj)}-{completions - 1}"

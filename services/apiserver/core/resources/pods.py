@@ -22,7 +22,7 @@ from .pod_subresources import (
 from .pod_updates import validate_pod_status, validate_pod_update
 from .podspec import containers, default_pod_spec, validate_pod_spec
 from .requirements import missing_pod_requests
-from .volumes import validate_made_claims
+from .volumes import validate_ephemeral_pvc_names
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 
@@ -109,7 +109,7 @@ class Pods(Strategy):
         """Validate the annotations, and the names of PVCs generated from the pod's name."""
         spec = trees.members(obj, "spec")
         yield from validate_annotations(trees.annotations_of(obj), spec, "metadata.annotations")
-        yield from validate_made_claims(obj)
+        yield from validate_ephemeral_pvc_names(obj)
 
     def validate(self, obj: Json) -> Causes:
         yield from validate_pod_spec(trees.members(obj, "spec"), "spec", is_pod=True)

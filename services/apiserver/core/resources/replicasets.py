@@ -90,9 +90,9 @@ class ReplicationControllers(Strategy):
             yield checks.required("spec.template")
             return
         if any(found.get(key) != value for key, value in selector.items()):
-            yield workloads.unmatched(obj)
+            yield workloads.selector_mismatch(obj)
         yield from validate_template(template, "spec.template")
-        yield from workloads.validate_endless(template, "ReplicationController")
+        yield from workloads.validate_long_running(template, "ReplicationController")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the replica counts of a status update."""
@@ -108,4 +108,4 @@ class ReplicationControllers(Strategy):
 def _validate_status(obj: Json) -> Causes:
     numbers = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
     status = trees.members(obj, "status")
-    yield from workloads.validate_counted(status, *numbers, ready_at_most="readyReplicas")
+    yield from workloads.validate_status_counts(status, *numbers, ready_at_most="readyReplicas")

@@ -79,7 +79,7 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         yield checks.forbidden(f"{field}.claims", text)
     yield from _validate_amounts(resources, field, is_pod=True)
     yield from _validate_total(resources, "requests", _total(spec, "requests"), field)
-    huge = {name: most for name, most in _total(spec, "limits").items() if _is_hugepages(name)}
+    huge = {name: amount for name, amount in _total(spec, "limits").items() if _is_hugepages(name)}
     yield from _validate_total(resources, "limits", huge, field)
     limits = trees.members(resources, "limits")
     for path, container in trees.indexed(spec, "containers", f"{field}."):

@@ -81,7 +81,7 @@ class ResourceSlices(Strategy):
         yield from device_rules.each(
             "spec.devices",
             devices,
-            partial(_device, has_places=bool(spec.get("perDeviceNodeSelection"))),
+            partial(_device, per_device=bool(spec.get("perDeviceNodeSelection"))),
             key="name",
             items_max=SPECIAL_DEVICES_MAX if is_special else DEVICES_MAX,
         )
@@ -114,7 +114,7 @@ def _node_selection(spec: Json) -> Causes:
         yield checks.invalid("spec", value, f"{detail}, but multiple fields are set")
 
 
-def _device(path: str, device: Json, *, has_places: bool) -> Causes:
+def _device(path: str, device: Json, *, per_device: bool) -> Causes:
     yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label)
     attributes = trees.members(device, "attributes")
     capacity = trees.members(device, "capacity")
@@ -135,14 +135,18 @@ def _device(path: str, device: Json, *, has_places: bool) -> Causes:
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
     yield from device_rules.bindings(path, device)
     set_fields = [f"`{key}`" for key in _DEVICE_NODE_SELECTIONS if device.get(key)]
-    if has_places and len(set_fields) != 1:
+    if per_device and len(set_fields) != 1:
         detail = (
             "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
             "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
         )
-        shown = f"{{{', '.join(set_fields)}}}"
-        yield checks.invalid(path, shown, detail) if set_fields else checks.required(path, detail)
-    elif set_fields and not has_places:
+        fields_text = f"{{{', '.join(set_fields)}}}"
+        yield (
+            checks.invalid(path, fields_text, detail)
+            if set_fields
+            else checks.required(path, detail)
+        )
+    elif set_fields and not per_device:
         yield checks.invalid(
             path,
             None,

@@ -30,9 +30,9 @@ _FAMILIES = ("IPv4", "IPv6")
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _ADDRESSES_MAX = 2
-_BALANCERS_ONLY = "may only be used when `type` is 'LoadBalancer'"
+_LOAD_BALANCER_ONLY = "may only be used when `type` is 'LoadBalancer'"
 _OLD_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
-_STAYS = "may not change once set"
+_IMMUTABLE_ONCE_SET = "may not change once set"
 
 
 def type_of(service: Json) -> str:
@@ -45,7 +45,7 @@ def is_headless(service: Json) -> bool:
     return trees.items(service, "spec.clusterIPs") == [HEADLESS]
 
 
-def is_open(service: Json) -> bool:
+def is_externally_accessible(service: Json) -> bool:
     """Return whether the service can be reached from outside the cluster."""
     kind, has_addresses = type_of(service), bool(trees.items(service, "spec.externalIPs"))
     return kind in WITH_NODE_PORTS or (kind == "ClusterIP" and has_addresses)
@@ -82,8 +82,8 @@ def validate_service(service: Json) -> Causes:
     if kind != "ExternalName":
         yield from _validate_addresses(spec)
     for path, address in trees.indexed(spec, "externalIPs", "spec."):
-        wrong = list(ips.address(path, address))
-        yield from wrong or ips.reachable(path, address)
+        errors = list(ips.address(path, address))
+        yield from errors or ips.reachable(path, address)
     yield from checks.one_of("spec.type", kind, TYPES)
     yield from _validate_port_numbers(spec, kind)
     yield from _validate_ranges(service, kind)
@@ -97,16 +97,16 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     are_headless = (is_headless(new), is_headless(old))
     if "ExternalName" not in kinds and not any(_validate_addresses(trees.members(new, "spec"))):
         if are_headless != (True, True):
-            yield from _validate_kept(new, old, "clusterIPs", "clusterIP")
+            yield from _validate_dual_stack_update(new, old, "clusterIPs", "clusterIP")
         if not any(are_headless):
-            yield from _validate_kept(new, old, "ipFamilies", "ipFamily")
+            yield from _validate_dual_stack_update(new, old, "ipFamilies", "ipFamily")
     if kinds == ("LoadBalancer", "LoadBalancer"):
-        now, then = (trees.at(each, "spec.loadBalancerClass") for each in (new, old))
-        if now != then:
-            yield checks.invalid("spec.loadBalancerClass", now, _STAYS)
+        after, before = (trees.at(each, "spec.loadBalancerClass") for each in (new, old))
+        if after != before:
+            yield checks.invalid("spec.loadBalancerClass", after, _IMMUTABLE_ONCE_SET)
     if has_health_port(new) and has_health_port(old):
-        now, then = (trees.count(each, "spec.healthCheckNodePort") for each in (new, old))
-        if now != then:
+        after, before = (trees.count(each, "spec.healthCheckNodePort") for each in (new, old))
+        if after != before:
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
 
 
@@ -123,7 +123,7 @@ def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
         and trees.items(spec, "clusterIPs")[1:] == trees.items(before, "clusterIPs")[1:]
     ):
         return
-    if causes := list(_contradictions(spec, before, configured)):
+    if causes := list(_family_conflicts(spec, before, configured)):
         yield from causes
     elif not is_headless(new) or spec.get("selector"):
         if spec.get("ipFamilyPolicy") == "RequireDualStack":
@@ -134,14 +134,14 @@ def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
                 yield checks.invalid(path, family, "not configured on this cluster")
 
 
-def _contradictions(spec: Json, before: Json, configured: str) -> Causes:
+def _family_conflicts(spec: Json, before: Json, configured: str) -> Causes:
     """Check clusterIPs and ipFamilies against ipFamilyPolicy and the cluster's IP family."""
     field, policy = "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy")
     addresses, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
     if policy == "SingleStack":
-        for found, what in ((addresses, "cluster IPs"), (families, "IP families")):
+        for found, label in ((addresses, "cluster IPs"), (families, "IP families")):
             if len(found) > 1:
-                text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {what}"
+                text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {label}"
                 yield checks.invalid(field, policy, f"{text} are specified")
     elif 0 < len(families) < len(trees.items(before, "ipFamilies")):
         text = "must be 'SingleStack' to release the secondary IP family"
@@ -155,12 +155,12 @@ def _contradictions(spec: Json, before: Json, configured: str) -> Causes:
 def validate_balancer_status(service: Json) -> Causes:
     """Validate status.loadBalancer."""
     path = "status.loadBalancer.ingress"
-    points = trees.items(service, path)
-    if points and type_of(service) != "LoadBalancer":
+    entries = trees.items(service, path)
+    if entries and type_of(service) != "LoadBalancer":
         yield checks.forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'")
         return
-    for field, point in trees.indexed(service, path):
-        address, mode, host = (point.get(key) for key in ("ip", "ipMode", "hostname"))
+    for field, entry in trees.indexed(service, path):
+        address, mode, host = (entry.get(key) for key in ("ip", "ipMode", "hostname"))
         if address:
             yield from ips.address(f"{field}.ip", address)
         if address and mode is None:
@@ -185,10 +185,10 @@ def _validate_external_name(spec: Json) -> Causes:
 
 def _validate_ports(spec: Json) -> Causes:
     seen: set[str] = set()
-    are_many = len(trees.items(spec, "ports")) > 1
+    has_multiple_ports = len(trees.items(spec, "ports")) > 1
     for path, port in trees.indexed(spec, "ports", "spec."):
         name, number = port.get("name") or "", port.get("port") or 0
-        if name or are_many:
+        if name or has_multiple_ports:
             yield from checks.unless_empty(f"{path}.name", name, names.dns1123_label)
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
@@ -227,11 +227,11 @@ def _validate_addresses(spec: Json) -> Causes:
         if family in families[:index]:
             yield checks.duplicate(f"spec.ipFamilies[{index}]", family)
     yield from checks.one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
-    wrong = list(_malformed(found, field))
-    yield from wrong
+    errors = list(_malformed(found, field))
+    yield from errors
     if len(found) > _ADDRESSES_MAX:
         yield checks.invalid(field, found, f"may only hold up to {_ADDRESSES_MAX} values")
-    if wrong or found == [HEADLESS]:
+    if errors or found == [HEADLESS]:
         return
     if len(found) > 1 and not ips.are_dual(found):
         text = "may specify no more than one IP for each IP family"
@@ -266,8 +266,8 @@ def _validate_port_numbers(spec: Json, kind: str) -> Causes:
     for path, port in ports:
         key = port.get("protocol"), port.get("port")
         if key in seen:
-            shown = {"Name": "", "Protocol": key[0], "AppProtocol": None, "Port": key[1]}
-            yield checks.duplicate(path, {**shown, "TargetPort": 0, "NodePort": 0})
+            value = {"Name": "", "Protocol": key[0], "AppProtocol": None, "Port": key[1]}
+            yield checks.duplicate(path, {**value, "TargetPort": 0, "NodePort": 0})
         seen.add(key)
 
 
@@ -280,7 +280,7 @@ def _validate_ranges(service: Json, kind: str) -> Causes:
     elif not found:
         return
     if kind != "LoadBalancer":
-        yield checks.forbidden(field, _BALANCERS_ONLY)
+        yield checks.forbidden(field, _LOAD_BALANCER_ONLY)
     for index, value in enumerate(found):
         yield from ips.cidr(f"{field}[{index}]", value.strip())
     for value in (annotation or "").split(",") if not found and (annotation or "").strip() else ():
@@ -292,7 +292,7 @@ def _validate_balancer(spec: Json, kind: str) -> Causes:
     if kind != "LoadBalancer":
         for key in (allocates, "loadBalancerClass"):
             if spec.get(key) is not None:
-                yield checks.forbidden(f"spec.{key}", _BALANCERS_ONLY)
+                yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY)
     elif class_ is not None:
         yield from checks.named("spec.loadBalancerClass", class_, names.qualified_name)
 
@@ -300,7 +300,7 @@ def _validate_balancer(spec: Json, kind: str) -> Causes:
 def _validate_traffic(service: Json) -> Causes:
     spec = trees.members(service, "spec")
     policy, port = spec.get("externalTrafficPolicy"), spec.get("healthCheckNodePort")
-    if is_open(service):
+    if is_externally_accessible(service):
         yield from checks.chosen("spec.externalTrafficPolicy", policy, _POLICIES)
     elif policy:
         text = "may only be set for externally-accessible services"
@@ -312,14 +312,14 @@ def _validate_traffic(service: Json) -> Causes:
         yield checks.invalid("spec.healthCheckNodePort", port, text)
     elif port:  # if unset, it is allocated later
         yield from checks.port("spec.healthCheckNodePort", port)
-    if (inner := spec.get("internalTrafficPolicy")) is not None:
-        yield from checks.chosen("spec.internalTrafficPolicy", inner, _POLICIES)
+    if (internal_policy := spec.get("internalTrafficPolicy")) is not None:
+        yield from checks.chosen("spec.internalTrafficPolicy", internal_policy, _POLICIES)
     distribution = spec.get("trafficDistribution")
     if distribution is not None and distribution not in _DISTRIBUTIONS:
         yield checks.not_supported("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
 
 
-def _validate_kept(new: Json, old: Json, key: str, single: str) -> Causes:
+def _validate_dual_stack_update(new: Json, old: Json, key: str, single: str) -> Causes:
     """The primary value is immutable; releasing the secondary one requires SingleStack."""
     field = f"spec.{key}"
     after, before = trees.items(new, field), trees.items(old, field)
@@ -327,12 +327,14 @@ def _validate_kept(new: Json, old: Json, key: str, single: str) -> Causes:
         for index, value in enumerate(before):
             if value != after[index]:
                 at = index if key == "clusterIPs" else 0
-                yield checks.invalid(f"{field}[{at}]", after, _STAYS)
+                yield checks.invalid(f"{field}[{at}]", after, _IMMUTABLE_ONCE_SET)
         return
     if before and not after:
         yield checks.invalid(f"{field}[0]", after, f"primary {single} can not be unset")
     if before and after and after[0] != before[0]:
-        yield checks.invalid(f"{field}[0]", trees.items(new, "spec.clusterIPs"), _STAYS)
+        yield checks.invalid(
+            f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET
+        )
     policy = trees.at(new, "spec.ipFamilyPolicy")
     if len(before) > len(after) == 1 and policy != "SingleStack":
         text = f"must be set to 'SingleStack' when releasing the secondary {single}"

@@ -14,7 +14,7 @@ from .service_rules import (
     HEADLESS,
     WITH_NODE_PORTS,
     has_health_port,
-    is_open,
+    is_externally_accessible,
     type_of,
     validate_balancer_status,
     validate_hints,
@@ -71,18 +71,18 @@ def external_ip(service: Json) -> str:
         return trees.text(service, "spec.externalName")
     if kind == "LoadBalancer":
         ingress = trees.items(service, "status.loadBalancer.ingress")
-        found = {point.get("ip") or point.get("hostname") or "" for point in ingress}
+        found = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
         return ",".join([*sorted(found - {""}), *extra]) or "<pending>"
     return cols.UNKNOWN
 
 
 def ports_text(service: Json) -> str:
     """Return the PORT(S) column of `kubectl get services`."""
-    shown = []
+    texts = []
     for port in trees.items(service, "spec.ports"):
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
-        shown.append(f"{port.get('port', 0)}{node_port}/{port.get('protocol') or 'TCP'}")
-    return ",".join(shown) or cols.NONE
+        texts.append(f"{port.get('port', 0)}{node_port}/{port.get('protocol') or 'TCP'}")
+    return ",".join(texts) or cols.NONE
 
 
 def _cluster_ip(service: Json) -> str:
@@ -126,15 +126,15 @@ class Services(Strategy):
             client.setdefault("timeoutSeconds", AFFINITY_TIMEOUT_S)
         else:
             spec.pop("sessionAffinityConfig", None)
-        if is_open(obj):
+        if is_externally_accessible(obj):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
-            for point in trees.items(obj, "status.loadBalancer.ingress"):
-                if point.get("ip"):
-                    point.setdefault("ipMode", "VIP")
+            for entry in trees.items(obj, "status.loadBalancer.ingress"):
+                if entry.get("ip"):
+                    entry.setdefault("ipMode", "VIP")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Clear the load balancer status, and default clusterIPs and the IP families."""
@@ -142,7 +142,7 @@ class Services(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
-        _settle_families(obj, {})
+        _default_families(obj, {})
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep allocated values that the update omits; drop fields that the new type does
@@ -151,20 +151,20 @@ class Services(Strategy):
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource:
             return
-        spec, kept = trees.ensure(new, "spec"), trees.members(old, "spec")
-        _drop_what_went(new, old)
+        spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
+        _drop_disabled_fields(new, old)
         if type_of(new) != "ExternalName" and type_of(old) != "ExternalName":
             for key in ("clusterIP", "ipFamilies", "ipFamilyPolicy"):
                 if not spec.get(key):
-                    keep(spec, kept, key)
-            _settle_addresses(spec, kept)
+                    keep(spec, old_spec, key)
+            _sync_cluster_ips(spec, old_spec)
         if needs_node_ports(new) and needs_node_ports(old):
             _keep_node_ports(new, old)
         if has_health_port(new) and has_health_port(old) and not spec.get("healthCheckNodePort"):
-            keep(spec, kept, "healthCheckNodePort")
+            keep(spec, old_spec, "healthCheckNodePort")
         if type_of(new) != "LoadBalancer" and trees.at(new, "status.loadBalancer"):
             new["status"] = {**new["status"], "loadBalancer": {}}
-        _settle_families(new, kept)
+        _default_families(new, old_spec)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the topology annotations."""
@@ -181,40 +181,40 @@ class Services(Strategy):
             yield from validate_service_update(new, old)
 
 
-def _drop_what_went(new: Json, old: Json) -> None:
+def _drop_disabled_fields(new: Json, old: Json) -> None:
     """Drop the fields that only the old type used, unless the update changes them."""
-    spec, kept = trees.ensure(new, "spec"), trees.members(old, "spec")
+    spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
     after, before = type_of(new), type_of(old)
-    gone: list[str] = []
+    obsolete: list[str] = []
     if after == "ExternalName" != before:
-        if all(spec.get(key) == kept.get(key) for key in ("clusterIP", "clusterIPs")):
-            gone += ["clusterIP", "clusterIPs"]
-        gone += ["ipFamilies", "ipFamilyPolicy"]
-    repeats = set(node_ports(new)) <= set(node_ports(old))
-    if before in WITH_NODE_PORTS and after not in WITH_NODE_PORTS and repeats:
+        if all(spec.get(key) == old_spec.get(key) for key in ("clusterIP", "clusterIPs")):
+            obsolete += ["clusterIP", "clusterIPs"]
+        obsolete += ["ipFamilies", "ipFamilyPolicy"]
+    has_no_new_ports = set(node_ports(new)) <= set(node_ports(old))
+    if before in WITH_NODE_PORTS and after not in WITH_NODE_PORTS and has_no_new_ports:
         for port in trees.items(new, "spec.ports"):
             port.pop("nodePort", None)
     if has_health_port(old) and not has_health_port(new):
-        gone.append("healthCheckNodePort")
+        obsolete.append("healthCheckNodePort")
     if before == "LoadBalancer" != after:
-        gone += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
-    if is_open(old) and not is_open(new):
-        gone.append("externalTrafficPolicy")
-    for key in gone:
-        if spec.get(key) == kept.get(key):
+        obsolete += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
+    if is_externally_accessible(old) and not is_externally_accessible(new):
+        obsolete.append("externalTrafficPolicy")
+    for key in obsolete:
+        if spec.get(key) == old_spec.get(key):
             spec.pop(key, None)
 
 
-def _settle_addresses(spec: Json, kept: Json) -> None:
+def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
     """Sync clusterIPs with clusterIP, for clients that only know clusterIP."""
-    same = spec.get("clusterIP") == kept.get("clusterIP")
-    if same and not spec.get("clusterIPs"):
-        keep(spec, kept, "clusterIPs")
-    elif not same and spec.get("clusterIPs") in (None, [], kept.get("clusterIPs")):
+    is_unchanged = spec.get("clusterIP") == old_spec.get("clusterIP")
+    if is_unchanged and not spec.get("clusterIPs"):
+        keep(spec, old_spec, "clusterIPs")
+    elif not is_unchanged and spec.get("clusterIPs") in (None, [], old_spec.get("clusterIPs")):
         spec["clusterIPs"] = [spec["clusterIP"]] if spec.get("clusterIP") else []
 
 
-def _settle_families(service: Json, kept: Json) -> None:
+def _default_families(service: Json, old_spec: Json) -> None:
     """Default the IP families: a headless Service without a selector has both.
 
     ipFamilies is not defaulted from an IPv6 address, because `validate_families` reports the two
@@ -224,16 +224,18 @@ def _settle_families(service: Json, kept: Json) -> None:
     if type_of(service) == "ExternalName":
         return
     addresses = trees.items(spec, "clusterIPs")
-    is_bare = addresses == [HEADLESS] and not spec.get("selector")
+    is_selectorless = addresses == [HEADLESS] and not spec.get("selector")
     if not spec.get("ipFamilyPolicy"):
-        spec["ipFamilyPolicy"] = "RequireDualStack" if is_bare else "SingleStack"
+        spec["ipFamilyPolicy"] = "RequireDualStack" if is_selectorless else "SingleStack"
     if not spec.get("ipFamilies") and not (addresses and ips.family(addresses[0]) == "IPv6"):
         spec["ipFamilies"] = ["IPv4"]
     if spec["ipFamilyPolicy"] == "SingleStack":
         for key in ("clusterIPs", "ipFamilies"):
-            if spec.get(key) and spec[key] == kept.get(key):
+            if spec.get(key) and spec[key] == old_spec.get(key):
                 spec[key] = spec[key][:1]
-    elif is_bare and len(spec["ipFamilies"]) == 1 >= len(trees.items(kept, "ipFamilies")):
+    elif is_selectorless and len(spec["ipFamilies"]) == 1 >= len(
+        trees.items(old_spec, "ipFamilies")
+    ):
         spec["ipFamilies"] = [*dict.fromkeys([*spec["ipFamilies"], "IPv4", "IPv6"])]
 
 
@@ -242,8 +244,8 @@ def _keep_node_ports(new: Json, old: Json) -> None:
         (port.get("protocol"), port.get("port")): port.get("nodePort")
         for port in trees.items(old, "spec.ports")
     }
-    taken = set(node_ports(new))
+    used_ports = set(node_ports(new))
     for port in ports_without_node_port(new):
         number = allocated.get((port.get("protocol"), port.get("port")))
-        if number and number not in taken:
+        if number and number not in used_ports:
             port["nodePort"] = number

@@ -13,11 +13,11 @@ from .podspec import default_template, validate_template
 
 
 def _health(member: str) -> Callable[[Json], str]:
-    def shown(component: Json) -> str:
+    def cell(component: Json) -> str:
         found = conditions.get(trees.items(component, "conditions"), "Healthy")
         return (found or {}).get(member) or ""
 
-    return shown
+    return cell
 
 
 def _is_healthy(component: Json) -> str:

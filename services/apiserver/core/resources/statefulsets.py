@@ -87,7 +87,7 @@ class StatefulSets(Strategy):
         yield from workloads.validate_counts(obj, "replicas", "minReadySeconds", "ordinals.start")
         yield from workloads.validate_selector(obj, "statefulset")
         yield from workloads.validate_pods(
-            _as_the_controller_fills_it(obj), "StatefulSet", unreadable=""
+            _with_effective_template(obj), "StatefulSet", unreadable=""
         )
 
     def validate_create(self, obj: Json) -> Causes:
@@ -101,8 +101,8 @@ class StatefulSets(Strategy):
         """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
         if subresource == "status":
             numbers = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
-            status, most = trees.members(new, "status"), "status.readyReplicas"
-            yield from workloads.validate_counted(status, *numbers, ready_at_most=most)
+            status, ready_field = trees.members(new, "status"), "status.readyReplicas"
+            yield from workloads.validate_status_counts(status, *numbers, ready_at_most=ready_field)
             return
         after = trees.without(trees.members(new, "spec"), *_STATEFUL_MUTABLE)
         before = trees.without(trees.members(old, "spec"), *_STATEFUL_MUTABLE)
@@ -122,33 +122,38 @@ def _validate_stateful_strategy(strategy: Json) -> Causes:
             text = "only allowed for updateStrategy 'RollingUpdate'"
             yield checks.invalid(f"{field}.rollingUpdate", rolling, text)
     elif kind != "RollingUpdate":
-        shown = {"Type": kind or "", "RollingUpdate": rolling}
-        yield checks.invalid(field, shown, "must be 'RollingUpdate' or 'OnDelete'")
+        value = {"Type": kind or "", "RollingUpdate": rolling}
+        yield checks.invalid(field, value, "must be 'RollingUpdate' or 'OnDelete'")
     elif rolling is not None:
-        path, most = f"{field}.rollingUpdate.maxUnavailable", rolling.get("maxUnavailable")
+        path, max_unavailable = (
+            f"{field}.rollingUpdate.maxUnavailable",
+            rolling.get("maxUnavailable"),
+        )
         yield from checks.at_least(f"{field}.rollingUpdate.partition", rolling.get("partition"), 0)
-        yield from workloads.validate_share(path, most)
-        if workloads.is_zero(most):
-            yield checks.invalid(path, most, "cannot be 0")
-        yield from workloads.at_most(path, most)
+        yield from workloads.validate_int_or_percent(path, max_unavailable)
+        if workloads.is_zero(max_unavailable):
+            yield checks.invalid(path, max_unavailable, "cannot be 0")
+        yield from workloads.at_most_100_percent(path, max_unavailable)
 
 
-def _as_the_controller_fills_it(obj: Json) -> Json:
+def _with_effective_template(obj: Json) -> Json:
     """Return the StatefulSet with its pod template as the controller completes it.
 
     The volumeClaimTemplates become volumes; hostname and subdomain are dropped.
     """
     spec, template = trees.members(obj, "spec"), trees.members(obj, "spec.template")
-    pods = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
-    claimed = [trees.name_of(claim) for claim in trees.items(spec, "volumeClaimTemplates")]
-    if claimed:
-        made = [
+    pod_spec = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
+    pvc_names = [trees.name_of(claim) for claim in trees.items(spec, "volumeClaimTemplates")]
+    if pvc_names:
+        pvc_volumes = [
             {"name": name, "persistentVolumeClaim": {"claimName": name}}
-            for name in dict.fromkeys(claimed)
+            for name in dict.fromkeys(pvc_names)
         ]
-        others = [each for each in trees.items(pods, "volumes") if each.get("name") not in claimed]
-        pods["volumes"] = [*made, *others]
-    return {**obj, "spec": {**spec, "template": {**template, "spec": pods}}}
+        others = [
+            each for each in trees.items(pod_spec, "volumes") if each.get("name") not in pvc_names
+        ]
+        pod_spec["volumes"] = [*pvc_volumes, *others]
+    return {**obj, "spec": {**spec, "template": {**template, "spec": pod_spec}}}
 
 
 class DaemonSets(Strategy):
@@ -201,12 +206,12 @@ class DaemonSets(Strategy):
         selector = trees.at(obj, "spec.selector")
         yield from checks.label_selector("spec.selector", selector)
         if workloads.matches(selector, workloads.template_labels(obj)) is False:
-            yield workloads.unmatched(obj)
+            yield workloads.selector_mismatch(obj)
         if selector is not None:
             yield from workloads.not_empty(selector, "daemonset")
         template = trees.members(obj, "spec.template")
         yield from validate_template(template, "spec.template")
-        yield from workloads.validate_endless(template, "DaemonSet")
+        yield from workloads.validate_long_running(template, "DaemonSet")
         yield from workloads.validate_counts(obj, "minReadySeconds")
         yield from _validate_daemon_strategy(trees.members(obj, "spec.updateStrategy"))
         yield from workloads.validate_counts(obj, "revisionHistoryLimit")
@@ -225,22 +230,22 @@ class DaemonSets(Strategy):
 def _validate_daemon_strategy(strategy: Json) -> Causes:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
     if kind not in _DAEMON_STRATEGIES:
-        shown = {"Type": kind or "", "RollingUpdate": rolling}
-        yield checks.not_supported(_STRATEGY, shown, _DAEMON_STRATEGIES)
+        value = {"Type": kind or "", "RollingUpdate": rolling}
+        yield checks.not_supported(_STRATEGY, value, _DAEMON_STRATEGIES)
     if kind != "RollingUpdate":
         return
-    shares = {
+    amounts = {
         f"{_STRATEGY}.rollingUpdate.{key}": trees.at(rolling, key) or 0
         for key in ("maxUnavailable", "maxSurge")
     }
-    for rule in (workloads.validate_share, workloads.at_most):
-        for path, share in shares.items():
-            yield from rule(path, share)
-    (down, unavailable), (up, surge) = shares.items()
+    for rule in (workloads.validate_int_or_percent, workloads.at_most_100_percent):
+        for path, amount in amounts.items():
+            yield from rule(path, amount)
+    (unavailable_path, unavailable), (surge_path, surge) = amounts.items()
     if workloads.is_zero(unavailable) and workloads.is_zero(surge):
-        yield checks.required(down, "cannot be 0 when maxSurge is 0")
+        yield checks.required(unavailable_path, "cannot be 0 when maxSurge is 0")
     elif not workloads.is_zero(unavailable) and not workloads.is_zero(surge):
-        yield checks.invalid(up, surge, "may not be set when maxUnavailable is non-zero")
+        yield checks.invalid(surge_path, surge, "may not be set when maxUnavailable is non-zero")
 
 
 def _controller(obj: Json) -> str:

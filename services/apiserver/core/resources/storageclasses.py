@@ -63,13 +63,13 @@ class StorageClasses(Strategy):
         seen: list[Mapping[str, Any]] = [{}]
         for path, term in trees.indexed(obj, "allowedTopologies"):
             yield from _topology(path, term)
-            wanted = {
+            expressions = {
                 found.get("key"): set(found.get("values") or ())
                 for found in trees.items(term, "matchLabelExpressions")
             }
-            if wanted in seen:
+            if expressions in seen:
                 yield checks.duplicate(f"{path}.matchLabelExpressions", "")
-            seen.append(wanted)
+            seen.append(expressions)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The provisioner, parameters, reclaimPolicy and volumeBindingMode are immutable."""
@@ -119,8 +119,8 @@ def _parameters(found: Mapping[str, str]) -> Causes:
 
 def _topology(field: str, term: Json) -> Causes:
     seen: set[str] = set()
-    for path, wanted in trees.indexed(term, "matchLabelExpressions", f"{field}."):
-        key, values = wanted.get("key") or "", wanted.get("values") or []
+    for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
+        key, values = expression.get("key") or "", expression.get("values") or []
         if not values:
             yield checks.required(f"{path}.values")
         yield from checks.once(f"{path}.values", values)

@@ -16,8 +16,8 @@ from ..rules.checks import Causes
 from ..tables import columns as cols
 
 DEFAULT_MODE: Final = "Recreate"
-_FIRST: Final = "status.recommendation.containerRecommendations"
-_FINEST: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
+_RECOMMENDATIONS: Final = "status.recommendation.containerRecommendations"
+_RESOLUTIONS: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
 
 
 class VerticalPodAutoscalers(Strategy):
@@ -49,10 +49,10 @@ class VerticalPodAutoscalers(Strategy):
         if not policy.get("updateMode"):
             text = "updateMode is required if UpdatePolicy is used"
             yield checks.required("spec.updatePolicy.updateMode", text)
-        least = policy.get("minReplicas")
-        if least is not None and least <= 0:
-            text = f"minReplicas has to be positive, got {least}"
-            yield checks.invalid("spec.updatePolicy.minReplicas", least, text)
+        min_replicas = policy.get("minReplicas")
+        if min_replicas is not None and min_replicas <= 0:
+            text = f"minReplicas has to be positive, got {min_replicas}"
+            yield checks.invalid("spec.updatePolicy.minReplicas", min_replicas, text)
         if len(trees.items(spec, "recommenders")) > 1:
             text = "shouldn't specify more than one recommenders"
             yield checks.invalid("spec.recommenders", len(spec["recommenders"]), text)
@@ -71,28 +71,31 @@ def _validate_bounds(bounds: Json, field: str) -> Causes:
     if not bounds.get("containerName"):
         text = "containerPolicies.ContainerName is required"
         yield checks.required(f"{field}.containerName", text)
-    least, most = trees.members(bounds, "minAllowed"), trees.members(bounds, "maxAllowed")
-    for name, amount in least.items():
-        if name in most and quantity.parse(most[name]) < quantity.parse(amount):
+    min_allowed, max_allowed = (
+        trees.members(bounds, "minAllowed"),
+        trees.members(bounds, "maxAllowed"),
+    )
+    for name, amount in min_allowed.items():
+        if name in max_allowed and quantity.parse(max_allowed[name]) < quantity.parse(amount):
             text = f"max resource for {name} is lower than min"
-            yield checks.invalid(f"{field}.maxAllowed[{name}]", str(most[name]), text)
-    for member, allowed in (("minAllowed", least), ("maxAllowed", most)):
-        yield from _validate_fineness(allowed, f"{field}.{member}")
+            yield checks.invalid(f"{field}.maxAllowed[{name}]", str(max_allowed[name]), text)
+    for member, allowed in (("minAllowed", min_allowed), ("maxAllowed", max_allowed)):
+        yield from _validate_resolution(allowed, f"{field}.{member}")
     if bounds.get("mode") == "Off" and bounds.get("controlledValues") == "RequestsAndLimits":
         text = "controlledValues shouldn't be specified if container scaling mode is off"
         yield checks.invalid(f"{field}.controlledValues", bounds["controlledValues"], text)
 
 
-def _validate_fineness(allowed: Mapping[str, Any], field: str) -> Causes:
-    for name, (finest, word) in _FINEST.items():
-        if name in allowed and quantity.parse(allowed[name]) % quantity.parse(finest):
+def _validate_resolution(allowed: Mapping[str, Any], field: str) -> Causes:
+    for name, (resolution, label) in _RESOLUTIONS.items():
+        if name in allowed and quantity.parse(allowed[name]) % quantity.parse(resolution):
             unit = "milli CPUs" if name == "cpu" else "bytes"
-            text = f"{word} [{allowed[name]}] must be a whole number of {unit}"
+            text = f"{label} [{allowed[name]}] must be a whole number of {unit}"
             yield checks.invalid(f"{field}[{name}]", str(allowed[name]), text)
 
 
 def _target(obj: Json, resource: str) -> str:
-    found = trees.items(obj, _FIRST)
+    found = trees.items(obj, _RECOMMENDATIONS)
     return str(trees.members(found[0], "target").get(resource) or "") if found else ""
 
 

@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..tables import columns as cols
 
-OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
+BETA_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 _MODES = {
     "ReadWriteOnce": "RWO",
     "ReadOnlyMany": "ROX",
@@ -32,7 +32,7 @@ def _phase(obj: Json) -> str:
 
 
 def _class(obj: Json) -> str:
-    old = trees.annotations_of(obj).get(OLD_CLASS)
+    old = trees.annotations_of(obj).get(BETA_CLASS_ANNOTATION)
     return old or trees.text(obj, "spec.storageClassName")
 
 

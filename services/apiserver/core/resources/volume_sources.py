@@ -17,7 +17,7 @@ from ..rules.checks import Causes
 
 MORE_THAN_ONE: Final = "may not specify more than 1 volume type"
 NONE: Final = "must specify a volume type"
-NEEDED: Final[Mapping[str, tuple[str, ...]]] = {
+REQUIRED_FIELDS: Final[Mapping[str, tuple[str, ...]]] = {
     "azureFile": ("secretName", "shareName"),
     "cephfs": ("monitors",),
     "cinder": ("volumeID",),
@@ -50,7 +50,7 @@ _PORTAL = (
     "iscsi.initiatorName is specified."
 )
 _REGISTRY = "must be a host:port pair or multiple pairs separated by commas"
-_OWN_DOMAINS = (".kubernetes.io", ".k8s.io")
+_RESERVED_DOMAINS = (".kubernetes.io", ".k8s.io")
 _AZURE_CACHES = ("None", "ReadOnly", "ReadWrite")
 _AZURE_KINDS = ("Dedicated", "Managed", "Shared")
 _AZURE_MANAGED = (
@@ -62,7 +62,7 @@ _AZURE_BLOB = "https://{account-name}.blob.core.windows.net/{container-name}/{di
 
 def validate_source(kind: str, source: Json, field: str) -> Causes:
     """Validate a volume source of the given kind at `field`."""
-    for key in NEEDED.get(kind, ()):
+    for key in REQUIRED_FIELDS.get(kind, ()):
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
     rule = _RULES.get(kind)
@@ -70,11 +70,11 @@ def validate_source(kind: str, source: Json, field: str) -> Causes:
         yield from rule(source, field)
 
 
-def validate_portal(source: Json, volume: str, path: str, shown: str) -> Causes:
+def validate_portal(source: Json, volume: str, path: str, value: str) -> Causes:
     """Check the combined length of an iSCSI volume's name and portal."""
     portal = f"{volume}:{source.get('targetPortal') or ''}"
     if source.get("initiatorName") is not None and len(portal.encode()) > _PORTAL_LENGTH_MAX:
-        yield checks.invalid(path, shown, _PORTAL)
+        yield checks.invalid(path, value, _PORTAL)
 
 
 def validate_secret(source: Json, field: str, *keys: str) -> Causes:
@@ -182,7 +182,7 @@ def _quobyte(source: Json, field: str) -> Causes:
 
 def _flex(source: Json, field: str) -> Causes:
     for key in trees.members(source, "options"):
-        if f".{key.partition('/')[0].lower()}".endswith(_OWN_DOMAINS):
+        if f".{key.partition('/')[0].lower()}".endswith(_RESERVED_DOMAINS):
             text = "kubernetes.io and k8s.io namespaces are reserved"
             yield checks.invalid(f"{field}.options[{key}]", key, text)
 
@@ -195,10 +195,10 @@ def _azure_disk(source: Json, field: str) -> Causes:
     for key, supported in (("cachingMode", _AZURE_CACHES), ("kind", _AZURE_KINDS)):
         if source.get(key) is not None and source[key] not in supported:
             yield checks.not_supported(f"{field}.{key}", source[key], supported)
-    begin, form = "https://", _AZURE_BLOB
+    prefix, form = "https://", _AZURE_BLOB
     if kind == "Managed":
-        begin, form = "/subscriptions/", _AZURE_MANAGED
-    if kind is not None and not uri.startswith(begin):
+        prefix, form = "/subscriptions/", _AZURE_MANAGED
+    if kind is not None and not uri.startswith(prefix):
         yield checks.not_supported(f"{field}.diskURI", uri, (form,))
 
 

@@ -14,18 +14,18 @@ from ..resource import Context, Strategy
 from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
-from .volume_columns import OLD_CLASS
+from .volume_columns import BETA_CLASS_ANNOTATION
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 VOLUME_MODES = ("Block", "Filesystem")
 
-_ALONE = "ReadWriteOncePod"
-_CLAIM = "PersistentVolumeClaim"
-_OLD_SOURCES = (("", _CLAIM), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
-_NOT_A_CLAIM = f"must be '{_CLAIM}' when referencing the default apiGroup"
+_SINGLE_POD = "ReadWriteOncePod"
+_PVC = "PersistentVolumeClaim"
+_OLD_SOURCES = (("", _PVC), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+_NOT_A_PVC = f"must be '{_PVC}' when referencing the default apiGroup"
 _SIZE = "spec.resources.requests.storage"
 _ATTRIBUTES = "volumeAttributesClassName"
-_STAYS = (
+_IMMUTABLE_SPEC = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for "
     "bound claims"
 )
@@ -41,13 +41,13 @@ class PersistentVolumeClaims(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending, and sync dataSource with dataSourceRef."""
         obj["status"] = {"phase": "Pending"}
-        _settle_sources(trees.ensure(obj, "spec"), None)
+        _sync_data_sources(trees.ensure(obj, "spec"), None)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also sync dataSource with dataSourceRef."""
         super().prepare_for_update(new, old, ctx)
         if not ctx.subresource:
-            _settle_sources(trees.ensure(new, "spec"), trees.at(old, "spec.dataSource"))
+            _sync_data_sources(trees.ensure(new, "spec"), trees.at(old, "spec.dataSource"))
 
     def validate(self, obj: Json) -> Causes:
         yield from validate_claim_spec(trees.members(obj, "spec"), "spec")
@@ -71,15 +71,15 @@ class PersistentVolumeClaims(Strategy):
                 after.pop(_ATTRIBUTES)
                 before.pop(_ATTRIBUTES, None)
         if after != before:
-            yield checks.forbidden("spec", f"{_STAYS}\n{diffs.unified(before, after)}")
+            yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(before, after)}")
         if _shrinks(size, trees.text(old, _SIZE)):
-            got = trees.text(old, "status.capacity.storage") or "0"
-            if quantity.parse(size) <= quantity.parse(got):
+            capacity = trees.text(old, "status.capacity.storage") or "0"
+            if quantity.parse(size) <= quantity.parse(capacity):
                 yield checks.forbidden(_SIZE, "field can not be less than status.capacity")
         yield from checks.immutable("volumeMode", mode, trees.at(old, "spec.volumeMode"))
-        wanted, had = (trees.at(each, f"spec.{_ATTRIBUTES}") for each in (new, old))
-        if had is not None and wanted != had and not wanted:
-            found = "nil" if wanted is None else "an empty string"
+        new_class, old_class = (trees.at(each, f"spec.{_ATTRIBUTES}") for each in (new, old))
+        if old_class is not None and new_class != old_class and not new_class:
+            found = "nil" if new_class is None else "an empty string"
             text = f"update from non-nil value to {found} is forbidden"
             yield checks.forbidden(f"spec.{_ATTRIBUTES}", text)
 
@@ -108,8 +108,8 @@ def validate_access_modes(spec: Json, field: str) -> Causes:
     for mode in modes:
         if mode not in ACCESS_MODES:
             yield checks.not_supported(field, mode, ACCESS_MODES)
-    if _ALONE in modes and any(mode in ACCESS_MODES and mode != _ALONE for mode in modes):
-        yield checks.forbidden(field, f"may not use {_ALONE} with other access modes")
+    if _SINGLE_POD in modes and any(mode in ACCESS_MODES and mode != _SINGLE_POD for mode in modes):
+        yield checks.forbidden(field, f"may not use {_SINGLE_POD} with other access modes")
 
 
 def validate_class(spec: Json, field: str) -> Causes:
@@ -136,8 +136,8 @@ def _validate_sources(spec: Json, field: str) -> Causes:
         group, kind = source.get("apiGroup") or "", source.get("kind") or ""
         if group:
             yield from checks.named(f"{path}.apiGroup", group, names.dns1123_subdomain)
-        elif kind != _CLAIM:
-            yield checks.invalid(path, kind, _NOT_A_CLAIM)
+        elif kind != _PVC:
+            yield checks.invalid(path, kind, _NOT_A_PVC)
         if found := source.get("namespace"):
             yield from checks.named(f"{path}.namespace", found, names.dns1123_label)
     if old is None or new is None:
@@ -149,7 +149,7 @@ def _validate_sources(spec: Json, field: str) -> Causes:
         yield checks.invalid(field, {}, "must match dataSourceRef")
 
 
-def _settle_sources(spec: Json, before: Any) -> None:
+def _sync_data_sources(spec: Json, before: Any) -> None:
     """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
     old, new = spec.get("dataSource"), spec.get("dataSourceRef")
     if old and before is None and (old.get("apiGroup") or "", old.get("kind")) not in _OLD_SOURCES:
@@ -166,13 +166,16 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
 
     An allowed change is removed from `after`, so that it compares equal to `before`.
     """
-    said, was = trees.annotations_of(new).get(OLD_CLASS), trees.annotations_of(old).get(OLD_CLASS)
+    new_annotation, old_annotation = (
+        trees.annotations_of(new).get(BETA_CLASS_ANNOTATION),
+        trees.annotations_of(old).get(BETA_CLASS_ANNOTATION),
+    )
     found = after.get("storageClassName")
-    is_named_late = found is not None and before.get("storageClassName") is None
-    if not (is_named_late and was == found and said in (None, was)):
-        path = f"metadata.annotations.{OLD_CLASS}"
-        yield from checks.immutable(path, said or "", was or "")
-    if is_named_late and was in (None, found):
+    is_newly_set = found is not None and before.get("storageClassName") is None
+    if not (is_newly_set and old_annotation == found and new_annotation in (None, old_annotation)):
+        path = f"metadata.annotations.{BETA_CLASS_ANNOTATION}"
+        yield from checks.immutable(path, new_annotation or "", old_annotation or "")
+    if is_newly_set and old_annotation in (None, found):
         after.pop("storageClassName")
 
 

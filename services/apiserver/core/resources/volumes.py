@@ -27,12 +27,12 @@ KINDS: Final = (
 )
 """Volume sources in validation order; the first one that is set is used."""
 
-_SPELLED = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
-_SPELLED_INSIDE = {"gcePersistentDisk": "persistentDisk"}
+_CONFLICT_FIELD_NAMES = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
+_SOURCE_FIELD_NAMES = {"gcePersistentDisk": "persistentDisk"}
 _FILE_MODE_MAX = 0o777
 _FILE_MODE = "must be a number between 0 and 0777 (octal), both inclusive"
 _OF_METADATA = ("annotations", "labels", "name", "namespace", "uid")
-_SHOWN_IN_FILES = tuple(f"metadata.{key}" for key in _OF_METADATA)
+_DOWNWARD_FIELDS = tuple(f"metadata.{key}" for key in _OF_METADATA)
 _SAME_PATH = "conflicting duplicate paths"
 _CERTIFICATE_S_MIN = 3600
 _KEY_TYPES = ("RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")
@@ -44,45 +44,45 @@ def validate_volumes(
     spec: Json, field: str, *, is_pod: bool
 ) -> tuple[dict[str, Json], list[Cause]]:
     """Validate a pod's volumes. Return the valid ones by name, and all errors."""
-    good: dict[str, Json] = {}
+    valid: dict[str, Json] = {}
     causes: list[Cause] = []
     for path, volume in trees.indexed(spec, "volumes", f"{field}."):
         name = volume.get("name") or ""
         found = list(_validate_source(volume, path, is_pod=is_pod))
         found += checks.unless_empty(f"{path}.name", name, names.dns1123_label)
-        if name in good:
+        if name in valid:
             found.append(checks.duplicate(f"{path}.name", name))
         if found:
             causes += found
         else:
-            good[name] = volume
-    return good, causes
+            valid[name] = volume
+    return valid, causes
 
 
-def validate_made_claims(pod: Json) -> Causes:
+def validate_ephemeral_pvc_names(pod: Json) -> Causes:
     """Validate the names of the PVCs that are generated for a pod's ephemeral volumes."""
-    name, made = trees.name_of(pod), set()
+    name, pvc_names = trees.name_of(pod), set()
     for path, volume in trees.indexed(pod, "spec.volumes"):
         if volume.get("ephemeral") is not None:
             claim = f"{name}-{volume.get('name') or ''}"
-            made.add(claim)
+            pvc_names.add(claim)
             for message in names.dns1123_subdomain(claim):
                 text = f'PVC name "{claim}": {message}'
                 yield checks.invalid(f"{path}.name", volume.get("name") or "", text)
-    for path, volume in trees.indexed(pod, "spec.volumes") if made else ():
+    for path, volume in trees.indexed(pod, "spec.volumes") if pvc_names else ():
         claim = trees.text(volume, "persistentVolumeClaim.claimName")
-        if claim in made:
+        if claim in pvc_names:
             text = "must not reference a PVC that gets created for an ephemeral volume"
             yield checks.invalid(f"{path}.persistentVolumeClaim.claimName", claim, text)
 
 
 def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
-    given = [kind for kind in KINDS if volume.get(kind) is not None]
-    if not given:
+    set_kinds = [kind for kind in KINDS if volume.get(kind) is not None]
+    if not set_kinds:
         yield checks.required(path, sources.NONE)
         return
-    first = given[0]
-    field, source = f"{path}.{_SPELLED_INSIDE.get(first, first)}", volume[first]
+    first = set_kinds[0]
+    field, source = f"{path}.{_SOURCE_FIELD_NAMES.get(first, first)}", volume[first]
     rule = _RULES.get(first)
     yield from rule(source, field) if rule else sources.validate_source(first, source, field)
     if first == "image" and is_pod and not source.get("reference"):
@@ -90,8 +90,10 @@ def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
     if first == "iscsi":
         name = volume.get("name") or ""
         yield from sources.validate_portal(source, name, f"{path}.name", name)
-    for extra in given[1:]:
-        yield checks.forbidden(f"{path}.{_SPELLED.get(extra, extra)}", sources.MORE_THAN_ONE)
+    for extra in set_kinds[1:]:
+        yield checks.forbidden(
+            f"{path}.{_CONFLICT_FIELD_NAMES.get(extra, extra)}", sources.MORE_THAN_ONE
+        )
 
 
 def _empty(source: Json, field: str) -> Causes:
@@ -131,18 +133,18 @@ def _downward(source: Json, field: str) -> Causes:
     """Validate a downwardAPI source. Item errors are reported at the source's path."""
     yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
     for item in trees.items(source, "items"):
-        of_field, of_resource = item.get("fieldRef"), item.get("resourceFieldRef")
+        field_ref, resource_ref = item.get("fieldRef"), item.get("resourceFieldRef")
         if not item.get("path"):
             yield checks.required(f"{field}.path")
         yield from checks.local_path(f"{field}.path", item.get("path") or "")
-        if of_field is not None:
-            yield from validate_field_reference(of_field, f"{field}.fieldRef", _SHOWN_IN_FILES)
-            if of_resource is not None:
+        if field_ref is not None:
+            yield from validate_field_reference(field_ref, f"{field}.fieldRef", _DOWNWARD_FIELDS)
+            if resource_ref is not None:
                 text = "fieldRef and resourceFieldRef can not be specified simultaneously"
                 yield checks.invalid(field, "resource", text)
-        elif of_resource is not None:
+        elif resource_ref is not None:
             path = f"{field}.resourceFieldRef"
-            yield from validate_resource_reference(of_resource, path, is_file=True)
+            yield from validate_resource_reference(resource_ref, path, is_file=True)
         else:
             yield checks.required(field, "one of fieldRef and resourceFieldRef is required")
         yield from _mode(item.get("mode"), f"{field}.mode")
@@ -150,18 +152,18 @@ def _downward(source: Json, field: str) -> Causes:
 
 def _projected(source: Json, field: str) -> Causes:
     yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
-    taken: set[str] = set()
+    used_paths: set[str] = set()
     for path, each in trees.indexed(source, "sources", f"{field}."):
-        given = [kind for kind in _PROJECTIONS if each.get(kind) is not None]
-        for kind in given:
+        set_kinds = [kind for kind in _PROJECTIONS if each.get(kind) is not None]
+        for kind in set_kinds:
             part, at = each[kind], f"{path}.{kind}"
             # Errors in a token's path are reported at the volume.
             yield from _PROJECTIONS[kind](part, field if kind == "serviceAccountToken" else at, at)
-            for shown, place in _paths(kind, part):
-                if place in taken:
-                    yield checks.invalid(field, shown, _SAME_PATH)
-                taken.add(place)
-        if len(given) > 1:
+            for value, file_path in _paths(kind, part):
+                if file_path in used_paths:
+                    yield checks.invalid(field, value, _SAME_PATH)
+                used_paths.add(file_path)
+        if len(set_kinds) > 1:
             text = "may not specify more than 1 volume type per source"
             yield checks.forbidden(path, text)
 
@@ -174,9 +176,9 @@ def _paths(kind: str, part: Json) -> Iterator[tuple[str, str]]:
         found = [(part.get("path") or "", part.get("path") or "")]
     else:
         name = part.get("name") or ""
-        listed = [item.get("path") or "" for item in trees.items(part, "items")]
-        found = [(path if kind == "downwardAPI" else name, path) for path in listed]
-    yield from ((shown, path) for shown, path in found if path)
+        item_paths = [item.get("path") or "" for item in trees.items(part, "items")]
+        found = [(path if kind == "downwardAPI" else name, path) for path in item_paths]
+    yield from ((value, path) for value, path in found if path)
 
 
 def _named(part: Json, _: str, field: str) -> Causes:

@@ -47,13 +47,13 @@ def validate_pods(obj: Json, kind: str, *, unreadable: str = "invalid label sele
         yield checks.invalid("spec.selector", selector, unreadable)
         return
     if not is_match:
-        yield unmatched(obj)
+        yield selector_mismatch(obj)
     template = trees.members(obj, "spec.template")
     yield from validate_template(template, "spec.template")
-    yield from validate_endless(template, kind)
+    yield from validate_long_running(template, kind)
 
 
-def validate_endless(template: Json, kind: str) -> Causes:
+def validate_long_running(template: Json, kind: str) -> Causes:
     """Require restartPolicy Always, and forbid activeDeadlineSeconds."""
     spec, field = trees.members(template, "spec"), "spec.template.spec"
     if spec.get("restartPolicy") != "Always":
@@ -64,10 +64,10 @@ def validate_endless(template: Json, kind: str) -> Causes:
         yield checks.forbidden(f"{field}.activeDeadlineSeconds", text)
 
 
-def unmatched(obj: Json) -> Cause:
+def selector_mismatch(obj: Json) -> Cause:
     """Return the error for template labels that do not match the selector."""
-    shown = template_labels(obj) or None
-    return checks.invalid("spec.template.metadata.labels", shown, UNMATCHED)
+    value = template_labels(obj) or None
+    return checks.invalid("spec.template.metadata.labels", value, UNMATCHED)
 
 
 def template_labels(obj: Json) -> dict[str, str]:
@@ -81,7 +81,7 @@ def validate_counts(obj: Json, *names: str) -> Causes:
         yield from checks.at_least(f"spec.{name}", trees.at(obj, f"spec.{name}"), 0)
 
 
-def validate_share(field: str, value: Any, *, at_most_all: bool = False) -> Causes:
+def validate_int_or_percent(field: str, value: Any, *, at_most_all: bool = False) -> Causes:
     """Validate a non-negative integer or a percentage."""
     if isinstance(value, str):
         try:
@@ -97,10 +97,10 @@ def validate_share(field: str, value: Any, *, at_most_all: bool = False) -> Caus
     else:
         yield from checks.at_least(field, value, 0)
     if at_most_all:
-        yield from at_most(field, value)
+        yield from at_most_100_percent(field, value)
 
 
-def at_most(field: str, value: Any) -> Causes:
+def at_most_100_percent(field: str, value: Any) -> Causes:
     """Reject a percentage above 100%."""
     if isinstance(value, str) and _percent(value) > _PERCENT_MAX:
         yield checks.invalid(field, value, f"must not be greater than {_PERCENT_MAX}%")
@@ -120,8 +120,8 @@ def is_zero(value: Any) -> bool:
 
 def ready(obj: Json) -> str:
     """Return `ready/desired` replicas."""
-    wanted = trees.count(obj, "spec.replicas")
-    return f"{trees.count(obj, 'status.readyReplicas')}/{wanted}"
+    desired = trees.count(obj, "spec.replicas")
+    return f"{trees.count(obj, 'status.readyReplicas')}/{desired}"
 
 
 def matches(selector: Mapping[str, Any] | None, found: Mapping[str, str]) -> bool | None:
@@ -136,16 +136,16 @@ def matches(selector: Mapping[str, Any] | None, found: Mapping[str, str]) -> boo
         return None
 
 
-def validate_counted(status: Json, *numbers: str, ready_at_most: str = "") -> Causes:
+def validate_status_counts(status: Json, *numbers: str, ready_at_most: str = "") -> Causes:
     """Require status counts to be non-negative and at most status.replicas.
 
     `ready_at_most` is the field name to report if availableReplicas exceeds readyReplicas.
     """
     for name in ("replicas", *numbers, "observedGeneration", "collisionCount"):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)
-    everything = status.get("replicas") or 0
+    replicas = status.get("replicas") or 0
     for name in numbers:
-        if (status.get(name) or 0) > everything:
+        if (status.get(name) or 0) > replicas:
             text = "cannot be greater than status.replicas"
             yield checks.invalid(f"status.{name}", status.get(name) or 0, text)
     available = status.get("availableReplicas") or 0

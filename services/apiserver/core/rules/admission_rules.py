@@ -50,33 +50,33 @@ def match_resources(path: str, found: Json) -> Causes:
             yield checks.required(f"{path}.{key}")
         yield from checks.label_selector(f"{path}.{key}", found.get(key))
     for key in ("resourceRules", "excludeResourceRules"):
-        for place, each in trees.indexed(found, key, f"{path}."):
-            listed = trees.items(each, "resourceNames")
-            for index, name in enumerate(listed):
-                field = f"{place}.resourceNames[{index}]"
+        for item_path, each in trees.indexed(found, key, f"{path}."):
+            items = trees.items(each, "resourceNames")
+            for index, name in enumerate(items):
+                field = f"{item_path}.resourceNames[{index}]"
                 yield from checks.named(field, name, names.path_segment)
-                if name in listed[:index]:
+                if name in items[:index]:
                     yield checks.duplicate(field, name)
-            yield from rule(place, each)
+            yield from rule(item_path, each)
 
 
-def conditions(path: str, listed: Sequence[Any], *, params: bool = False) -> Causes:
+def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Causes:
     """Require each matchCondition to have a unique name and a boolean expression.
 
     `params`: whether expressions may use the `params` variable.
     """
-    if len(listed) > CONDITIONS_MAX:
-        yield checks.too_many(path, len(listed), CONDITIONS_MAX)
+    if len(items) > CONDITIONS_MAX:
+        yield checks.too_many(path, len(items), CONDITIONS_MAX)
     seen: set[str] = set()
-    for index, found in enumerate(listed):
-        place, name = f"{path}[{index}]", found.get("name") or ""
+    for index, found in enumerate(items):
+        item_path, name = f"{path}[{index}]", found.get("name") or ""
         if text := (found.get("expression") or "").strip():
-            yield from _condition(f"{place}.expression", text, params=params)
+            yield from _condition(f"{item_path}.expression", text, params=params)
         else:
-            yield checks.required(f"{place}.expression")
-        yield from checks.unless_empty(f"{place}.name", name, names.qualified_name)
+            yield checks.required(f"{item_path}.expression")
+        yield from checks.unless_empty(f"{item_path}.name", name, names.qualified_name)
         if name and name in seen:
-            yield checks.duplicate(f"{place}.name", name)
+            yield checks.duplicate(f"{item_path}.name", name)
         seen.add(name)
 
 
@@ -87,33 +87,33 @@ def _condition(field: str, text: str, *, params: bool) -> Causes:
         yield checks.invalid(field, text, fault)
 
 
-def _resources(field: str, listed: Sequence[str]) -> Causes:
+def _resources(field: str, items: Sequence[str]) -> Causes:
     """Forbid overlapping resources: `pods/*` covers `pods/log`, and `*/*` covers everything."""
-    if not listed:
+    if not items:
         yield checks.required(field)
-    whole: set[str] = set()  # resources listed as `resource/*`
-    everywhere: set[str] = set()  # subresources listed as `*/subresource`
-    for index, text in enumerate(listed):
+    wildcard_resources: set[str] = set()  # resources listed as `resource/*`
+    wildcard_subresources: set[str] = set()  # subresources listed as `*/subresource`
+    for index, text in enumerate(items):
         resource, slash, subresource = text.partition("/")
         if not text:
             yield checks.required(f"{field}[{index}]")
         if not slash:
             continue
         for is_covered, cover in (
-            (resource in whole, f"{resource}/*"),
-            (subresource in everywhere, f"*/{subresource}"),
+            (resource in wildcard_resources, f"{resource}/*"),
+            (subresource in wildcard_subresources, f"*/{subresource}"),
         ):
             if is_covered:
                 detail = f"if '{cover}' is present, must not specify {text}"
                 yield checks.invalid(f"{field}[{index}]", text, detail)
         if subresource == "*":
-            whole.add(resource)
+            wildcard_resources.add(resource)
         if resource == "*":
-            everywhere.add(subresource)
-    if len(listed) > 1 and "*/*" in listed:
+            wildcard_subresources.add(subresource)
+    if len(items) > 1 and "*/*" in items:
         detail = "if '*/*' is present, must not specify other resources"
-        yield checks.invalid(field, listed, detail)
-    plain = [text for text in listed if text and "/" not in text]
+        yield checks.invalid(field, items, detail)
+    plain = [text for text in items if text and "/" not in text]
     if "*" in plain and plain[-1] != "*":
         detail = "if '*' is present, must not specify other resources without subresources"
-        yield checks.invalid(field, listed, detail)
+        yield checks.invalid(field, items, detail)

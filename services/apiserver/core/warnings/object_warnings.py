@@ -137,9 +137,9 @@ def _claim(obj: Json) -> Warnings:
 
 
 def _storage_class(obj: Json) -> Warnings:
-    if volume_columns.OLD_CLASS in trees.annotations_of(obj):
+    if volume_columns.BETA_CLASS_ANNOTATION in trees.annotations_of(obj):
         yield (
-            f"metadata.annotations[{volume_columns.OLD_CLASS}]: deprecated since v1.8; "
+            f"metadata.annotations[{volume_columns.BETA_CLASS_ANNOTATION}]: deprecated since v1.8; "
             'use "storageClassName" attribute instead'
         )
 
