@@ -13,7 +13,7 @@ from .types import CelType
 from .values import NONE, Optional
 
 Frame = list[Any]
-"""What is left of the budget, then the variables."""
+"""The remaining cost budget, followed by the variables."""
 Run = Callable[[Frame], Any]
 
 
@@ -44,11 +44,11 @@ READ: Final[dict[str, Callable[[Any], Any]]] = {
     "duration": _duration,
     "bytes": _bytes,
 }
-"""By kind of type, what makes a value of what a JSON tree has; a value stays as it is."""
+"""Converters from JSON values to CEL values by type kind; CEL values pass through."""
 
 
 def reader(kind: CelType) -> Callable[[Any], Any] | None:
-    """Return what makes a value of all that a list or map in a JSON tree holds, if anything does.
+    """Return a converter from JSON for a type, including list and map items; None if unneeded.
 
     Differs: fields of objects are converted when they are read; objects are compared as JSON.
     """
@@ -63,18 +63,18 @@ def reader(kind: CelType) -> Callable[[Any], Any] | None:
 
 
 def missing(key: Any) -> EvaluationError:
-    """Return the error of a key that is not there."""
+    """Return the error for a missing key."""
     return EvaluationError(f"no such key: {key}")
 
 
 def _null(value: Any, key: str) -> None:
-    """Refuse a null in a JSON tree, which is as good as nothing there; elsewhere it is a value."""
+    """Raise for a null in a JSON tree, which counts as absent; elsewhere null is a value."""
     if type(value) is dict or key not in value:
         raise missing(key)
 
 
 def field(run: Run, key: str, slot: int | None) -> Run:
-    """Return what reads a field of an object."""
+    """Return a closure that reads a field of an object."""
     if slot is not None:
         where = slot
 
@@ -94,7 +94,7 @@ def field(run: Run, key: str, slot: int | None) -> Run:
 
 
 def item(value: Any, key: Any) -> Any:
-    """Return what a list or a map holds at an index or a key."""
+    """Return the element of a list or a map at an index or a key."""
     if isinstance(value, Mapping):
         if type(key) is str:
             try:
@@ -118,7 +118,7 @@ def item(value: Any, key: Any) -> Any:
 
 
 def found(value: Any, key: Any) -> Optional:
-    """Return an item, or nothing if there is none: `a[?b]`, `a.?b`."""
+    """Optional indexing, `a[?b]` and `a.?b`: return the item, or optional.none()."""
     if type(value) is Optional:
         if not value.present:
             return NONE
@@ -127,7 +127,7 @@ def found(value: Any, key: Any) -> Optional:
         if type(key) is not str:
             return Optional(value[key]) if has_key(value, key) else NONE
         try:
-            return Optional(value[key])  # which may be computed only now
+            return Optional(value[key])  # may be computed lazily
         except KeyError:
             return NONE
     if type(value) is list:
@@ -140,7 +140,7 @@ def found(value: Any, key: Any) -> Optional:
 
 
 def has(value: Any, key: str, *, of_object: bool) -> bool:
-    """Tell whether a map has a key, or an object a field that is not null."""
+    """Return whether a map has a key, or an object has a non-null field."""
     if type(value) is Optional:
         return value.present and has(value.value, key, of_object=of_object)
     if isinstance(value, Mapping):
@@ -149,7 +149,7 @@ def has(value: Any, key: str, *, of_object: bool) -> bool:
 
 
 def variable(slot: int, kind: CelType) -> Run:
-    """Return what reads a variable."""
+    """Return a closure that reads a variable."""
     if (read := READ.get(kind.kind)) is None:
         return itemgetter(slot)
     convert = read

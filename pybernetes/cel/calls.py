@@ -19,13 +19,13 @@ _NUMBERS: Final = frozenset(("int", "uint", "double"))
 _SCALARS: Final = _NUMBERS | {"bool", "timestamp", "duration"}
 _HASHED: Final = frozenset(("int", "string"))
 _SHORT: Final = 10
-"""Characters that cost as much as one to compare."""
+"""Strings up to this length cost 1 to compare."""
 _ANY: Final = ("dyn", "parameter")
 _CONTAINERS: Final = frozenset((list, dict))
 
 
 def spender(frame: Frame) -> Spend:
-    """Return what takes costs from the budget of a frame."""
+    """Return a function that charges costs to a frame's budget."""
 
     def spend(cost: int) -> None:
         if (left := frame[0] - cost) < 0:
@@ -45,7 +45,7 @@ def _size(value: Any) -> int:
 
 
 def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
-    """Return what calls a function, and its cost if that is the same for all values."""
+    """Compile a function call; return its closure and its constant cost, or 0."""
     given = [argument.type for argument in node.arguments]
     if node.function == "_+_" and (keys := node.arguments[0].type.keys) is not None:
         merge = partial(schematic.merged, keys)
@@ -59,7 +59,7 @@ def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
 
 
 def _certain(given: CelType, wanted: CelType) -> bool:
-    """Tell whether values of a type are certain to be what a parameter wants."""
+    """Return whether a type statically matches a parameter, needing no run-time check."""
     if wanted.kind in ("dyn", "parameter"):
         return True
     if given.kind != wanted.kind:
@@ -89,7 +89,7 @@ def _counted(function: Callable[..., Any], price: Callable[..., int], runs: list
 
 
 def _chosen(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
-    """Return what chooses the function by the values."""
+    """Return a closure that selects the overload at run time."""
     usual: dict[tuple[type, ...], Overload] = {}
 
     def run(frame: Frame) -> Any:
@@ -110,7 +110,7 @@ def _chosen(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
 
 
 def _fitting(overloads: tuple[Overload, ...], values: list[Any]) -> Overload:
-    """Return the function that takes such values, or else lists and maps of others."""
+    """Return the overload that matches the values, falling back to ignoring element types."""
     for overload in overloads:
         if all(map(is_of, values, overload.parameters)):
             return overload
@@ -123,7 +123,7 @@ def _fitting(overloads: tuple[Overload, ...], values: list[Any]) -> Overload:
 
 
 def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
-    """Return `==` or `!=`, and its cost if that is the same for all values."""
+    """Compile `==` or `!=`; return its closure and its constant cost, or 0."""
     one, other = runs
     kind = node.arguments[0].type
     left, right = (argument.type.kind for argument in node.arguments)
@@ -151,7 +151,7 @@ def _is_short(node: object) -> bool:
 
 
 def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int]:
-    """Return `a in b`, and its cost if that is the same for all values."""
+    """Compile `a in b`; return its closure and its constant cost, or 0."""
     one, other = runs
     value, within = (argument.type for argument in node.arguments)
     of_same = within.kind == "list" and within.parameters[0].kind == value.kind

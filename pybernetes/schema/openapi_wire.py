@@ -1,8 +1,8 @@
 """Encodes OpenAPI documents as gnostic protobuf, which Go clients request.
 
 The messages (protos/openapi) follow the JSON with four rules: maps are lists of names and values,
-`x-` keys are extensions, values of any type are JSON text, and alternatives are wrapped in a
-message that says which.
+`x-` keys are extensions, values of any type are JSON text, and alternatives are wrapped in a oneof
+message.
 
 Source: github.com/google/gnostic openapiv2, openapiv3.
 """
@@ -25,7 +25,7 @@ MEDIA_TYPES: Final = {
     )
     for version in ("v2", "v3")
 }
-"""By version: what answers are called, and what client-go asks for."""
+"""By version: the response media type, and the one that client-go sends in Accept."""
 
 _EXTENSION: Final = "x-"
 _EXTENSIONS: Final = frozenset(("vendor_extension", "specification_extension"))
@@ -33,7 +33,7 @@ _LISTS_OF_NAMED: Final = frozenset(
     ("additional_properties", "path", "response_code", "response_or_reference")
 )
 _IN_LISTS: Final = frozenset(("TypeItem", "ItemsItem", "StringArray"))
-"""Messages that hold a list, and stand where JSON has one value or several."""
+"""Messages that wrap a list, used where JSON allows one value or several."""
 
 _CHOICES: Final[Mapping[str, Callable[[Any], str]]] = {
     "ParametersItem": lambda tree: "json_reference" if "$ref" in tree else "parameter",
@@ -49,7 +49,7 @@ _CHOICES: Final[Mapping[str, Callable[[Any], str]]] = {
 
 
 def encode(document: Json) -> bytes:
-    """Return a document as protobuf. Raises KeyError for what the messages do not hold."""
+    """Return a document as protobuf. Raises KeyError for a key that the messages lack."""
     message = message_class("v2" if "swagger" in document else "v3")()
     _fill(message, document)
     raw: bytes = message.SerializeToString(deterministic=True)
@@ -67,14 +67,14 @@ def _pool() -> descriptor_pool.DescriptorPool:
 
 @cache
 def message_class(version: str) -> Any:
-    """Return the class of a whole document of v2 or v3."""
+    """Return the Document message class of v2 or v3."""
     return message_factory.GetMessageClass(
         _pool().FindMessageTypeByName(f"openapi.{version}.Document")
     )
 
 
 def _fill(message: Any, tree: Any) -> None:
-    """Write a value of JSON into the message that stands for it."""
+    """Write a JSON value into its corresponding message."""
     descriptor = message.DESCRIPTOR
     if descriptor.name == "Any":
         message.yaml = orjson.dumps(tree).decode()
@@ -96,7 +96,7 @@ def _fill(message: Any, tree: Any) -> None:
 
 
 def _choice(descriptor: Any, tree: Any) -> str:
-    """Return which field of a message of alternatives a value goes to."""
+    """Return the oneof field that a value belongs in."""
     if descriptor.name in _CHOICES:
         return _CHOICES[descriptor.name](tree)
     if isinstance(tree, bool):

@@ -9,7 +9,7 @@ from .types import Field, Type
 
 
 class Published(Type):
-    """A type for the documents of OpenAPI; its schemas are made when a document is."""
+    """A type for OpenAPI documents; its schemas are built lazily."""
 
     def __init__(
         self,
@@ -20,7 +20,7 @@ class Published(Type):
         make: Callable[[], Json],
         simplify: Callable[[], Json],
     ) -> None:
-        """Take what makes the schemas of OpenAPI v3 and v2; `fields`: those that refer to types."""
+        """`make` and `simplify` build the v3 and v2 schemas; `fields` are references to types."""
         self.short_name = kind
         self.package = f"{group}/{version}"
         self.group = group
@@ -31,16 +31,16 @@ class Published(Type):
         self.own_fields = ()
         self.fields = fields
         self.called = ".".join([*reversed(group.split(".")), version, kind])
-        """What Kubernetes calls the schema."""
+        """The schema's name in OpenAPI documents."""
         self._make = make
         self._simplify = simplify
 
     @cached_property
     def schema(self) -> Json:
-        """The schema as OpenAPI v3 has it."""
+        """The OpenAPI v3 schema."""
         return self._make()
 
     @cached_property
     def simple_schema(self) -> Json:
-        """The schema as OpenAPI v2 has it."""
+        """The OpenAPI v2 schema."""
         return self._simplify()

@@ -15,34 +15,34 @@ _CACHE_ENTRIES: Final = 16_384  # one heartbeat of every node of a big cluster
 
 
 class NotOfType(TypeError):
-    """A JSON value of another type than the field's; the argument is what Go calls the field's."""
+    """A JSON value has the wrong type; the argument is the Go name of the expected type."""
 
 
 def canonical_quantity(value: Any) -> str:
-    """The spelling the API server stores: `1000m` is `1`. Numbers are accepted."""
+    """The canonical form of a quantity: `1000m` becomes `1`. Numbers are accepted."""
     if value.__class__ is str:
         return quantity.canonical(value.strip())
     if value.__class__ is int or value.__class__ is float:
         return quantity.canonical(value)
-    return quantity.canonical(json.dumps(value))  # raises: Go takes any JSON for the text
+    return quantity.canonical(json.dumps(value))  # raises: Go parses any JSON as the text
 
 
 def canonical_time(value: Any) -> str | None:
-    """A moment in UTC, to the second; None: the first one of all, by which Go means none."""
+    """A UTC timestamp with second precision; None for Go's zero time."""
     if value.__class__ is str:
         return _time(value)
     raise NotOfType("string")
 
 
 def canonical_micro_time(value: Any) -> str | None:
-    """A moment in UTC, to the microsecond, given as exactly that; None as for `canonical_time`."""
+    """A UTC timestamp with microseconds, which the input must have; None for the zero time."""
     if value.__class__ is str:
         return _micro_time(value)
     raise NotOfType("string")
 
 
 def canonical_duration(value: Any) -> str:
-    """Hours, minutes and seconds."""
+    """A duration in Go's canonical form of hours, minutes and seconds."""
     if value.__class__ is str:
         return durations.format(durations.parse(value))
     raise NotOfType("string")
@@ -87,7 +87,7 @@ def canonical_bytes(value: Any) -> str:
 
 def _is_base64(text: str) -> bool:
     if len(text) % 4 or text.endswith("==="):
-        return False  # Python is content with some of these
+        return False  # Python's decoder accepts some of these
     try:
         base64.b64decode(text, validate=True)
     except ValueError:
@@ -96,7 +96,7 @@ def _is_base64(text: str) -> bool:
 
 
 def _illegal_at(text: str) -> int:
-    """Where Go's decoder gives up: at a strange character, or at a group that is not whole."""
+    """The offset at which Go's decoder fails: an illegal character or an incomplete group."""
     whole = _BASE64.match(text)
     end = whole.end() if whole is not None else 0
     rest, group = text[end:], end % 4
@@ -122,10 +122,10 @@ CANONICAL: Final[Mapping[str, Callable[[Any], Any]]] = {
 """Per special JSON form: the canonical value, None for no value; raises NotOfType or ValueError."""
 
 READ_APART: Final = frozenset({"quantity", "time", "microtime", "duration", "intorstring"})
-"""Forms that Go's decoder leaves to the value itself, and whose errors end it."""
+"""Forms with a custom unmarshaler in Go, whose errors abort decoding."""
 
 ZERO: Final[Mapping[str, Any]] = {"quantity": "0", "intorstring": 0, "duration": "0s"}
-"""What a field held by value shows when nobody set it; those not named are left out."""
+"""The JSON zero value of non-pointer fields; forms not listed are omitted."""
 
 
 _NEVER: Final = datetime(1, 1, 1, tzinfo=UTC)

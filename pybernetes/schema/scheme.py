@@ -55,7 +55,7 @@ class Scheme:
         return tuple(sorted(found, key=lambda pair: pair[0] != ""))
 
     def by_plural(self, group: str, version: str, plural: str) -> ResourceType | None:
-        """The resource that URLs call `plural`."""
+        """The resource with this plural name."""
         return self._by_plural.get((group, version, plural))
 
     def by_kind(self, group: str, version: str, kind: str) -> ResourceType | None:
@@ -63,7 +63,7 @@ class Scheme:
         return self._by_kind.get((group, version, kind))
 
     def only(self, resources: Iterable[ResourceType], kinds: Iterable[Type] = ()) -> "Scheme":
-        """Return a scheme that serves just these resources, and knows these kinds, too."""
+        """Return a scheme that serves only these resources, with these additional kinds."""
         made = object.__new__(Scheme)
         made.types = self.types
         made._by_plural, made._by_kind = {}, {}
@@ -88,7 +88,7 @@ class Scheme:
 
 @cache
 def load() -> Scheme:
-    """The scheme of this installation's protos; made once."""
+    """The scheme of the bundled protos; loaded once."""
     return Scheme(Types((PROTOS / "kube.fds").read_bytes()))
 
 

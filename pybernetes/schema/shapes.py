@@ -14,22 +14,22 @@ from .fieldsets import key_step, member_step, value_step
 from .types import ABSENT, Field, Scalar, Type
 
 Step = Callable[[Any], str]
-"""From an item of a list to the step that leads to it. Raises ValueError for one without keys."""
+"""Maps a list item to its path element. Raises ValueError for an item without keys."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Shape:
-    """One way in which a value is divided."""
+    """The merge structure of a value: atomic, struct, map or associative list."""
 
     type: Type | None = None
-    """An object with fields of its own, each with its shape."""
+    """For a struct: its type, whose fields each have a shape."""
     members: "Shape | None" = None
-    """An object with any members, all of this shape."""
+    """For a map: the shape of its values."""
     items: "Shape | None" = None
-    """A list whose items are told apart by `step`."""
+    """For an associative list: the shape of its items, which `step` identifies."""
     step: Step | None = None
     is_open: bool = False
-    """Divided only where it is an object: the schema does not say what stands there."""
+    """Schemaless: granular if the value is an object, otherwise atomic."""
 
     def at(self, name: str) -> "Shape":
         """Return the shape of a member."""
@@ -39,12 +39,12 @@ class Shape:
         return WHOLE if field is None else shape_of(field)
 
     def names(self, name: str) -> bool:
-        """Return whether a member is a field of its own, and not one of any."""
+        """Return whether a member is a declared field rather than a map key."""
         return self.type is not None and name in self.type.fields
 
 
 WHOLE: Final = Shape()
-"""Owned by one, or by nobody."""
+"""An atomic value, which is owned as a whole."""
 
 
 def of_type(type_: Type) -> Shape:
@@ -78,19 +78,19 @@ def shape_of(field: Field) -> Shape:
 
 
 def _key_default(field: Field) -> Any:
-    """Return what an omitted key stands for: Go writes a required string as "" if it is unset."""
+    """Return the default of an omitted key: Go writes an unset required string as ""."""
     is_written = field.scalar is Scalar.STRING and field.keep and not field.presence
     return "" if is_written and field.default is ABSENT else field.default
 
 
 def seen(shape: Shape, *values: Any) -> Shape:
-    """Return how values are divided that stand in one place; null is divided as any other."""
+    """Resolve a schemaless shape for the values at one path; null counts as an object."""
     is_tree = all(value is None or value.__class__ is dict for value in values)
     return shape if is_tree or not shape.is_open else WHOLE
 
 
 def by_value(item: Any) -> str:
-    """Return the step to an item of a set."""
+    """Return the path element of an item of a set."""
     if item.__class__ is dict:
         raise ValueError("associative list without keys has an element that's a map type")
     if item.__class__ is list:
@@ -101,7 +101,7 @@ def by_value(item: Any) -> str:
 
 
 def by_keys(keys: Sequence[tuple[str, Any]]) -> Step:
-    """Return the steps to items that have these keys; a key may have a default."""
+    """Return a function from a list item to its path element; a key may have a default."""
 
     def step(item: Any) -> str:
         if item is None:
@@ -126,16 +126,16 @@ def by_keys(keys: Sequence[tuple[str, Any]]) -> Step:
 
 
 def members(value: Any) -> dict[str, Any]:
-    """Return the members of an object, none of null. Raises ValueError for what is none."""
+    """Return an object's members; {} for null. Raises ValueError for a non-object."""
     if value and value.__class__ is not dict:
         raise ValueError(f"expected map, got {golang.pointer(value)}")
     return value or {}
 
 
 def steps(shape: Shape, value: Any) -> Iterator[tuple[str, Any, Shape]]:
-    """Yield the parts of a value that is divided: step, part and the part's shape.
+    """Yield the path element, value and shape of each child of a granular value.
 
-    Raises ValueError for a value that cannot be divided so.
+    Raises ValueError if the value does not match the shape.
     """
     if shape.items is not None:
         assert shape.step is not None
@@ -150,7 +150,7 @@ def steps(shape: Shape, value: Any) -> Iterator[tuple[str, Any, Shape]]:
 
 
 def empty(type_: Type) -> dict[str, Any]:
-    """Return an object as Go writes one in which nothing is set; not to be changed."""
+    """Return a type's zero value as Go serializes it. The result must not be modified."""
     return _empty_message(type_) if type_.handling is None else {}
 
 

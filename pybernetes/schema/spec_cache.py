@@ -1,7 +1,7 @@
 """A cache of normalised specs.
 
-The pods of one workload, and the updates of one object's status, carry the same spec again and
-again: looking it up takes a quarter of the time that normalising it takes.
+The pods of one workload, and the status updates of one object, repeat the same spec. A lookup takes
+a quarter of the time of normalising it.
 """
 
 from typing import Final
@@ -14,29 +14,29 @@ from pybernetes.machinery.trimmed import trimmed
 from .types import Type
 
 SPECS_MAX: Final = 512
-"""The oldest is forgotten for one more."""
+"""Maximum entries; the oldest is evicted first."""
 
 BYTES_MAX: Final = 64 << 10
-"""A larger spec is not remembered."""
+"""Larger specs are not cached."""
 
 TOTAL_BYTES_MAX: Final = 8 << 20
-"""Of all specs together, as they were and as they became: those of workloads are small."""
+"""Total size of all keys and values; workload specs are small."""
 
 BYTES_MIN: Final = 512
-"""A smaller one is normalised as quickly."""
+"""Smaller specs are as fast to normalise as to look up."""
 
 Key = tuple[Type, bytes]
 
 
 class SpecCache:
-    """Normalised specs by type and by what they were."""
+    """Normalised specs, keyed by type and original JSON."""
 
     def __init__(self) -> None:
         self._known: dict[Key, bytes] = {}
         self._bytes = 0
 
     def key(self, type_: Type, spec: object) -> Key | None:
-        """Return what a spec is remembered by; None: it is not worth it, or no JSON."""
+        """Return a spec's cache key; None if it is not worth caching or not valid JSON."""
         if spec.__class__ is not dict:
             return None
         try:
@@ -46,7 +46,7 @@ class SpecCache:
         return (type_, raw) if BYTES_MIN <= len(raw) <= BYTES_MAX else None
 
     def get(self, key: Key) -> Json | None:
-        """Return a normalised spec, the caller's own; None: never seen."""
+        """Return a fresh copy of a normalised spec; None on a miss."""
         known = self._known.get(key)
         if known is None:
             return None
@@ -54,7 +54,7 @@ class SpecCache:
         return spec
 
     def add(self, key: Key, normalised: Json) -> None:
-        """Remember what became of a spec that had no fault."""
+        """Cache the normalised form of a valid spec."""
         made = trimmed(orjson.dumps(normalised))
         self._known[key[0], trimmed(key[1])] = made
         self._bytes += len(key[1]) + len(made)

@@ -1,6 +1,6 @@
 """Checks that an apply configuration has only the schema's fields, with the right types.
 
-Stricter than what a create takes: whoever applies must own what is meant, so nothing is dropped.
+Stricter than a create: no field is pruned, because the manager must own exactly what it sent.
 
 Source: structured-merge-diff typed/{validate,helpers}.go.
 """
@@ -18,14 +18,14 @@ _ANY: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_strings")
 
 
 def faults(type_: Type, value: Any) -> list[str]:
-    """Return what of a value the schema does not allow, each with its path."""
+    """Return a value's schema violations, each with its path."""
     if type_.handling is not None:
         return type_.handling.faults(value)
     return [f"{path}: {why}" if path else why for path, why in _object(type_, value, "")]
 
 
 def listed(found: list[str]) -> str:
-    """Return faults as one message."""
+    """Join errors into one message."""
     return found[0] if len(found) == 1 else "\n  ".join(["errors:", *found])
 
 

@@ -1,7 +1,7 @@
 """Descriptors and their options as tables: one `Type` per message, one `Field` per field.
 
 The descriptor set is package data, generated from protos/kube. It is parsed once; a type's fields
-are read when somebody first asks for them, because a process needs few of the 500 messages.
+are read on first use, because a process needs few of the 500 messages.
 """
 
 import enum
@@ -23,7 +23,7 @@ _FIELDS_OF_MESSAGE: Final = 2
 
 
 class Scalar(enum.Enum):
-    """What one value of a field is."""
+    """The type of a field's values."""
 
     STRING = "string"
     BOOL = "boolean"
@@ -64,7 +64,7 @@ ABSENT: Final = _Absent.ABSENT
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Field:
-    """One field as it stands in JSON, with the rules of protos/kube/options.proto."""
+    """One JSON field, with its rules from protos/kube/options.proto."""
 
     json: str
     name: str
@@ -77,7 +77,7 @@ class Field:
     """An empty value differs from an absent one (a pointer in Go)."""
     required: bool
     keep: bool
-    """Written though empty."""
+    """Serialized even when empty (no omitempty)."""
     value: bool
     inline: bool
     default: Any
@@ -108,7 +108,7 @@ class Subresource:
 
 @dataclass(frozen=True, slots=True)
 class KindRules:
-    """What makes a message a kind; without a plural no resource serves it."""
+    """The API metadata of a kind; a kind without a plural has no resource."""
 
     plural: str
     singular: str
@@ -120,10 +120,10 @@ class KindRules:
 
 
 class Type:
-    """One message: its place in the API, and its fields by JSON name."""
+    """One message: its group and version, and its fields by JSON name."""
 
     handling: "Handling | None" = None
-    """What is asked instead of the fields: objects of custom resources have a schema."""
+    """For custom resources: the schema operations, used instead of `fields`."""
 
     def __init__(self, types: "Types", file: Any, index: int) -> None:
         proto = file.message_type[index]
@@ -152,17 +152,17 @@ class Type:
 
     @property
     def api_version(self) -> str:
-        """Group and version as apiVersion has them."""
+        """The apiVersion string."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @cached_property
     def own_fields(self) -> tuple[Field, ...]:
-        """The fields as declared; inlined messages stand as one field."""
+        """The fields as declared; an inlined message counts as one field."""
         return tuple(self._types.fields_of(self._file, self._proto))
 
     @cached_property
     def fields(self) -> Mapping[str, Field]:
-        """The fields of the JSON object by their JSON name: inlined messages are dissolved."""
+        """The fields of the JSON object by their JSON name, with inlined messages flattened."""
         fields: dict[str, Field] = {}
         if self.kind is not None:
             fields["apiVersion"] = _type_meta_field("apiVersion", 2)
@@ -315,7 +315,7 @@ def _kind_rules(type_: Type, rules: Any) -> KindRules:
 
 
 def _type_meta_field(json_name: str, number: int) -> Field:
-    """The fields apiVersion and kind, which stand outside the message on the wire.
+    """The fields apiVersion and kind, which are in the protobuf envelope, not the message.
 
     Never required: clients leave them out of the items of a list.
     """

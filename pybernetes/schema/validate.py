@@ -1,9 +1,9 @@
 """Structural validation: required values, enums, duplicates and immutable fields.
 
-Rules that a kind adds (a selector must match its template, a port must be in range) are not here.
-Status is not looked at: components report what they see.
+Kind-specific rules (a selector must match its template, a port must be in range) are elsewhere.
+Status is not validated, because components report observed state.
 
-One closure per type, as in normalise; types without rules, below them included, have none.
+One closure per type, as in normalise; a type with no rules at any depth has none.
 """
 
 import json
@@ -23,7 +23,7 @@ _MISSING: Final = "Required value"
 
 
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
-    """Return what the structure of a normalised tree breaks; `path` names where the tree stands."""
+    """Return the structural errors of a normalised tree; `path` is the tree's field path."""
     causes: list[Cause] = []
     check = _checker(type_)
     if check is not None:
@@ -32,7 +32,7 @@ def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
 
 
 def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
-    """Return the fields that an update changes though they are immutable."""
+    """Return the errors for immutable fields that an update changes."""
     causes = []
     for path in _immutable_paths(type_):
         before, after = _at(old, path), _at(new, path)
@@ -55,7 +55,7 @@ def not_supported(field: str, value: Any, supported: Sequence[str]) -> Cause:
 
 
 def duplicate(field: str, value: Any) -> Cause:
-    """The cause for an item that is there already."""
+    """The cause for a duplicate item."""
     return Cause(field, "FieldValueDuplicate", f"Duplicate value: {_shown(value)}")
 
 
@@ -65,7 +65,7 @@ def _shown(value: Any) -> str:
 
 @cache
 def _has_rules(type_: Type) -> bool:
-    """Whether anything below the type can break a rule."""
+    """Whether the type has any validation rules, at any depth."""
     return _any_rules(type_, set())
 
 
@@ -116,7 +116,7 @@ def _checked_fields(type_: Type) -> Iterator[Field]:
 
 
 def _needs_value(field: Field) -> bool:
-    """Whether absent or empty is refused; numbers and booleans have no empty value."""
+    """Whether an absent or empty value is invalid; numbers and booleans are never empty."""
     if not field.required or field.may_be_empty or field.value:
         return False
     return not field.single or field.scalar in (Scalar.STRING, Scalar.BYTES, Scalar.MESSAGE)

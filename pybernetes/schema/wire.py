@@ -1,4 +1,4 @@
-r"""Kubernetes' protobuf encoding: messages, the envelope around them, and what watches are made of.
+r"""Kubernetes' protobuf encoding: messages, their envelope, and watch frames.
 
 A body is `k8s\0` and a runtime.Unknown: apiVersion and kind, which messages do not have, and the
 message. Items of lists have no envelope, so a list is its metadata and the joined messages.
@@ -36,13 +36,13 @@ __all__ = [
 ]
 
 PREFIX: Final = b"k8s\0"
-"""What every body in this encoding begins with."""
+"""The magic prefix of every body in this encoding."""
 
 FRAME_HEAD_BYTES: Final = 4
-"""An event of a watch stream begins with its length."""
+"""Size of the length prefix of a watch frame."""
 
 ENVELOPE_TAIL: Final = b"\x1a\0\x22\0"
-"""Neither a content type nor an encoding."""
+"""The envelope's empty contentEncoding and contentType fields."""
 
 _KINDS_MAX: Final = 1_024
 
@@ -53,7 +53,7 @@ def encode(type_: Type, tree: Json) -> bytes:
 
 
 def list_head(metadata: bytes) -> bytes:
-    """Return what the message of a list begins with; items follow."""
+    """Return the start of a list message: its metadata field, which the items follow."""
     return b"\x0a" + delimited(metadata)
 
 
@@ -64,7 +64,7 @@ def list_item(raw: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Envelope:
-    """A body opened."""
+    """A decoded runtime.Unknown envelope."""
 
     api_version: str
     kind: str
@@ -78,7 +78,7 @@ def wrap(api_version: str, kind: str, raw: bytes) -> bytes:
 
 
 def envelope_head(api_version: str, kind: str, size: int) -> bytes:
-    """Return what stands before a message of so many bytes; ENVELOPE_TAIL stands behind it."""
+    """Return the bytes that precede a message of `size` bytes; ENVELOPE_TAIL follows it."""
     return _head(api_version, kind) + varint(size)
 
 
@@ -89,7 +89,7 @@ def _head(api_version: str, kind: str) -> bytes:
 
 
 def unwrap(body: bytes) -> Envelope:
-    """Open a body. Raises WireError if it is malformed or not in this encoding."""
+    """Decode a body's envelope. Raises WireError if it is malformed or not protobuf."""
     if not body:
         raise WireError("empty data")
     if body == PREFIX:
@@ -120,9 +120,9 @@ def _bytes(value: int | bytes) -> bytes:
 
 
 def watch_frame(type: str, body: bytes) -> bytes:
-    """Return one event of a watch stream: its length, and a WatchEvent that carries a body.
+    """Return one watch frame: its length, and a WatchEvent that carries a body.
 
-    The WatchEvent itself has no envelope: what it is, is clear.
+    The WatchEvent itself has no envelope, since its type is implied.
     """
     event = b"\x0a%b\x12%b" % (
         delimited(type.encode()),

@@ -1,10 +1,10 @@
 """Kubernetes' protobuf messages to JSON trees.
 
-The trees have the fields that Go would show, and need normalising like any that comes as JSON.
-Unknown fields are passed over, a message that comes in several parts is merged, and numbers in a
-list may be packed.
+The trees have the fields that Go would serialize, and need normalising like any JSON input. Unknown
+fields are skipped, a message split into several parts is merged, and repeated numbers may be
+packed.
 
-One closure per type; a type that can contain itself has one per level, which bounds the nesting.
+One closure per type; a recursive type has one per level, which bounds the nesting.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -22,12 +22,12 @@ from .wire_parts import BYTES, VARINT, WireError, read_varint, skip
 from .wire_scalars import Reader, read_string, reader
 
 LEVELS_MAX: Final = 64
-"""How often a type may contain itself."""
+"""Maximum recursion depth of a type."""
 
 _Decoder = Callable[[bytes, int, int, Json], Json]
-"""(data, from, to, tree to add to) → that tree."""
+"""(data, start, end, tree to add to) → that tree."""
 _Handler = Callable[[Json, bytes, int], int]
-"""(tree, data, position behind the tag) → position behind the value."""
+"""(tree, data, position after the tag) → position after the value."""
 
 _VARINTS: Final = (Scalar.BOOL, Scalar.INT32, Scalar.INT64)
 
@@ -51,7 +51,7 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
 def _decoder(type_: Type, level: int) -> _Decoder:
     strings: dict[int, str] = {}
     handlers: dict[int, _Handler] = {}
-    kept: set[str] = set()  # strings that stay though empty
+    kept: set[str] = set()  # strings that are kept even when empty
     numbers: set[int] = set()
     is_ready = False
 
@@ -301,7 +301,7 @@ def _map(field: Field, parent: Type, level: int) -> _Handler:
         if items is None:
             items = tree[name] = {}
         if is_of_strings:
-            # Labels and their like: a short key, a short value, and nothing else.
+            # Fast path for labels and the like: one short key and one short value.
             size = data[at]
             end = at + 1 + size
             if size <= 0x7F and size and data[at + 1] == _KEY_TAG:
@@ -321,7 +321,7 @@ _STRING_TAG: Final = 2 << 3 | BYTES
 
 
 def _entry_reader(field: Field, parent: Type, level: int) -> _Handler:
-    """Return what adds one entry, of whatever form, to a map."""
+    """Return the handler that decodes any map entry (the slow path)."""
     if field.type is None:
         read, wire_type = reader(field)
         empty = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)

@@ -1,10 +1,10 @@
 """JSON trees to Kubernetes' protobuf messages, byte for byte as its generated Go code writes them.
 
-Go writes fields by number and maps by key; what it holds by value (strings, numbers, most structs)
-is written though empty, and what it holds by a pointer only when it is set.
+Go writes fields in number order and maps in key order. Non-pointer fields (strings, numbers, most
+structs) are written even when empty, pointer fields only when set.
 
-One closure per type, built when the type is first seen. It keeps a list with one piece of bytes per
-field, as they are when absent, copies it, and puts the pieces of those present into their places.
+One closure per type, built on first use. It holds a list with the encoding of each field when
+absent, copies that list, and overwrites the entries of the fields that are present.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -23,18 +23,18 @@ from .wire_parts import BYTES, FIXED64, VARINT, delimited, tag, varint
 
 _Encoder = Callable[[Any], bytes]
 _Place = tuple[int, _Encoder, tuple[bytes, ...] | None]
-"""Where a field stands among the pieces, what writes it, and for a string its `_heads`."""
+"""A field's index in the output, its encoder, and for a string its `_heads`."""
 
 HEADS: Final = 128
-"""Lengths below take one byte."""
+"""Lengths below this take one byte."""
 
 _HELD_BY_VALUE: Final = frozenset({("meta.v1.ObjectMeta", "creationTimestamp")})
-"""Structs without a JSON form when empty that Go holds by value nevertheless."""
+"""Non-pointer structs in Go that are nevertheless omitted from JSON when empty."""
 
 
 @cache
 def encoder(type_: Type) -> _Encoder:
-    """Return what makes the message of a type from its tree, which must be normalised."""
+    """Return the encoder of a type, which takes a normalised tree."""
     if type_.json:
         return FORMS_ENCODED[type_.json](type_, encoder)
     places: dict[str, _Place] = {}
@@ -94,7 +94,7 @@ def _fill(
 
 
 def _absent(type_: Type, field: Field) -> bytes:
-    """Return what stands for a field that nobody set."""
+    """Return the encoding of an unset field."""
     if not field.single or field.inline:
         return b""
     if field.type is not None:
@@ -172,7 +172,7 @@ def _string_map(head: bytes) -> _Encoder:
 
 
 def _item(field: Field, number: int) -> _Encoder:
-    """Return what writes one value of a field: its tag and what follows."""
+    """Return the encoder of one value of a field, including its tag."""
     head = tag(number, BYTES)
     match field.scalar:
         case Scalar.STRING:

@@ -19,7 +19,7 @@ from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed,
 
 _CACHE_ENTRIES: Final = 16_384  # one heartbeat of every node of a big cluster
 _REMEMBERED_BYTES_MAX: Final = 64
-"""Longer forms are not worth the memory, or hostile."""
+"""Longer values are not cached: they are not worth the memory, or are hostile."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
@@ -82,7 +82,7 @@ def _decode_micro_time(raw: bytes) -> str | None:
 
 
 def _moment(raw: bytes) -> datetime | None:
-    """Return the moment of a Timestamp, None if it says nothing at all."""
+    """Decode a Timestamp; None if the message is empty."""
     if not raw:
         return None
     found = parts(raw)
@@ -158,7 +158,7 @@ def _text(found: Mapping[int, int | bytes], number: int) -> str:
 
 
 def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
-    """Return what writes JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
+    """Return the encoder of JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
     schema, alternative = _schema_fields(type_)
     encode = encoder(schema)
 
@@ -250,7 +250,7 @@ FORMS_ENCODED: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
     "schema_or_array": _schema_encoder,
     "schema_or_strings": _schema_encoder,
 }
-"""Per special JSON form: what makes the encoder of a type that has it."""
+"""The encoder factory of each special JSON form."""
 
 FORMS_DECODED: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
     "quantity": _plain_decoder(_remembering(_decode_quantity)),
@@ -264,4 +264,4 @@ FORMS_DECODED: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
     "schema_or_array": _schema_decoder,
     "schema_or_strings": _schema_decoder,
 }
-"""Per special JSON form: what makes the decoder of a type that has it."""
+"""The decoder factory of each special JSON form."""

@@ -6,7 +6,7 @@ VARINT, FIXED64, BYTES, GROUP, GROUP_END, FIXED32 = range(6)
 """Wire types."""
 
 SHORT_MAX: Final = 4096
-"""Nearly every length and number is below."""
+"""Size of the varint lookup table; nearly every length and number is smaller."""
 
 _GROUP_DEPTH_MAX: Final = 64
 _VARINT_BITS: Final = 64
@@ -31,7 +31,7 @@ SHORT: Final = tuple(_spelled(value) for value in range(SHORT_MAX))
 
 
 def varint(value: int) -> bytes:
-    """Return an integer's bytes; a negative one takes ten."""
+    """Encode a varint; a negative integer takes ten bytes."""
     if 0 <= value < SHORT_MAX:
         return SHORT[value]
     if 0 <= value < 0x4000:
@@ -42,18 +42,18 @@ def varint(value: int) -> bytes:
 
 
 def delimited(raw: bytes) -> bytes:
-    """Return bytes behind their length."""
+    """Return bytes with a length prefix."""
     size = len(raw)
     return (SHORT[size] if size < SHORT_MAX else _spelled(size)) + raw
 
 
 def tag(number: int, wire_type: int) -> bytes:
-    """Return what a field begins with."""
+    """Encode a field's tag."""
     return _spelled(number << 3 | wire_type)
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the unsigned integer at a position, and the position behind it."""
+    """Return the unsigned varint at a position, and the position after it."""
     value = shift = 0
     while shift < _VARINT_BITS:
         byte = data[at]
@@ -66,12 +66,12 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def signed(value: int) -> int:
-    """Return the 64 bit integer that an unsigned one stands for."""
+    """Reinterpret an unsigned 64-bit integer as signed."""
     return value - _WORD if value >> 63 else value
 
 
 def skip(data: bytes, at: int, tag: int, end: int, depth: int = 0) -> int:
-    """Return the position behind a field's value; `at` is behind its tag."""
+    """Return the position after a field's value; `at` is just after its tag."""
     wire_type = tag & 7
     if tag >> 3 == 0:
         raise WireError(f"proto: illegal tag {tag >> 3} (wire type {wire_type})")

@@ -10,13 +10,13 @@ from .types import Field, Scalar
 from .wire_parts import BYTES, FIXED64, VARINT, WireError, read_varint, signed
 
 Reader = Callable[[bytes, int], tuple[Any, int]]
-"""(data, position behind the tag) → value, position behind it."""
+"""(data, position after the tag) → value, position after it."""
 
 _INT32: Final = 1 << 32
 
 
 def reader(field: Field) -> tuple[Reader, int]:
-    """Return what reads a scalar, and the wire type it has."""
+    """Return a scalar field's reader and wire type."""
     match field.scalar:
         case Scalar.STRING:
             return read_string, BYTES
@@ -35,7 +35,7 @@ def reader(field: Field) -> tuple[Reader, int]:
 
 
 def read_string(data: bytes, at: int) -> tuple[str, int]:
-    """Return the string at a position, and the position behind it."""
+    """Return the string at a position, and the position after it."""
     size = data[at]
     at += 1
     if size > 0x7F:
