@@ -67,7 +67,7 @@ def missing(key: Any) -> EvaluationError:
     return EvaluationError(f"no such key: {key}")
 
 
-def _null(value: Any, key: str) -> None:
+def _reject_null(value: Any, key: str) -> None:
     """Raise for a null in a JSON tree, which counts as absent; elsewhere null is a value."""
     if type(value) is dict or key not in value:
         raise missing(key)
@@ -76,18 +76,18 @@ def _null(value: Any, key: str) -> None:
 def field(run: Run, key: str, slot: int | None) -> Run:
     """Return a closure that reads a field of an object."""
     if slot is not None:
-        where = slot
+        index = slot
 
         def of_variable(frame: Frame) -> Any:
-            if (found := frame[where].get(key)) is None:
-                _null(frame[where], key)
+            if (found := frame[index].get(key)) is None:
+                _reject_null(frame[index], key)
             return found
 
         return of_variable
 
     def of_value(frame: Frame) -> Any:
         if (found := (value := run(frame)).get(key)) is None:
-            _null(value, key)
+            _reject_null(value, key)
         return found
 
     return of_value

@@ -46,25 +46,27 @@ def _size(value: Any) -> int:
 
 def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
     """Compile a function call; return its closure and its constant cost, or 0."""
-    given = [argument.type for argument in node.arguments]
+    actual = [argument.type for argument in node.arguments]
     if node.function == "_+_" and (keys := node.arguments[0].type.keys) is not None:
         merge = partial(schematic.merged, keys)
         return _counted(merge, lambda result, one, other: 1 + len(result) // 16, runs), 0
-    if len(node.overloads) == 1 and all(map(_certain, given, node.overloads[0].parameters)):
-        known = node.overloads[0]
-        if isinstance(known.cost, int):
-            return _plain(known.function, runs), known.cost
-        return _counted(known.function, known.cost, runs), 0
-    return _chosen(node.overloads, runs), 0
+    if len(node.overloads) == 1 and all(
+        map(_matches_statically, actual, node.overloads[0].parameters)
+    ):
+        overload = node.overloads[0]
+        if isinstance(overload.cost, int):
+            return _plain(overload.function, runs), overload.cost
+        return _counted(overload.function, overload.cost, runs), 0
+    return _dynamic_dispatch(node.overloads, runs), 0
 
 
-def _certain(given: CelType, wanted: CelType) -> bool:
+def _matches_statically(actual: CelType, needle: CelType) -> bool:
     """Return whether a type statically matches a parameter, needing no run-time check."""
-    if wanted.kind in ("dyn", "parameter"):
+    if needle.kind in ("dyn", "parameter"):
         return True
-    if given.kind != wanted.kind:
+    if actual.kind != needle.kind:
         return False
-    return all(map(_certain, given.parameters, wanted.parameters))
+    return all(map(_matches_statically, actual.parameters, needle.parameters))
 
 
 def _plain(function: Callable[..., Any], runs: list[Run]) -> Run:
@@ -76,11 +78,11 @@ def _plain(function: Callable[..., Any], runs: list[Run]) -> Run:
     return lambda frame: function(*[run(frame) for run in runs])
 
 
-def _counted(function: Callable[..., Any], price: Callable[..., int], runs: list[Run]) -> Run:
+def _counted(function: Callable[..., Any], cost_of: Callable[..., int], runs: list[Run]) -> Run:
     def run(frame: Frame) -> Any:
         values = [run(frame) for run in runs]
         result = function(*values)
-        if (left := frame[0] - price(result, *values)) < 0:
+        if (left := frame[0] - cost_of(result, *values)) < 0:
             raise CostExceeded
         frame[0] = left
         return result
@@ -88,20 +90,22 @@ def _counted(function: Callable[..., Any], price: Callable[..., int], runs: list
     return run
 
 
-def _chosen(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
+def _dynamic_dispatch(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
     """Return a closure that selects the overload at run time."""
-    usual: dict[tuple[type, ...], Overload] = {}
+    cache: dict[tuple[type, ...], Overload] = {}
 
     def run(frame: Frame) -> Any:
         values = [run(frame) for run in runs]
         kinds = (*map(type, values),)
-        if (chosen := usual.get(kinds)) is None:
-            chosen = _fitting(overloads, values)
+        if (chosen := cache.get(kinds)) is None:
+            chosen = _matching_overload(overloads, values)
             if _CONTAINERS.isdisjoint(kinds):
-                usual[kinds] = chosen
+                cache[kinds] = chosen
         result = chosen.function(*values)
-        price = chosen.cost
-        if (left := frame[0] - (price if isinstance(price, int) else price(result, *values))) < 0:
+        cost_of = chosen.cost
+        if (
+            left := frame[0] - (cost_of if isinstance(cost_of, int) else cost_of(result, *values))
+        ) < 0:
             raise CostExceeded
         frame[0] = left
         return result
@@ -109,15 +113,15 @@ def _chosen(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
     return run
 
 
-def _fitting(overloads: tuple[Overload, ...], values: list[Any]) -> Overload:
+def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Overload:
     """Return the overload that matches the values, falling back to ignoring element types."""
     for overload in overloads:
         if all(map(is_of, values, overload.parameters)):
             return overload
     kinds = [type_of(value).kind for value in values]
     for overload in overloads:
-        wanted = [parameter.kind for parameter in overload.parameters]
-        if all(kind == want or want in _ANY for kind, want in zip(kinds, wanted, strict=True)):
+        needle = [parameter.kind for parameter in overload.parameters]
+        if all(kind == want or want in _ANY for kind, want in zip(kinds, needle, strict=True)):
             return overload
     raise EvaluationError("no such overload")
 
@@ -127,13 +131,13 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
     one, other = runs
     kind = node.arguments[0].type
     left, right = (argument.type.kind for argument in node.arguments)
-    wanted = node.function == "_==_"
+    is_equal = node.function == "_==_"
     if (left == right and left in _SCALARS) or {left, right} <= _NUMBERS:
-        if wanted:
+        if is_equal:
             return lambda frame: eq(one(frame), other(frame)), 1
         return lambda frame: one(frame) != other(frame), 1
     if left == right == "string" and any(map(_is_short, node.arguments)):
-        if wanted:
+        if is_equal:
             return lambda frame: one(frame) == other(frame), 1
         return lambda frame: one(frame) != other(frame), 1
 
@@ -141,7 +145,7 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
         value, match = one(frame), other(frame)
         spend = spender(frame)
         spend(ceil(min(_size(value), _size(match)) * TRAVERSAL))
-        return schematic.same(kind, value, match, spend) is wanted
+        return schematic.same(kind, value, match, spend) is is_equal
 
     return run, 0
 
@@ -156,27 +160,27 @@ def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int
     value, within = (argument.type for argument in node.arguments)
     of_same = within.kind == "list" and within.parameters[0].kind == value.kind
     if constant and of_same and value.kind in _HASHED:
-        known = frozenset(other([0]))
-        return lambda frame: one(frame) in known, 0
+        members = frozenset(other([0]))
+        return lambda frame: one(frame) in members, 0
 
     if of_same and value.kind == "string":
 
         def listed(frame: Frame) -> bool:
-            wanted, where = one(frame), other(frame)
-            spender(frame)(len(where))
-            return wanted in where
+            needle, container = one(frame), other(frame)
+            spender(frame)(len(container))
+            return needle in container
 
         return listed, 0
 
     def run(frame: Frame) -> bool:
-        wanted, where = one(frame), other(frame)
+        needle, container = one(frame), other(frame)
         spend = spender(frame)
-        if type(where) is not list:
+        if type(container) is not list:
             spend(1)
-            if type(where) is dict:
-                return has_key(where, wanted)
+            if type(container) is dict:
+                return has_key(container, needle)
             raise EvaluationError("no such overload")
-        spend(len(where))
-        return contains(where, wanted, spend)
+        spend(len(container))
+        return contains(container, needle, spend)
 
     return run, 0

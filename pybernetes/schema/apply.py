@@ -11,7 +11,7 @@ from typing import Any, Final
 from pybernetes.machinery.dataclass import dataclass
 
 from .fieldsets import LEAF, SELF, Fields, is_member, member_step, node
-from .shapes import WHOLE, Shape, members, seen, steps
+from .shapes import ATOMIC, Shape, members, resolved, steps
 
 _MISSING: Final = object()
 
@@ -26,10 +26,10 @@ def fields_of(shape: Shape, value: Any) -> Fields:
         if step in result:
             result[step] = LEAF
             continue
-        found = LEAF if below is WHOLE else fields_of(below, part)
+        found = LEAF if below is ATOMIC else fields_of(below, part)
         is_item = shape.items is not None
         is_map_key = not is_item and not shape.names(step[2:])
-        if below is WHOLE or is_item or is_map_key or part is None or part == {}:
+        if below is ATOMIC or is_item or is_map_key or part is None or part == {}:
             result[step] = node({SELF: LEAF, **found})
         elif found:
             result[step] = found
@@ -68,8 +68,8 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
             result.removed[step] = _all_fields(below, old_value)
             continue
         if below.is_open:
-            below = seen(below, old_value, new_value)
-        if below is WHOLE or (_is_empty(old_value) and _is_empty(new_value)):
+            below = resolved(below, old_value, new_value)
+        if below is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
             result.changed[step] = LEAF
             continue
         inner = compare(below, old_value, new_value)
@@ -83,8 +83,8 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
 def _all_fields(shape: Shape, value: Any) -> Fields:
     """Return the field set of an added or removed value, including the value itself."""
     if shape.is_open:
-        shape = seen(shape, value)
-    if shape is WHOLE or not value:
+        shape = resolved(shape, value)
+    if shape is ATOMIC or not value:
         return LEAF
     result: Fields = {SELF: LEAF}
     if shape.items is not None:
@@ -93,7 +93,7 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
         return result
     for name, part in members(value).items():
         below = shape.at(name)
-        result[f"f:{name}"] = LEAF if below is WHOLE else _all_fields(below, part)
+        result[f"f:{name}"] = LEAF if below is ATOMIC else _all_fields(below, part)
     return result
 
 
@@ -118,8 +118,8 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
     Null removes an atomic value, and leaves a granular one unchanged.
     """
     if shape.is_open:
-        shape = seen(shape, live, config)
-    if shape is WHOLE or not live:
+        shape = resolved(shape, live, config)
+    if shape is ATOMIC or not live:
         return config
     if not config:
         return live
@@ -203,8 +203,8 @@ def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
     if is_member(fields):
         return _MISSING
     if shape.is_open:
-        shape = seen(shape, value)
-    if shape is WHOLE:
+        shape = resolved(shape, value)
+    if shape is ATOMIC:
         return value
     return remove(shape, value, fields)
 
@@ -232,7 +232,7 @@ def reconciled_with_schema(shape: Shape, fields: Fields) -> Fields:
         inner = _shape_at(shape, step)
         if inner.is_open:
             continue
-        found = LEAF if inner is WHOLE else reconciled_with_schema(inner, below)
+        found = LEAF if inner is ATOMIC else reconciled_with_schema(inner, below)
         if found is not below:
             result = dict(fields) if result is fields else result
             result[step] = found

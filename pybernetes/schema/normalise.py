@@ -132,7 +132,9 @@ def _normaliser(type_: Type) -> _Handler:
     if type_.json.startswith(SCHEMA_OR):
         return _schema_or_else(type_)
     if type_.json:
-        return _special(scalars.CANONICAL[type_.json], ends=type_.json in scalars.READ_APART)
+        return _special(
+            scalars.CANONICAL[type_.json], ends=type_.json in scalars.CUSTOM_UNMARSHALED
+        )
     # Strings are most of every object: they are checked here, without a call.
     droppable: set[str] = set()  # strings that vanish when empty
     kept: set[str] = set()  # strings that stay

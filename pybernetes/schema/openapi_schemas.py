@@ -95,7 +95,7 @@ _IN_EVERY_GROUP: Final = frozenset(("meta.v1.DeleteOptions", "meta.v1.WatchEvent
 def schema_name(type_: Type) -> str:
     """The name Kubernetes publishes a type under."""
     if isinstance(type_, Published):
-        return type_.called
+        return type_.openapi_name
     name = type_.name
     if name in _OTHER_NAMES:
         return _OTHER_NAMES[name]

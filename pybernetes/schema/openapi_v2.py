@@ -55,7 +55,7 @@ def document(scheme: Scheme) -> Json:
     used = reachable([*types, *bodies(api_paths)])
     published = schemas(used, scheme, *untyped_of(api_paths))
     published |= {
-        type_.called: type_.simple_schema for type_ in used if isinstance(type_, Published)
+        type_.openapi_name: type_.simple_schema for type_ in used if isinstance(type_, Published)
     }
     shared: dict[str, Json] = {}
     return {

@@ -85,12 +85,12 @@ def _fill(message: Any, tree: Any) -> None:
     elif _is_map(descriptor):
         entries = getattr(message, descriptor.fields[0].name)
         for name, value in tree.items():
-            _named(entries, name, value)
+            _add_named(entries, name, value)
     else:
         names = _names(descriptor)
         for key, value in tree.items():
             if key.startswith(_EXTENSION):
-                _named(getattr(message, names[_EXTENSION]), key, value)
+                _add_named(getattr(message, names[_EXTENSION]), key, value)
             else:
                 _put(message, names[key], value)
 
@@ -112,7 +112,7 @@ def _is_map(descriptor: Any) -> bool:
     return len(fields) == 1 and fields[0].name in _LISTS_OF_NAMED
 
 
-def _named(entries: Any, name: str, value: Any) -> None:
+def _add_named(entries: Any, name: str, value: Any) -> None:
     entry = entries.add()
     entry.name = name
     _fill(entry.value, value)

@@ -30,7 +30,7 @@ class Published(Type):
         self.kind = None
         self.own_fields = ()
         self.fields = fields
-        self.called = ".".join([*reversed(group.split(".")), version, kind])
+        self.openapi_name = ".".join([*reversed(group.split(".")), version, kind])
         """The schema's name in OpenAPI documents."""
         self._make = make
         self._simplify = simplify

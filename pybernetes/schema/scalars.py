@@ -97,8 +97,8 @@ def _is_base64(text: str) -> bool:
 
 def _illegal_at(text: str) -> int:
     """The offset at which Go's decoder fails: an illegal character or an incomplete group."""
-    whole = _BASE64.match(text)
-    end = whole.end() if whole is not None else 0
+    valid = _BASE64.match(text)
+    end = valid.end() if valid is not None else 0
     rest, group = text[end:], end % 4
     if not rest:
         return end - group
@@ -121,23 +121,23 @@ CANONICAL: Final[Mapping[str, Callable[[Any], Any]]] = {
 }
 """Per special JSON form: the canonical value, None for no value; raises NotOfType or ValueError."""
 
-READ_APART: Final = frozenset({"quantity", "time", "microtime", "duration", "intorstring"})
+CUSTOM_UNMARSHALED: Final = frozenset({"quantity", "time", "microtime", "duration", "intorstring"})
 """Forms with a custom unmarshaler in Go, whose errors abort decoding."""
 
 ZERO: Final[Mapping[str, Any]] = {"quantity": "0", "intorstring": 0, "duration": "0s"}
 """The JSON zero value of non-pointer fields; forms not listed are omitted."""
 
 
-_NEVER: Final = datetime(1, 1, 1, tzinfo=UTC)
+_ZERO_TIME: Final = datetime(1, 1, 1, tzinfo=UTC)
 
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def _time(text: str) -> str | None:
     moment = timestamps.parse(text)
-    return timestamps.format(moment) if moment != _NEVER else None
+    return timestamps.format(moment) if moment != _ZERO_TIME else None
 
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def _micro_time(text: str) -> str | None:
     moment = timestamps.parse_micro(text)
-    return timestamps.format_micro(moment) if moment != _NEVER else None
+    return timestamps.format_micro(moment) if moment != _ZERO_TIME else None

@@ -64,16 +64,16 @@ class Scheme:
 
     def only(self, resources: Iterable[ResourceType], kinds: Iterable[Type] = ()) -> "Scheme":
         """Return a scheme that serves only these resources, with these additional kinds."""
-        made = object.__new__(Scheme)
-        made.types = self.types
-        made._by_plural, made._by_kind = {}, {}
+        subset = object.__new__(Scheme)
+        subset.types = self.types
+        subset._by_plural, subset._by_kind = {}, {}
         for served in resources:
             resource = served.resource
-            made._by_plural[resource.group, resource.version, resource.plural] = served
-            made._by_kind[resource.group, resource.version, resource.kind] = served
+            subset._by_plural[resource.group, resource.version, resource.plural] = served
+            subset._by_kind[resource.group, resource.version, resource.kind] = served
         added = {(type_.group, type_.version, type_.short_name): type_ for type_ in kinds}
-        made._kinds = {**self._kinds, **added}
-        return made
+        subset._kinds = {**self._kinds, **added}
+        return subset
 
     def kind(self, group: str, version: str, kind: str) -> Type | None:
         """The type of a kind, also of those that no resource holds, such as Scale or PodList.

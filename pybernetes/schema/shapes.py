@@ -36,14 +36,14 @@ class Shape:
         if self.members is not None:
             return self.members
         field = None if self.type is None else self.type.fields.get(name)
-        return WHOLE if field is None else shape_of(field)
+        return ATOMIC if field is None else shape_of(field)
 
     def names(self, name: str) -> bool:
         """Return whether a member is a declared field rather than a map key."""
         return self.type is not None and name in self.type.fields
 
 
-WHOLE: Final = Shape()
+ATOMIC: Final = Shape()
 """An atomic value, which is owned as a whole."""
 
 
@@ -54,26 +54,26 @@ def of_type(type_: Type) -> Shape:
 
 @cache
 def _of_message(type_: Type) -> Shape:
-    return WHOLE if type_.json or type_.atomic else Shape(type=type_)
+    return ATOMIC if type_.json or type_.atomic else Shape(type=type_)
 
 
 @cache
 def shape_of(field: Field) -> Shape:
     """Return the shape of a field's value."""
     if field.list == "atomic":
-        return WHOLE
+        return ATOMIC
     if field.map:
-        return Shape(members=of_type(field.type) if field.type is not None else WHOLE)
+        return Shape(members=of_type(field.type) if field.type is not None else ATOMIC)
     if field.repeated:
         if field.list == "set":
-            return Shape(items=WHOLE, step=by_value)
+            return Shape(items=ATOMIC, step=by_value)
         if field.list == "map" and field.type is not None:
             fields = field.type.fields
             keys = [(key, _key_default(fields[key])) for key in field.keys]
             return Shape(items=of_type(field.type), step=by_keys(keys))
-        return WHOLE
+        return ATOMIC
     if field.type is None:
-        return WHOLE
+        return ATOMIC
     return Shape(type=field.type) if field.list == "granular" else of_type(field.type)
 
 
@@ -83,10 +83,10 @@ def _key_default(field: Field) -> Any:
     return "" if is_written and field.default is ABSENT else field.default
 
 
-def seen(shape: Shape, *values: Any) -> Shape:
+def resolved(shape: Shape, *values: Any) -> Shape:
     """Resolve a schemaless shape for the values at one path; null counts as an object."""
     is_tree = all(value is None or value.__class__ is dict for value in values)
-    return shape if is_tree or not shape.is_open else WHOLE
+    return shape if is_tree or not shape.is_open else ATOMIC
 
 
 def by_value(item: Any) -> str:
@@ -146,7 +146,7 @@ def steps(shape: Shape, value: Any) -> Iterator[tuple[str, Any, Shape]]:
     else:
         for name, part in members(value).items():
             below = shape.at(name)
-            yield member_step(name), part, seen(below, part) if below.is_open else below
+            yield member_step(name), part, resolved(below, part) if below.is_open else below
 
 
 def empty(type_: Type) -> dict[str, Any]:
@@ -156,10 +156,10 @@ def empty(type_: Type) -> dict[str, Any]:
 
 @cache
 def _empty_message(type_: Type) -> dict[str, Any]:
-    made: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for field in type_.fields.values():
         if field.value and field.single and field.type is not None:
-            made[field.json] = None if field.type.json else empty(field.type)
+            result[field.json] = None if field.type.json else empty(field.type)
         elif field.keep and (not field.single or field.scalar is Scalar.MESSAGE):
-            made[field.json] = None
-    return made
+            result[field.json] = None
+    return result

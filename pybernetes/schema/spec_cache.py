@@ -32,7 +32,7 @@ class SpecCache:
     """Normalised specs, keyed by type and original JSON."""
 
     def __init__(self) -> None:
-        self._known: dict[Key, bytes] = {}
+        self._entries: dict[Key, bytes] = {}
         self._bytes = 0
 
     def key(self, type_: Type, spec: object) -> Key | None:
@@ -47,17 +47,17 @@ class SpecCache:
 
     def get(self, key: Key) -> Json | None:
         """Return a fresh copy of a normalised spec; None on a miss."""
-        known = self._known.get(key)
-        if known is None:
+        cached = self._entries.get(key)
+        if cached is None:
             return None
-        spec: Json = orjson.loads(known)
+        spec: Json = orjson.loads(cached)
         return spec
 
     def add(self, key: Key, normalised: Json) -> None:
         """Cache the normalised form of a valid spec."""
-        made = trimmed(orjson.dumps(normalised))
-        self._known[key[0], trimmed(key[1])] = made
-        self._bytes += len(key[1]) + len(made)
-        while len(self._known) > SPECS_MAX or self._bytes > TOTAL_BYTES_MAX:
-            oldest = next(iter(self._known))
-            self._bytes -= len(oldest[1]) + len(self._known.pop(oldest))
+        encoded = trimmed(orjson.dumps(normalised))
+        self._entries[key[0], trimmed(key[1])] = encoded
+        self._bytes += len(key[1]) + len(encoded)
+        while len(self._entries) > SPECS_MAX or self._bytes > TOTAL_BYTES_MAX:
+            oldest = next(iter(self._entries))
+            self._bytes -= len(oldest[1]) + len(self._entries.pop(oldest))

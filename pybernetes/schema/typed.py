@@ -84,11 +84,11 @@ def _items(field: Field, items: list[Any], path: str) -> _Faults:
         except ValueError as error:
             yield path, f"element {index}: {error}"
             return
-        place = path_text((step,))
+        element = path_text((step,))
         if step in seen:
-            yield path, f"duplicate entries for key {place}"
+            yield path, f"duplicate entries for key {element}"
         seen.add(step)
-        yield from _one(field, item, path + place)
+        yield from _one(field, item, path + element)
 
 
 def _one(field: Field, value: Any, path: str) -> _Faults:

@@ -37,7 +37,7 @@ def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
     for path in _immutable_paths(type_):
         before, after = _at(old, path), _at(new, path)
         if before is not None and before != after:
-            message = f"Invalid value: {_shown(after)}: field is immutable"
+            message = f"Invalid value: {_json_text(after)}: field is immutable"
             causes.append(Cause(".".join(path), "FieldValueInvalid", message))
     return causes
 
@@ -50,16 +50,16 @@ def required(field: str) -> Cause:
 def not_supported(field: str, value: Any, supported: Sequence[str]) -> Cause:
     """The cause for a value that is not one of those allowed."""
     allowed = ", ".join(f'"{item}"' for item in sorted(supported))
-    message = f"Unsupported value: {_shown(value)}: supported values: {allowed}"
+    message = f"Unsupported value: {_json_text(value)}: supported values: {allowed}"
     return Cause(field, "FieldValueNotSupported", message)
 
 
 def duplicate(field: str, value: Any) -> Cause:
     """The cause for a duplicate item."""
-    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {_shown(value)}")
+    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {_json_text(value)}")
 
 
-def _shown(value: Any) -> str:
+def _json_text(value: Any) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
@@ -188,8 +188,8 @@ def _check_unique(items: list[Json], keys: tuple[str, ...], path: str, causes: l
             if identity[0]:  # an empty one is reported as missing
                 causes.append(duplicate(f"{path}[{index}].{keys[0]}", identity[0]))
         else:
-            shown = {key: item[key] for key in keys if key in item}
-            causes.append(duplicate(f"{path}[{index}]", shown))
+            key_fields = {key: item[key] for key in keys if key in item}
+            causes.append(duplicate(f"{path}[{index}]", key_fields))
 
 
 @cache
@@ -198,14 +198,14 @@ def _immutable_paths(type_: Type) -> tuple[tuple[str, ...], ...]:
     return tuple(_immutable_below(type_, ()))
 
 
-def _immutable_below(type_: Type, above: tuple[Type, ...]) -> Iterator[tuple[str, ...]]:
-    if type_.json or type_ in above:
+def _immutable_below(type_: Type, ancestors: tuple[Type, ...]) -> Iterator[tuple[str, ...]]:
+    if type_.json or type_ in ancestors:
         return
     for field in _checked_fields(type_):
         if field.immutable:
             yield (field.json,)
         elif field.type is not None and field.single:
-            for rest in _immutable_below(field.type, (*above, type_)):
+            for rest in _immutable_below(field.type, (*ancestors, type_)):
                 yield (field.json, *rest)
 
 

@@ -271,11 +271,11 @@ def _inner(type_: Type, parent: Type, level: int) -> _Decoder:
     if type_ not in _reachable(type_):
         return _decoder(type_, 0)
     if level >= LEVELS_MAX:
-        return _refuse
+        return _too_deep
     return _decoder(type_, level + 1)
 
 
-def _refuse(data: bytes, at: int, end: int, tree: Json) -> Json:
+def _too_deep(data: bytes, at: int, end: int, tree: Json) -> Json:
     raise WireError("exceeded max depth")
 
 
@@ -283,12 +283,12 @@ def _refuse(data: bytes, at: int, end: int, tree: Json) -> Json:
 def _reachable(type_: Type) -> frozenset[Type]:
     """Return every type that a message of a type can contain, at any depth."""
     found: set[Type] = set()
-    waiting = [type_]
-    while waiting:
-        for field in waiting.pop().own_fields:
+    stack = [type_]
+    while stack:
+        for field in stack.pop().own_fields:
             if field.type is not None and field.type not in found:
                 found.add(field.type)
-                waiting.append(field.type)
+                stack.append(field.type)
     return frozenset(found)
 
 

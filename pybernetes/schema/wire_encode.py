@@ -22,7 +22,7 @@ from .wire_forms import FORMS_ENCODED
 from .wire_parts import BYTES, FIXED64, VARINT, delimited, tag, varint
 
 _Encoder = Callable[[Any], bytes]
-_Place = tuple[int, _Encoder, tuple[bytes, ...] | None]
+_Slot = tuple[int, _Encoder, tuple[bytes, ...] | None]
 """A field's index in the output, its encoder, and for a string its `_heads`."""
 
 HEADS: Final = 128
@@ -37,7 +37,7 @@ def encoder(type_: Type) -> _Encoder:
     """Return the encoder of a type, which takes a normalised tree."""
     if type_.json:
         return FORMS_ENCODED[type_.json](type_, encoder)
-    places: dict[str, _Place] = {}
+    slots: dict[str, _Slot] = {}
     absent: list[bytes] = []
     inlined: list[tuple[int, bytes, frozenset[str], _Encoder]] = []
     is_ready = False
@@ -45,15 +45,15 @@ def encoder(type_: Type) -> _Encoder:
     def run(tree: Json) -> bytes:
         nonlocal is_ready
         if not is_ready:
-            _fill(type_, places, absent, inlined)
+            _fill(type_, slots, absent, inlined)
             is_ready = True
         pieces = absent[:]
-        find = places.get
+        find = slots.get
         for key, value in tree.items():
-            place = find(key)
-            if place is None or value is None:
+            slot = find(key)
+            if slot is None or value is None:
                 continue
-            index, encode, heads = place
+            index, encode, heads = slot
             if heads is None:
                 pieces[index] = encode(value)
                 continue
@@ -78,7 +78,7 @@ def _heads(number: int) -> tuple[bytes, ...]:
 
 def _fill(
     type_: Type,
-    places: dict[str, _Place],
+    slots: dict[str, _Slot],
     absent: list[bytes],
     inlined: list[tuple[int, bytes, frozenset[str], _Encoder]],
 ) -> None:
@@ -90,7 +90,7 @@ def _fill(
         else:
             is_string = field.single and field.scalar is Scalar.STRING
             heads = _heads(field.number) if is_string else None
-            places[field.json] = (index, _field(field), heads)
+            slots[field.json] = (index, _field(field), heads)
 
 
 def _absent(type_: Type, field: Field) -> bytes:

@@ -18,7 +18,7 @@ from .types import Type
 from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed, skip, varint
 
 _CACHE_ENTRIES: Final = 16_384  # one heartbeat of every node of a big cluster
-_REMEMBERED_BYTES_MAX: Final = 64
+_CACHE_KEY_BYTES_MAX: Final = 64
 """Longer values are not cached: they are not worth the memory, or are hostile."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -221,11 +221,11 @@ def _last(values: list[int | bytes]) -> bytes:
     return values[-1]
 
 
-def _remembering(decode: _Decode) -> _Decode:
-    remembered = lru_cache(maxsize=_CACHE_ENTRIES)(decode)
+def _cached(decode: _Decode) -> _Decode:
+    cached_decode = lru_cache(maxsize=_CACHE_ENTRIES)(decode)
 
     def run(raw: bytes) -> Any:
-        return remembered(raw) if len(raw) <= _REMEMBERED_BYTES_MAX else decode(raw)
+        return cached_decode(raw) if len(raw) <= _CACHE_KEY_BYTES_MAX else decode(raw)
 
     return run
 
@@ -253,11 +253,11 @@ FORMS_ENCODED: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
 """The encoder factory of each special JSON form."""
 
 FORMS_DECODED: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
-    "quantity": _plain_decoder(_remembering(_decode_quantity)),
-    "time": _plain_decoder(_remembering(_decode_time)),
-    "microtime": _plain_decoder(_remembering(_decode_micro_time)),
+    "quantity": _plain_decoder(_cached(_decode_quantity)),
+    "time": _plain_decoder(_cached(_decode_time)),
+    "microtime": _plain_decoder(_cached(_decode_micro_time)),
     "duration": _plain_decoder(_decode_duration),
-    "intorstring": _plain_decoder(_remembering(_decode_int_or_string)),
+    "intorstring": _plain_decoder(_cached(_decode_int_or_string)),
     "strings": _plain_decoder(_decode_strings),
     "raw": _plain_decoder(_decode_raw),
     "schema_or_bool": _schema_decoder,

@@ -17,7 +17,7 @@ class WireError(ValueError):
     """Bytes that are not a message of the type expected."""
 
 
-def _spelled(value: int) -> bytes:
+def _encode_varint(value: int) -> bytes:
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)
@@ -26,7 +26,7 @@ def _spelled(value: int) -> bytes:
     return bytes(out)
 
 
-SHORT: Final = tuple(_spelled(value) for value in range(SHORT_MAX))
+SHORT: Final = tuple(_encode_varint(value) for value in range(SHORT_MAX))
 """The bytes of every integer below SHORT_MAX."""
 
 
@@ -38,18 +38,18 @@ def varint(value: int) -> bytes:
         return bytes((value & 0x7F | 0x80, value >> 7))
     if 0 <= value < 0x20_0000:  # most revisions
         return bytes((value & 0x7F | 0x80, value >> 7 & 0x7F | 0x80, value >> 14))
-    return _spelled(value if value >= 0 else value + _WORD)
+    return _encode_varint(value if value >= 0 else value + _WORD)
 
 
 def delimited(raw: bytes) -> bytes:
     """Return bytes with a length prefix."""
     size = len(raw)
-    return (SHORT[size] if size < SHORT_MAX else _spelled(size)) + raw
+    return (SHORT[size] if size < SHORT_MAX else _encode_varint(size)) + raw
 
 
 def tag(number: int, wire_type: int) -> bytes:
     """Encode a field's tag."""
-    return _spelled(number << 3 | wire_type)
+    return _encode_varint(number << 3 | wire_type)
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:

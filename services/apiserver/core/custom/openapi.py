@@ -82,7 +82,7 @@ def _list(served: ResourceType, item: Published) -> Json:
     items = {
         "type": "array",
         "description": f"The {served.resource.plural}.",
-        "items": {"$ref": REFERENCE + item.called},
+        "items": {"$ref": REFERENCE + item.openapi_name},
     }
     return {
         "type": "object",

@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import golang, scheme, typed
 from pybernetes.schema.fieldsets import path_text
-from pybernetes.schema.shapes import WHOLE, Shape, by_keys, by_value, of_type
+from pybernetes.schema.shapes import ATOMIC, Shape, by_keys, by_value, of_type
 from pybernetes.schema.types import ABSENT, Type
 
 from .coercion import EMBEDDED, PRESERVE
@@ -22,7 +22,7 @@ class _Object(Shape):
     """The shape of an object with declared properties, and possibly additional ones."""
 
     named: Mapping[str, Shape] = field(default_factory=dict)
-    others: Shape = WHOLE
+    others: Shape = ATOMIC
 
     def at(self, name: str) -> Shape:
         return self.named.get(name, self.others)
@@ -59,33 +59,33 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
         return _list(schema, items, preserves_unknown=preserves_unknown)
     is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
-        return WHOLE
+        return ATOMIC
     properties = schema.get("properties") or {}
     named = {
         name: shape(child, preserves_unknown=preserves_unknown, is_root=False)
         for name, child in properties.items()
     }
     if is_root or schema.get(EMBEDDED):
-        named |= {"apiVersion": WHOLE, "kind": WHOLE, "metadata": of_type(metadata_type())}
+        named |= {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": of_type(metadata_type())}
     additional = schema.get("additionalProperties")
     if isinstance(additional, dict):
         others = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
     else:
-        others = _ANYTHING if additional or preserves_unknown or not properties else WHOLE
+        others = _ANYTHING if additional or preserves_unknown or not properties else ATOMIC
     return _Object(named=named, others=others, is_open=not type_)
 
 
 def _list(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
     match schema.get("x-kubernetes-list-type"):
         case "set":
-            return Shape(items=WHOLE, step=by_value)
+            return Shape(items=ATOMIC, step=by_value)
         case "map":
             return Shape(
                 items=shape(items, preserves_unknown=preserves_unknown, is_root=False),
                 step=by_keys(_keys(schema)),
             )
         case _:
-            return WHOLE
+            return ATOMIC
 
 
 def _keys(schema: Json) -> list[tuple[str, Any]]:

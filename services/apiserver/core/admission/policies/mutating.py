@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import apply, shapes, typed
-from pybernetes.schema.shapes import WHOLE, Shape
+from pybernetes.schema.shapes import ATOMIC, Shape
 from pybernetes.schema.types import Type
 
 from ... import trees
@@ -107,8 +107,8 @@ def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
     if not isinstance(value, dict | list):
         return
     if shape.is_open:
-        shape = shapes.seen(shape, value)
-    if shape is WHOLE:
+        shape = shapes.resolved(shape, value)
+    if shape is ATOMIC:
         yield path
     elif isinstance(value, dict):
         for key, part in value.items():
