@@ -1,4 +1,4 @@
-"""What containers and pods may request, and be limited to."""
+"""Validation of container and pod-level resource requests and limits."""
 
 from typing import Any
 

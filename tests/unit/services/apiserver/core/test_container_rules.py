@@ -1,4 +1,4 @@
-"""What containers of every kind may be called, run, show and how they are restarted."""
+"""Validation of regular, init and ephemeral containers."""
 
 from typing import Any
 

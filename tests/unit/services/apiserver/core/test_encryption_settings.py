@@ -1,4 +1,4 @@
-"""What cannot be encrypted as it is written is refused in Kubernetes' words."""
+"""Parsing and validation of an EncryptionConfiguration, with Kubernetes' messages."""
 
 import base64
 from typing import Any

@@ -1,4 +1,4 @@
-"""Jobs and CronJobs: what they may ask for, and what of it may change."""
+"""Validation of Jobs and CronJobs, and of their updates."""
 
 from collections.abc import Callable
 from typing import Any

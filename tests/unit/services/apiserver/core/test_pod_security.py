@@ -1,4 +1,4 @@
-"""What pods and containers may ask of the kernel."""
+"""Validation of the security contexts of pods and containers."""
 
 from typing import Any
 
@@ -161,7 +161,7 @@ def test_an_app_armor_profile_has_a_name_only_if_it_is_local(
 
 
 def compare(key: str, profile: Json, expected: list[Cause]) -> None:
-    """Containers and pods are told the same."""
+    """Assert that a container and a pod get the same errors for a profile."""
     for found, path in (
         (of_container({key: profile}), f"s.{key}"),
         (of_pod(securityContext={key: profile}), f"{P}.{key}"),

@@ -1,4 +1,4 @@
-"""What a pod spec says beside containers, volumes and places: names, the network, claims."""
+"""Validation of pod DNS, host networking, resource claims and annotations."""
 
 from typing import Any
 
@@ -62,7 +62,7 @@ def test_a_pod_spec_is_judged(spec: Json, said: list[str]) -> None:
 
 
 def test_on_the_nodes_network_ports_are_the_nodes() -> None:
-    """Pods get the host's ports by default; templates leave them to their pods."""
+    """hostPort is defaulted on pods, but not on pod templates."""
     ports = [{"containerPort": 80}, {"containerPort": 81, "hostPort": 82}]
     spec = {"hostNetwork": True, "containers": [{**CONTAINER, "ports": ports}]}
     path = "containers[0].ports[1].hostPort: Invalid value: 82"

@@ -1,4 +1,4 @@
-"""What may change of a pod through its subresources, and what may not."""
+"""Validation of the ephemeralcontainers and resize subresources of pods."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""What may change of a pod once it exists, and what reports on it may say."""
+"""Validation of pod updates and pod status updates."""
 
 from collections.abc import Callable
 from typing import Any

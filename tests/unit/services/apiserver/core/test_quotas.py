@@ -1,4 +1,4 @@
-"""Quotas count what exists, limits contain one another."""
+"""Validation of ResourceQuotas and LimitRanges."""
 
 from typing import Any
 

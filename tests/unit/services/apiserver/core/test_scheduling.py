@@ -1,4 +1,4 @@
-"""Where a pod may go: what affinities, spreading, tolerations and gates have to say."""
+"""Validation of affinity, topology spread, tolerations and scheduling gates."""
 
 from typing import Any
 

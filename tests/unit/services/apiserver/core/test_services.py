@@ -1,4 +1,4 @@
-"""Services of every type: what they may ask for, what stays, what a change of type drops."""
+"""Validation of Services, and the fields that a change of type drops."""
 
 from collections.abc import Callable
 from typing import Any

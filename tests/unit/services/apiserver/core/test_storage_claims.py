@@ -1,4 +1,4 @@
-"""PersistentVolumes and the claims on them: what they have to say, and what stays."""
+"""Validation of PVs and PVCs, and of their updates."""
 
 from collections.abc import Callable
 from typing import Any
@@ -24,7 +24,7 @@ def claim(**spec: Any) -> Json:
 
 
 def bound(size: str = "2Gi", **spec: Any) -> Json:
-    """Return a claim of 2Gi that has a volume of some size."""
+    """Return a bound PVC that requests 2Gi and has the capacity `size`."""
     wanted = {"requests": {"storage": "2Gi"}}
     status = {"phase": "Bound", "capacity": {"storage": size}}
     report = changed_status(status)
