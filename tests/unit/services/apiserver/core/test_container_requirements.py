@@ -18,7 +18,7 @@ NO_LIMIT = checks.required("r.limits", "Limit must be set for non overcommitable
 STANDARD = "must be a standard resource type or fully qualified"
 
 
-def faults(limits: Json, requests: Json | None = None) -> list[Cause]:
+def errors(limits: Json, requests: Json | None = None) -> list[Cause]:
     resources = {"limits": limits, "requests": {} if requests is None else requests}
     return list(validate_resources(resources, "r", {"gpu", "net"}))
 
@@ -38,7 +38,7 @@ def faults(limits: Json, requests: Json | None = None) -> list[Cause]:
     ],
 )
 def test_a_resource_is_standard_or_qualified(name: str, expected: list[str]) -> None:
-    found = faults({name: "1"})
+    found = errors({name: "1"})
     assert found == [checks.invalid(f"r.limits[{name}]", name, text) for text in expected]
 
 
@@ -101,7 +101,7 @@ def test_a_resource_is_standard_or_qualified(name: str, expected: list[str]) -> 
     ],
 )
 def test_requests_stay_within_limits(limits: Json, requests: Json, expected: list[Cause]) -> None:
-    assert faults(limits, requests) == expected
+    assert errors(limits, requests) == expected
 
 
 @pytest.mark.parametrize(
@@ -135,11 +135,13 @@ def test_requests_stay_within_limits(limits: Json, requests: Json, expected: lis
         ),
     ],
 )
-def test_claims_are_those_of_the_pod(claims: list[Json], expected: list[Cause]) -> None:
+def test_resource_claims_must_be_declared_by_the_pod(
+    claims: list[Json], expected: list[Cause]
+) -> None:
     assert list(validate_resources({"claims": claims}, "r", {"gpu", "net"})) == expected
 
 
-def test_a_pod_without_claims_says_so() -> None:
+def test_claim_error_mentions_empty_pod_resource_claims() -> None:
     (found,) = validate_resources({"claims": [{"name": "a"}]}, "r", ())
     text = 'Not found: "a": must be one of the names in pod.spec.resourceClaims which is empty'
     assert found.message == text
@@ -183,14 +185,14 @@ def test_a_pod_without_claims_says_so() -> None:
         ),
     ],
 )
-def test_a_resize_restarts_only_what_may_restart(
+def test_resize_policy_is_validated_against_the_restart_policy(
     policies: list[tuple[str, str]], restart_policy: str, expected: list[Cause]
 ) -> None:
     listed = [{"resourceName": name, "restartPolicy": policy} for name, policy in policies]
     assert list(validate_resize_policy({"resizePolicy": listed}, "c", restart_policy)) == expected
 
 
-def pod(resources: Json | None, *containers: Json, **spec: Any) -> list[Cause]:
+def pod_errors(resources: Json | None, *containers: Json, **spec: Any) -> list[Cause]:
     listed = [{"resources": each} for each in containers]
     found: Json = {"resources": resources, "containers": listed, **spec}
     return list(validate_pod_resources(found, "spec"))
@@ -233,14 +235,14 @@ def pod(resources: Json | None, *containers: Json, **spec: Any) -> list[Cause]:
         ),
     ],
 )
-def test_a_pod_has_room_for_its_containers(
+def test_pod_level_resources_must_cover_the_containers(
     resources: Json | None, containers: list[Json], expected: list[str]
 ) -> None:
-    assert [each.message for each in pod(resources, *containers)] == expected
+    assert [each.message for each in pod_errors(resources, *containers)] == expected
 
 
-def test_the_fields_of_a_pods_resources_are_named() -> None:
-    found = pod(
+def test_pod_level_resource_errors_have_field_paths() -> None:
+    found = pod_errors(
         {"requests": {"cpu": "1"}, "limits": {"cpu": "1"}},
         {"requests": {"cpu": "2"}, "limits": {"cpu": "3"}},
     )
@@ -250,18 +252,18 @@ def test_the_fields_of_a_pods_resources_are_named() -> None:
     ]
 
 
-def test_containers_that_run_one_after_the_other_share_their_room() -> None:
-    before = [
+def test_pod_level_request_must_cover_the_init_container_peak() -> None:
+    init_containers = [
         {"resources": {"requests": {"cpu": "2"}}},
         {"resources": {"requests": {"cpu": "1"}}, "restartPolicy": "Always"},
         {"resources": {"requests": {"cpu": "2"}}},
     ]
     main = {"requests": {"cpu": "1"}}
-    assert pod({"requests": {"cpu": "3"}}, main, initContainers=before) == []
-    (found,) = pod({"requests": {"cpu": "2500m"}}, main, initContainers=before)
+    assert pod_errors({"requests": {"cpu": "3"}}, main, initContainers=init_containers) == []
+    (found,) = pod_errors({"requests": {"cpu": "2500m"}}, main, initContainers=init_containers)
     assert found.message.endswith("aggregate container requests of 3")
 
 
-def test_a_pod_of_windows_has_no_resources_of_its_own() -> None:
-    (found,) = pod({"claims": []}, os={"name": "windows"})
+def test_windows_pod_forbids_pod_level_resources() -> None:
+    (found,) = pod_errors({"claims": []}, os={"name": "windows"})
     assert found == checks.forbidden("spec.resources", "may not be set for a windows pod")

@@ -19,17 +19,17 @@ E = "spec.ephemeralContainers[0]"
 MAIN = {"name": "main", "image": "app"}
 EXEC = {"exec": {"command": ["true"]}}
 IN = {"operator": "In", "values": [3]}
-ALONE = "may not be set for init containers without restartPolicy=Always"
+SIDECAR_ONLY = "may not be set for init containers without restartPolicy=Always"
 EPHEMERAL = "cannot be set for an Ephemeral Container"
 RANGE = "must be between 1 and 65535, inclusive"
 NO_POLICY = "must specify restartPolicy when restart rules are used"
 
 
-def faults(spec: Json) -> list[Cause]:
+def errors(spec: Json) -> list[Cause]:
     return list(validate_containers({"containers": [MAIN], **spec}, "spec", {}))
 
 
-def named(field: str, value: str, rule: checks.NameRule) -> Cause:
+def invalid_name(field: str, value: str, rule: checks.NameRule) -> Cause:
     return checks.invalid(field, value, *rule(value))
 
 
@@ -38,7 +38,7 @@ def named(field: str, value: str, rule: checks.NameRule) -> Cause:
     [
         (MAIN, []),
         ({"image": "app"}, [checks.required(f"{C}.name")]),
-        ({"name": "No", "image": "a"}, [named(f"{C}.name", "No", names.dns1123_label)]),
+        ({"name": "No", "image": "a"}, [invalid_name(f"{C}.name", "No", names.dns1123_label)]),
         ({"name": "main"}, [checks.required(f"{C}.image")]),
         ({**MAIN, "image": " padded "}, []),
         ({**MAIN, "terminationMessagePolicy": "FallbackToLogsOnError"}, []),
@@ -70,23 +70,23 @@ def named(field: str, value: str, rule: checks.NameRule) -> Cause:
         ),
     ],
 )
-def test_a_container_says_who_it_is_and_what_it_runs(
+def test_container_name_image_and_policies_are_validated(
     container: Json, expected: list[Cause]
 ) -> None:
-    assert faults({"containers": [container]}) == expected
+    assert errors({"containers": [container]}) == expected
 
 
-def test_a_pod_has_containers() -> None:
-    assert faults({"containers": []}) == [checks.required("spec.containers")]
+def test_pod_requires_a_container() -> None:
+    assert errors({"containers": []}) == [checks.required("spec.containers")]
 
 
-def test_names_are_given_once_in_a_pod() -> None:
+def test_container_names_are_unique_across_the_pod() -> None:
     spec = {
         "containers": [MAIN, MAIN, {"image": "a"}, {"image": "a"}],
         "initContainers": [MAIN, {"name": "first", "image": "a"}],
         "ephemeralContainers": [{"name": "first", "image": "a"}, {"name": "look", "image": "a"}],
     }
-    assert faults(spec) == [
+    assert errors(spec) == [
         checks.duplicate("spec.containers[1].name", "main"),
         checks.required("spec.containers[2].name"),
         checks.required("spec.containers[3].name"),
@@ -118,7 +118,7 @@ def test_names_are_given_once_in_a_pod() -> None:
         ),
         (
             [{"containerPort": 1, "name": "a--b"}, {"containerPort": 2, "name": "a--b"}],
-            [named(f"{C}.ports[{index}].name", "a--b", names.port_name) for index in (0, 1)],
+            [invalid_name(f"{C}.ports[{index}].name", "a--b", names.port_name) for index in (0, 1)],
         ),
         (
             [{"containerPort": 1, "protocol": "ICMP"}],
@@ -126,20 +126,23 @@ def test_names_are_given_once_in_a_pod() -> None:
         ),
     ],
 )
-def test_ports_have_a_number_and_perhaps_a_name(ports: list[Json], expected: list[Cause]) -> None:
-    assert faults({"containers": [{**MAIN, "ports": ports}]}) == expected
+def test_container_ports_are_validated(ports: list[Json], expected: list[Cause]) -> None:
+    assert errors({"containers": [{**MAIN, "ports": ports}]}) == expected
 
 
-def test_a_port_of_the_host_is_taken_once_by_the_containers_that_run_together() -> None:
-    def using(name: str, *ports: Json) -> Json:
+def test_host_ports_are_unique_among_concurrent_containers() -> None:
+    def with_ports(name: str, *ports: Json) -> Json:
         found = [{"containerPort": 1, "hostPort": 80, "protocol": "TCP", **port} for port in ports]
         return {"name": name, "image": "a", "ports": found}
 
     spec = {
-        "containers": [using("a", {}), using("b", {}, {"hostIP": "10.0.0.1"}, {"protocol": "UDP"})],
-        "initContainers": [using("c", {}), using("d", {}, {})],
+        "containers": [
+            with_ports("a", {}),
+            with_ports("b", {}, {"hostIP": "10.0.0.1"}, {"protocol": "UDP"}),
+        ],
+        "initContainers": [with_ports("c", {}), with_ports("d", {}, {})],
     }
-    assert faults(spec) == [
+    assert errors(spec) == [
         checks.duplicate("spec.containers[1].ports[0].hostPort", "TCP//80"),
         checks.duplicate("spec.initContainers[0].ports[1].hostPort", "TCP//80"),
     ]
@@ -188,12 +191,12 @@ def test_a_port_of_the_host_is_taken_once_by_the_containers_that_run_together() 
     ],
 )
 @pytest.mark.parametrize("listed", ["containers", "initContainers"])
-def test_a_container_may_restart_by_its_own_rules(
+def test_restart_policy_rules_are_validated(
     listed: str, container: Json, expected: list[Cause]
 ) -> None:
     path = f"spec.{listed}[0]"
-    placed = [Cause(each.field.format(path), each.reason, each.message) for each in expected]
-    assert faults({listed: [{"name": "other", "image": "a", **container}]}) == placed
+    causes = [Cause(each.field.format(path), each.reason, each.message) for each in expected]
+    assert errors({listed: [{"name": "other", "image": "a", **container}]}) == causes
 
 
 @pytest.mark.parametrize(
@@ -209,10 +212,10 @@ def test_a_container_may_restart_by_its_own_rules(
                 "restartPolicy": "OnFailure",
             },
             [
-                checks.forbidden(f"{INIT}.lifecycle", ALONE),
-                checks.forbidden(f"{INIT}.livenessProbe", ALONE),
-                checks.forbidden(f"{INIT}.readinessProbe", ALONE),
-                checks.forbidden(f"{INIT}.startupProbe", ALONE),
+                checks.forbidden(f"{INIT}.lifecycle", SIDECAR_ONLY),
+                checks.forbidden(f"{INIT}.livenessProbe", SIDECAR_ONLY),
+                checks.forbidden(f"{INIT}.readinessProbe", SIDECAR_ONLY),
+                checks.forbidden(f"{INIT}.startupProbe", SIDECAR_ONLY),
             ],
         ),
         (
@@ -232,8 +235,10 @@ def test_a_container_may_restart_by_its_own_rules(
         ),
     ],
 )
-def test_only_init_containers_that_stay_are_probed(container: Json, expected: list[Cause]) -> None:
-    assert faults({"initContainers": [{"name": "init", "image": "a", **container}]}) == expected
+def test_only_sidecar_init_containers_allow_probes_and_hooks(
+    container: Json, expected: list[Cause]
+) -> None:
+    assert errors({"initContainers": [{"name": "init", "image": "a", **container}]}) == expected
 
 
 @pytest.mark.parametrize(
@@ -277,20 +282,22 @@ def test_only_init_containers_that_stay_are_probed(container: Json, expected: li
         ),
     ],
 )
-def test_a_container_that_looks_serves_nothing(container: Json, expected: list[Cause]) -> None:
+def test_ephemeral_container_forbids_ports_probes_and_resources(
+    container: Json, expected: list[Cause]
+) -> None:
     assert (
-        faults({"ephemeralContainers": [{"name": "look", "image": "a", **container}]}) == expected
+        errors({"ephemeralContainers": [{"name": "look", "image": "a", **container}]}) == expected
     )
 
 
-def test_a_container_that_looks_mounts_whole_volumes() -> None:
+def test_ephemeral_container_forbids_sub_path_mounts() -> None:
     mounts = [
         {"name": "data", "mountPath": "/a", "subPath": "a"},
         {"name": "data", "mountPath": "/b", "subPathExpr": "b"},
         {"name": "data", "mountPath": "/c"},
     ]
-    looking = {"name": "look", "image": "a", "volumeMounts": mounts}
-    spec: Any = {"containers": [MAIN], "ephemeralContainers": [looking]}
+    debugger = {"name": "look", "image": "a", "volumeMounts": mounts}
+    spec: Any = {"containers": [MAIN], "ephemeralContainers": [debugger]}
     found = list(validate_containers(spec, "spec", {"data": {"name": "data", "emptyDir": {}}}))
     assert found == [
         checks.forbidden(f"{E}.volumeMounts[0].subPath", EPHEMERAL),
@@ -298,7 +305,7 @@ def test_a_container_that_looks_mounts_whole_volumes() -> None:
     ]
 
 
-def test_images_of_pods_are_not_padded() -> None:
+def test_image_with_surrounding_whitespace_is_rejected() -> None:
     spec = {"containers": [MAIN, {"image": "a "}], "initContainers": [{"image": "\tb"}]}
     text = "must not have leading or trailing whitespace"
     assert list(validate_images(spec, "spec")) == [

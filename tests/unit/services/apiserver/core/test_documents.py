@@ -27,7 +27,7 @@ def test_versions_are_sorted_by_stability_then_number() -> None:
     ]
 
 
-def test_discovery_tells_the_same_in_both_forms() -> None:
+def test_aggregated_and_legacy_discovery_list_the_same_resources() -> None:
     discovery = Discovery(scheme.load().resources())
     aggregated = {
         (group["metadata"]["name"], version["version"], resource["resource"])
@@ -62,7 +62,7 @@ def test_autoscaling_prefers_v2_and_scale_is_of_another_group() -> None:
     assert discovery.resource_list("apps", "v9") is None
 
 
-def test_an_event_is_the_same_in_both_versions() -> None:
+def test_event_round_trips_between_core_and_events_v1() -> None:
     stored: dict[str, Any] = {
         "apiVersion": "v1",
         "kind": "Event",
@@ -82,7 +82,7 @@ def test_an_event_is_the_same_in_both_versions() -> None:
     assert convert.storage_of(convert.NEW_EVENTS) == convert.EVENTS
 
 
-def test_an_autoscaler_survives_the_old_version() -> None:
+def test_hpa_round_trips_through_autoscaling_v1() -> None:
     cpu = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 60}}
     memory = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}
     stored: dict[str, Any] = {
@@ -104,7 +104,7 @@ def test_an_autoscaler_survives_the_old_version() -> None:
     assert convert.to_storage(served, convert.OLD_AUTOSCALERS) == stored
 
 
-def test_a_workload_is_scaled_through_its_view() -> None:
+def test_scale_subresource_reads_and_updates_replicas() -> None:
     served = scheme.load().by_plural("apps", "v1", "deployments")
     assert served is not None
     obj = {
@@ -131,7 +131,7 @@ def test_the_static_band_is_a_sixteenth_within_limits() -> None:
     assert static_band(2768, 16, 128, 32) == 86
 
 
-def test_addresses_come_from_the_dynamic_band_while_it_lasts() -> None:
+def test_cluster_ips_are_allocated_from_the_dynamic_band_first() -> None:
     ips = ClusterIps("10.96.0.0/24")
     rng = random.Random(1)
     used: set[str] = set()
@@ -144,7 +144,7 @@ def test_addresses_come_from_the_dynamic_band_while_it_lasts() -> None:
         ips.allocate(used, rng)
 
 
-def test_an_address_that_was_asked_for_is_checked() -> None:
+def test_requested_cluster_ip_must_be_free_and_in_range() -> None:
     ips = ClusterIps("10.96.0.0/16")
     assert ips.problem("10.96.0.10", set()) == ""
     assert "already allocated" in ips.problem("10.96.0.10", {"10.96.0.10"})

@@ -15,14 +15,14 @@ def entry(*resources: str, **provider: Any) -> dict[str, Any]:
     return {"resources": list(resources or ["secrets"]), "providers": [chosen, {"identity": {}}]}
 
 
-def complaints(*entries: dict[str, Any]) -> list[str]:
+def errors(*entries: dict[str, Any]) -> list[str]:
     return [f"{cause.field}: {cause.message}" for cause in check({"resources": list(entries)})]
 
 
-def test_a_configuration_is_read() -> None:
+def test_valid_configuration_is_parsed() -> None:
     [found] = read({"resources": [entry("secrets", "*.apps")]})
     assert found.providers == [Provider("aescbc", "a", bytes(32)), Provider("identity")]
-    assert complaints(entry("secrets", "*.apps")) == []
+    assert errors(entry("secrets", "*.apps")) == []
 
 
 @pytest.mark.parametrize(
@@ -35,13 +35,13 @@ def test_a_configuration_is_read() -> None:
         ("*.*", [True, True, True]),
     ],
 )
-def test_resources_are_named_one_by_one_or_by_group(name: str, covered: list[bool]) -> None:
+def test_resources_match_by_name_or_wildcard(name: str, covered: list[bool]) -> None:
     owners = [("", "secrets"), ("apps", "deployments"), ("batch", "jobs")]
     assert [Encrypted([name], []).cover(*owner) for owner in owners] == covered
 
 
 @pytest.mark.parametrize(
-    ("found", "said"),
+    ("found", "message"),
     [
         (entry("Secrets"), "resource name should not contain capital letters"),
         (entry("*"), "use '*.' to encrypt all the resources from core API group"),
@@ -65,5 +65,5 @@ def test_resources_are_named_one_by_one_or_by_group(name: str, covered: list[boo
         (entry(identity={}, kms={}), "more than one provider specified in a single element"),
     ],
 )
-def test_what_makes_no_sense_is_named(found: dict[str, Any], said: str) -> None:
-    assert any(said in each for each in complaints(found)), complaints(found)
+def test_invalid_configuration_is_rejected(found: dict[str, Any], message: str) -> None:
+    assert any(message in each for each in errors(found)), errors(found)

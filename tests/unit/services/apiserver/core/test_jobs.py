@@ -10,23 +10,23 @@ from tests.support.writes import create, pod_template, refused, refused_update, 
 
 TEMPLATE = pod_template(restartPolicy="Never")
 INDEXED = {"completionMode": "Indexed", "completions": 3}
-OF_MANY = "when completions are above 100000 and used with backoff limit per index"
+IF_MANY = "when completions are above 100000 and used with backoff limit per index"
 
 
 def job(**spec: Any) -> Json:
     return create("Job", "batch/v1", spec={"template": TEMPLATE, **spec})
 
 
-def against(**spec: Any) -> list[str]:
+def errors(**spec: Any) -> list[str]:
     return refused("Job", "batch/v1", spec={"template": TEMPLATE, **spec})
 
 
-def changed(**spec: Any) -> Callable[[Json], None]:
+def set_spec(**spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(spec)
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         (INDEXED, []),
         ({**INDEXED, "backoffLimitPerIndex": 1, "maxFailedIndexes": 2}, []),
@@ -57,7 +57,7 @@ def changed(**spec: Any) -> Callable[[Json], None]:
                 "backoffLimitPerIndex": 1,
                 "maxFailedIndexes": 1,
             },
-            [f"parallelism: Invalid value: 10001: must be less than or equal to 10000 {OF_MANY}"],
+            [f"parallelism: Invalid value: 10001: must be less than or equal to 10000 {IF_MANY}"],
         ),
         ({"managedBy": "me"}, [
             'managedBy: Invalid value: "me": must be a domain-prefixed path (such as '
@@ -69,8 +69,10 @@ def changed(**spec: Any) -> Callable[[Json], None]:
         ]),
     ],
 )  # fmt: skip
-def test_a_jobs_numbers_and_mode_suit_each_other(spec: Json, said: list[str]) -> None:
-    assert against(**spec) == [f"spec.{each}" for each in said]
+def test_job_counts_are_validated_against_the_completion_mode(
+    spec: Json, messages: list[str]
+) -> None:
+    assert errors(**spec) == [f"spec.{each}" for each in messages]
 
 
 CODES = {"operator": "In", "values": [1, 3]}
@@ -78,7 +80,7 @@ READY = {"type": "Ready", "status": "True"}
 
 
 @pytest.mark.parametrize(
-    ("rule", "said"),
+    ("rule", "messages"),
     [
         ({"action": "FailJob", "onExitCodes": CODES}, []),
         ({"action": "Ignore", "onPodConditions": [READY]}, []),
@@ -103,22 +105,22 @@ READY = {"type": "Ready", "status": "True"}
         ]),
     ],
 )  # fmt: skip
-def test_a_pods_failure_is_judged_by_rules(rule: Json, said: list[str]) -> None:
-    found = against(podFailurePolicy={"rules": [rule]})
-    assert found == [f"spec.podFailurePolicy.rules[0]{each}" for each in said]
+def test_pod_failure_policy_rules_are_validated(rule: Json, messages: list[str]) -> None:
+    found = errors(podFailurePolicy={"rules": [rule]})
+    assert found == [f"spec.podFailurePolicy.rules[0]{each}" for each in messages]
 
 
-def test_pods_whose_failures_are_judged_do_not_restart() -> None:
+def test_pod_failure_policy_requires_restart_policy_never() -> None:
     policy = {"rules": [{"action": "Count", "onExitCodes": CODES}]}
     template = pod_template(restartPolicy="OnFailure")
-    assert against(podFailurePolicy=policy, template=template) == [
+    assert errors(podFailurePolicy=policy, template=template) == [
         'spec.template.spec.restartPolicy: Invalid value: "OnFailure": only "Never" is supported '
         "when podFailurePolicy is specified"
     ]
 
 
 @pytest.mark.parametrize(
-    ("rule", "said"),
+    ("rule", "messages"),
     [
         ({"succeededIndexes": "0,1-2"}, []),
         ({"succeededCount": 1}, []),
@@ -142,43 +144,43 @@ def test_pods_whose_failures_are_judged_do_not_restart() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_job_may_succeed_before_all_its_indexes_do(rule: Json, said: list[str]) -> None:
-    found = against(**INDEXED, successPolicy={"rules": [rule]})
-    assert found == [f"spec.successPolicy.rules[0]{each}" for each in said]
+def test_success_policy_rules_are_validated(rule: Json, messages: list[str]) -> None:
+    found = errors(**INDEXED, successPolicy={"rules": [rule]})
+    assert found == [f"spec.successPolicy.rules[0]{each}" for each in messages]
 
 
-def test_a_jobs_template_changes_only_while_it_waits() -> None:
+def test_job_template_is_mutable_only_while_suspended_and_inactive() -> None:
     def move(new: Json) -> None:
         new["spec"]["template"]["spec"]["nodeSelector"] = {"disk": "ssd"}
 
-    [said] = refused_update(job(), move)
-    assert said.startswith("spec.template: Invalid value: {")
-    assert said.endswith("}: field is immutable")
+    [message] = refused_update(job(), move)
+    assert message.startswith("spec.template: Invalid value: {")
+    assert message.endswith("}: field is immutable")
     assert refused_update(job(suspend=True), move) == []
-    told = update(
+    active = update(
         job(suspend=True), lambda new: new.update(status={"active": 1}), subresource="status"
     )
-    assert len(refused_update(told, move)) == 1
+    assert len(refused_update(active, move)) == 1
 
 
-def test_an_indexed_job_grows_in_both_numbers_at_once() -> None:
+def test_indexed_job_completions_change_only_with_parallelism() -> None:
     old = job(**INDEXED, parallelism=3)
-    assert update(old, changed(completions=5, parallelism=5))["metadata"]["generation"] == 2
-    assert refused_update(old, changed(completions=5)) == [
+    assert update(old, set_spec(completions=5, parallelism=5))["metadata"]["generation"] == 2
+    assert refused_update(old, set_spec(completions=5)) == [
         "spec.completions: Invalid value: 5: can only be modified in tandem with spec.parallelism"
     ]
-    assert refused_update(job(), changed(completions=5)) == [
+    assert refused_update(job(), set_spec(completions=5)) == [
         "spec.completions: Invalid value: 5: field is immutable"
     ]
 
 
-def cron(**spec: Any) -> list[str]:
+def cron_errors(**spec: Any) -> list[str]:
     base = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": TEMPLATE}}}
     return refused("CronJob", "batch/v1", spec={**base, **spec})
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({"schedule": "@hourly", "timeZone": "Europe/Berlin"}, []),
         ({"schedule": "TZ=UTC 0 * * * *"}, [
@@ -202,11 +204,13 @@ def cron(**spec: Any) -> list[str]:
         ]),
     ],
 )  # fmt: skip
-def test_a_cron_job_says_when_and_what(spec: Json, said: list[str]) -> None:
-    assert cron(**spec) == [f"spec.{each}" for each in said]
+def test_cron_job_schedule_time_zone_and_template_are_validated(
+    spec: Json, messages: list[str]
+) -> None:
+    assert cron_errors(**spec) == [f"spec.{each}" for each in messages]
 
 
-def test_a_cron_jobs_name_leaves_room_for_its_jobs() -> None:
+def test_cron_job_name_is_limited_to_52_characters() -> None:
     name = "a" * 53
     spec = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": TEMPLATE}}}
     assert refused("CronJob", "batch/v1", name=name, spec=spec) == [

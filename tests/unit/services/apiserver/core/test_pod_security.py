@@ -19,7 +19,7 @@ SYSCTL = (
     r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$"
 )
 FALSE_AND = "cannot set `allowPrivilegeEscalation` to false and "
-UNDECIDED = {
+CONTRADICTORY = {
     "allowPrivilegeEscalation": False,
     "privileged": True,
     "capabilities": {"add": ["CAP_SYS_ADMIN"]},
@@ -28,11 +28,11 @@ SECCOMP = "must be set when seccomp type is Localhost"
 APP_ARMOR = "must be set when AppArmor type is Localhost"
 
 
-def of_container(context: Json, *, host_users: bool = True) -> list[Cause]:
+def container_errors(context: Json, *, host_users: bool = True) -> list[Cause]:
     return list(security.validate_security(context, "s", host_users=host_users))
 
 
-def of_pod(**spec: Any) -> list[Cause]:
+def pod_errors(**spec: Any) -> list[Cause]:
     return list(security.validate_pod_security(spec, "spec"))
 
 
@@ -62,10 +62,10 @@ def of_pod(**spec: Any) -> list[Cause]:
         ),
         ({"allowPrivilegeEscalation": False, "capabilities": {"add": ["SYS_ADMIN"]}}, []),
         (
-            UNDECIDED,
+            CONTRADICTORY,
             [
-                checks.invalid("s", UNDECIDED, FALSE_AND + "`privileged` to true"),
-                checks.invalid("s", UNDECIDED, FALSE_AND + "`capabilities.Add` CAP_SYS_ADMIN"),
+                checks.invalid("s", CONTRADICTORY, FALSE_AND + "`privileged` to true"),
+                checks.invalid("s", CONTRADICTORY, FALSE_AND + "`capabilities.Add` CAP_SYS_ADMIN"),
             ],
         ),
         (
@@ -83,12 +83,12 @@ def of_pod(**spec: Any) -> list[Cause]:
         ),
     ],
 )
-def test_a_container_asks_for_what_goes_together(context: Json, expected: list[Cause]) -> None:
-    assert of_container(context) == expected
+def test_container_security_context_is_validated(context: Json, expected: list[Cause]) -> None:
+    assert container_errors(context) == expected
 
 
-def test_proc_is_unmasked_for_own_users() -> None:
-    assert of_container({"procMount": "Unmasked"}, host_users=False) == []
+def test_unmasked_proc_mount_is_allowed_with_host_users_false() -> None:
+    assert container_errors({"procMount": "Unmasked"}, host_users=False) == []
 
 
 @pytest.mark.parametrize(
@@ -118,10 +118,10 @@ def test_proc_is_unmasked_for_own_users() -> None:
         ),
     ],
 )
-def test_a_seccomp_profile_has_a_file_only_if_it_is_local(
+def test_seccomp_localhost_profile_is_only_for_type_localhost(
     profile: Json, expected: list[Cause]
 ) -> None:
-    compare("seccompProfile", profile, expected)
+    assert_profile_errors("seccompProfile", profile, expected)
 
 
 @pytest.mark.parametrize(
@@ -154,17 +154,17 @@ def test_a_seccomp_profile_has_a_file_only_if_it_is_local(
         ),
     ],
 )
-def test_an_app_armor_profile_has_a_name_only_if_it_is_local(
+def test_app_armor_localhost_profile_is_only_for_type_localhost(
     profile: Json, expected: list[Cause]
 ) -> None:
-    compare("appArmorProfile", profile, expected)
+    assert_profile_errors("appArmorProfile", profile, expected)
 
 
-def compare(key: str, profile: Json, expected: list[Cause]) -> None:
+def assert_profile_errors(key: str, profile: Json, expected: list[Cause]) -> None:
     """Assert that a container and a pod get the same errors for a profile."""
     for found, path in (
-        (of_container({key: profile}), f"s.{key}"),
-        (of_pod(securityContext={key: profile}), f"{P}.{key}"),
+        (container_errors({key: profile}), f"s.{key}"),
+        (pod_errors(securityContext={key: profile}), f"{P}.{key}"),
     ):
         assert found == [
             Cause(cause.field.replace("{}", path), cause.reason, cause.message)
@@ -230,8 +230,10 @@ def compare(key: str, profile: Json, expected: list[Cause]) -> None:
         ),
     ],
 )
-def test_a_pod_has_groups_and_policies_that_exist(spec: Json, expected: list[Cause]) -> None:
-    assert of_pod(**spec) == expected
+def test_pod_security_context_ids_and_policies_are_validated(
+    spec: Json, expected: list[Cause]
+) -> None:
+    assert pod_errors(**spec) == expected
 
 
 @pytest.mark.parametrize(
@@ -264,11 +266,11 @@ def test_a_pod_has_groups_and_policies_that_exist(spec: Json, expected: list[Cau
         (("kernel.sem",), {"hostNetwork": True}, []),
     ],
 )
-def test_sysctls_are_set_where_they_are_the_pods(
+def test_sysctls_are_validated_and_forbidden_in_host_namespaces(
     names_: tuple[str, ...], spec: Json, expected: list[Cause]
 ) -> None:
     sysctls = [{"name": name, "value": "1"} for name in names_]
-    assert of_pod(securityContext={"sysctls": sysctls}, **spec) == expected
+    assert pod_errors(securityContext={"sysctls": sysctls}, **spec) == expected
 
 
 @pytest.mark.parametrize(
@@ -306,13 +308,13 @@ def test_sysctls_are_set_where_they_are_the_pods(
         ),
     ],
 )
-def test_windows_options_name_what_windows_knows(options: Json, expected: list[str]) -> None:
+def test_windows_options_are_validated(options: Json, expected: list[str]) -> None:
     (key, value), *_ = options.items()
     found = list(validate_windows_options(options, "w"))
     assert found == [checks.invalid(f"w.{key}", value, text) for text in expected]
 
 
-def hosted(value: bool | None) -> Json:
+def host_process(value: bool | None) -> Json:
     options = {} if value is None else {"hostProcess": value}
     return {"securityContext": {"windowsOptions": options}}
 
@@ -336,9 +338,20 @@ def hosted(value: bool | None) -> Json:
                 for key in ("hostNetwork", "HostPID", "HostIPC", "containers[0].volumeDevices")
             ],
         ),
-        ({"hostNetwork": True, **hosted(True), "containers": [hosted(None), hosted(True)]}, []),
         (
-            {**hosted(True), "containers": [hosted(False)], "initContainers": [hosted(None)]},
+            {
+                "hostNetwork": True,
+                **host_process(True),
+                "containers": [host_process(None), host_process(True)],
+            },
+            [],
+        ),
+        (
+            {
+                **host_process(True),
+                "containers": [host_process(False)],
+                "initContainers": [host_process(None)],
+            },
             [
                 checks.invalid(
                     "spec.containers[0].securityContext.windowsOptions.hostProcess",
@@ -360,7 +373,9 @@ def hosted(value: bool | None) -> Json:
         ),
     ],
 )
-def test_what_is_the_hosts_goes_together(spec: Json, expected: list[Cause]) -> None:
+def test_host_users_and_host_process_constraints_are_validated(
+    spec: Json, expected: list[Cause]
+) -> None:
     assert list(security.validate_isolation(spec, "spec")) == expected
 
 
@@ -420,5 +435,5 @@ NOT_WINDOWS = "cannot be set for a windows pod"
         ),
     ],
 )
-def test_a_pod_asks_for_what_its_operating_system_has(spec: Json, expected: list[Cause]) -> None:
+def test_security_fields_must_suit_the_pod_os(spec: Json, expected: list[Cause]) -> None:
     assert list(security.validate_os(spec, "spec")) == expected

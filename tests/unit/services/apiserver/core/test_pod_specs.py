@@ -14,12 +14,12 @@ APP_ARMOR = "container.apparmor.security.beta.kubernetes.io"
 COST = "controller.kubernetes.io/pod-deletion-cost"
 
 
-def against(**spec: Any) -> list[str]:
+def errors(**spec: Any) -> list[str]:
     return refused("Pod", spec=pod_template(**spec)["spec"])
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({"dnsPolicy": "None"}, [
             "dnsConfig: Required value: must provide `dnsConfig` when `dnsPolicy` is None",
@@ -57,16 +57,16 @@ def against(**spec: Any) -> list[str]:
         ]),
     ],
 )  # fmt: skip
-def test_a_pod_spec_is_judged(spec: Json, said: list[str]) -> None:
-    assert against(**spec) == [f"spec.{each}" for each in said]
+def test_pod_spec_fields_are_validated(spec: Json, messages: list[str]) -> None:
+    assert errors(**spec) == [f"spec.{each}" for each in messages]
 
 
-def test_on_the_nodes_network_ports_are_the_nodes() -> None:
+def test_host_network_requires_host_port_to_match_container_port() -> None:
     """hostPort is defaulted on pods, but not on pod templates."""
     ports = [{"containerPort": 80}, {"containerPort": 81, "hostPort": 82}]
     spec = {"hostNetwork": True, "containers": [{**CONTAINER, "ports": ports}]}
     path = "containers[0].ports[1].hostPort: Invalid value: 82"
-    assert against(**spec) == [f"spec.{path}: {SAME_PORT}"]
+    assert errors(**spec) == [f"spec.{path}: {SAME_PORT}"]
     assert refused("PodTemplate", template=pod_template(**spec)) == [
         f"template.spec.{path}: {SAME_PORT}"
     ]
@@ -74,11 +74,11 @@ def test_on_the_nodes_network_ports_are_the_nodes() -> None:
     assert create("Pod", spec=spec)["spec"]["containers"][0]["ports"][0]["hostPort"] == 80
 
 
-def test_claims_on_devices_have_names_and_one_source() -> None:
+def test_resource_claims_need_unique_names_and_one_source() -> None:
     good = {"name": "gpu", "resourceClaimTemplateName": "gpu"}
-    assert against(resourceClaims=[good]) == []
+    assert errors(resourceClaims=[good]) == []
     both = {**good, "name": "two", "resourceClaimName": "gpu"}
-    assert against(resourceClaims=[good, good, {"name": "a"}, both]) == [
+    assert errors(resourceClaims=[good, good, {"name": "a"}, both]) == [
         'spec.resourceClaims[1].name: Duplicate value: "gpu"',
         'spec.resourceClaims[2]: Invalid value: {"Name":"a","ResourceClaimName":null,'
         '"ResourceClaimTemplateName":null}: must specify one of: `resourceClaimName`, '
@@ -90,7 +90,7 @@ def test_claims_on_devices_have_names_and_one_source() -> None:
 
 
 @pytest.mark.parametrize(
-    ("annotations", "said"),
+    ("annotations", "messages"),
     [
         ({COST: "-5", SECCOMP: "runtime/default", f"{APP_ARMOR}/c": "localhost/a"}, []),
         ({COST: "+5"}, [f'[{COST}]: Invalid value: "+5": must be a 32bit integer']),
@@ -107,15 +107,15 @@ def test_claims_on_devices_have_names_and_one_source() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_annotations_that_mean_something_are_judged(
-    annotations: dict[str, str], said: list[str]
+def test_well_known_pod_annotations_are_validated(
+    annotations: dict[str, str], messages: list[str]
 ) -> None:
     metadata = {"annotations": annotations}
     found = refused("Pod", metadata=metadata, spec=pod_template()["spec"])
-    assert found == [f"metadata.annotations{each}" for each in said]
+    assert found == [f"metadata.annotations{each}" for each in messages]
 
 
-def test_annotations_and_fields_name_the_same_profiles() -> None:
+def test_seccomp_annotation_and_field_must_match() -> None:
     context = {"seccompProfile": {"type": "Unconfined"}}
     metadata = {"annotations": {SECCOMP: "runtime/default"}}
     spec = pod_template(securityContext=context)["spec"]
@@ -125,9 +125,9 @@ def test_annotations_and_fields_name_the_same_profiles() -> None:
     ]
 
 
-def test_containers_for_debugging_come_later() -> None:
+def test_ephemeral_containers_are_forbidden_on_create() -> None:
     debugger = {"name": "debug", "image": "busybox"}
-    assert against(ephemeralContainers=[debugger]) == [
+    assert errors(ephemeralContainers=[debugger]) == [
         "spec.ephemeralContainers: Forbidden: cannot be set on create"
     ]
     assert refused("PodTemplate", template=pod_template(ephemeralContainers=[debugger])) == [

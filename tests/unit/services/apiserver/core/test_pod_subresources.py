@@ -11,7 +11,7 @@ from tests.support.writes import create, pod_template, refused_update, update
 RESOURCES = {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}
 MAIN = {"name": "main", "image": "a", "resources": RESOURCES}
 SIDECAR = {**MAIN, "name": "side", "restartPolicy": "Always"}
-ONE = {"name": "one", "image": "x", "targetContainerName": "main"}
+DEBUGGER = {"name": "one", "image": "x", "targetContainerName": "main"}
 E = "spec.ephemeralContainers[0]"
 
 
@@ -19,51 +19,58 @@ def pod(**spec: Any) -> Json:
     return create("Pod", spec=pod_template(**{"containers": [MAIN], **spec})["spec"])
 
 
-def debugged(*added: dict[str, Any], **spec: Any) -> Callable[[Json], None]:
+def with_ephemeral(*added: dict[str, Any], **spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(ephemeralContainers=list(added), **spec)
 
 
-def refusal(old: Json, change: Callable[[Json], None]) -> list[str]:
+def ephemeral_errors(old: Json, change: Callable[[Json], None]) -> list[str]:
     return refused_update(old, change, subresource="ephemeralcontainers")
 
 
 def test_ephemeral_containers_are_added_and_nothing_else_changes() -> None:
-    one = update(pod(), debugged(ONE, nodeName="other"), subresource="ephemeralcontainers")
+    one = update(
+        pod(), with_ephemeral(DEBUGGER, nodeName="other"), subresource="ephemeralcontainers"
+    )
     assert [each["name"] for each in one["spec"]["ephemeralContainers"]] == ["one"]
     assert "nodeName" not in one["spec"]
-    assert refusal(one, debugged(*one["spec"]["ephemeralContainers"], {**ONE, "name": "two"})) == []
+    assert (
+        ephemeral_errors(
+            one, with_ephemeral(*one["spec"]["ephemeralContainers"], {**DEBUGGER, "name": "two"})
+        )
+        == []
+    )
 
 
 @pytest.mark.parametrize(
-    ("added", "said"),
+    ("added", "expected"),
     [
         ({"name": "main", "image": "x"}, f'{E}.name: Duplicate value: "main"'),
-        ({**ONE, "targetContainerName": "no"}, f'{E}.targetContainerName: Not found: "no"'),
+        ({**DEBUGGER, "targetContainerName": "no"}, f'{E}.targetContainerName: Not found: "no"'),
         (
-            {**ONE, "ports": [{"containerPort": 1}]},
+            {**DEBUGGER, "ports": [{"containerPort": 1}]},
             f"{E}.ports: Forbidden: cannot be set for an Ephemeral Container",
         ),
         (
-            {**ONE, "resources": {"limits": {"cpu": "1"}}},
+            {**DEBUGGER, "resources": {"limits": {"cpu": "1"}}},
             f"{E}.resources: Forbidden: cannot be set for an Ephemeral Container",
         ),
     ],
 )
-def test_an_ephemeral_container_is_judged(added: dict[str, Any], said: str) -> None:
-    assert refusal(pod(), debugged(added)) == [said]
+def test_added_ephemeral_container_is_validated(added: dict[str, Any], expected: str) -> None:
+    assert ephemeral_errors(pod(), with_ephemeral(added)) == [expected]
 
 
-def test_ephemeral_containers_stay_as_they_are() -> None:
-    old = update(pod(), debugged(ONE), subresource="ephemeralcontainers")
+def test_existing_ephemeral_containers_are_immutable() -> None:
+    old = update(pod(), with_ephemeral(DEBUGGER), subresource="ephemeralcontainers")
     path = 'spec.ephemeralContainers: Forbidden: existing ephemeral containers "one" may not be'
-    assert refusal(old, debugged()) == [f"{path} removed"]
-    assert refusal(old, debugged({**ONE, "image": "y"})) == [f"{path} changed"]
+    assert ephemeral_errors(old, with_ephemeral()) == [f"{path} removed"]
+    assert ephemeral_errors(old, with_ephemeral({**DEBUGGER, "image": "y"})) == [f"{path} changed"]
 
 
-def test_a_pod_that_its_node_runs_of_its_own_accord_is_not_debugged() -> None:
+def test_static_pod_forbids_ephemeral_containers() -> None:
     old = pod(nodeName="n1")
     old["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "x"}
-    assert refusal(old, debugged(ONE)) == [
+    assert ephemeral_errors(old, with_ephemeral(DEBUGGER)) == [
         "[]: Forbidden: static pods do not support ephemeral containers"
     ]
 
@@ -88,7 +95,7 @@ WITH_DISK = {**RESOURCES, "requests": {**RESOURCES["requests"], "ephemeral-stora
 
 
 @pytest.mark.parametrize(
-    ("spec", "change", "said"),
+    ("spec", "change", "expected"),
     [
         ({}, resized({**RESOURCES, "requests": RESOURCES["limits"]}), [
             'spec: Invalid value: "Burstable": Pod QOS Class may not change as a result of '
@@ -114,35 +121,39 @@ WITH_DISK = {**RESOURCES, "requests": {**RESOURCES["requests"], "ephemeral-stora
         ]),
     ],
 )  # fmt: skip
-def test_a_resize_is_judged(spec: Json, change: Callable[[Json], None], said: list[str]) -> None:
-    assert refused_update(pod(**spec), change, subresource="resize") == said
+def test_resize_is_validated(
+    spec: Json, change: Callable[[Json], None], expected: list[str]
+) -> None:
+    assert refused_update(pod(**spec), change, subresource="resize") == expected
 
 
-WHOLE = {"limits": {"cpu": "2", "memory": "2Gi"}, "requests": {"cpu": "1"}}
+POD_LEVEL = {"limits": {"cpu": "2", "memory": "2Gi"}, "requests": {"cpu": "1"}}
 
 
-def test_the_resources_of_a_pod_as_a_whole_may_change_too() -> None:
-    more = {"limits": {"cpu": "3", "memory": "2Gi"}, "requests": {"cpu": "2"}}
+def test_pod_level_resources_can_be_resized() -> None:
+    larger = {"limits": {"cpu": "3", "memory": "2Gi"}, "requests": {"cpu": "2"}}
     resized = update(
-        pod(resources=WHOLE), lambda new: new["spec"].update(resources=more), subresource="resize"
+        pod(resources=POD_LEVEL),
+        lambda new: new["spec"].update(resources=larger),
+        subresource="resize",
     )
     assert resized["spec"]["resources"]["requests"]["cpu"] == "2"
 
 
 @pytest.mark.parametrize(
-    ("after", "said"),
+    ("after", "expected"),
     [
         (None, "spec.resources: Forbidden: pod-level resources cannot be removed"),
         (
-            {**WHOLE, "limits": {"cpu": "2"}},
+            {**POD_LEVEL, "limits": {"cpu": "2"}},
             "spec.resources.limits: Forbidden: pod-level resource limits cannot be removed",
         ),
     ],
 )
-def test_what_a_pod_has_as_a_whole_is_not_taken_away(after: Json | None, said: str) -> None:
+def test_pod_level_resources_cannot_be_removed(after: Json | None, expected: str) -> None:
     def change(new: Json) -> None:
         new["spec"].pop("resources")
         if after is not None:
             new["spec"]["resources"] = after
 
-    assert said in refused_update(pod(resources=WHOLE), change, subresource="resize")
+    assert expected in refused_update(pod(resources=POD_LEVEL), change, subresource="resize")

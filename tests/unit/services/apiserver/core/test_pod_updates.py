@@ -9,7 +9,7 @@ from pybernetes.machinery.resource import Json
 from tests.support.writes import CONTAINER, create, pod_template, refused_update, update
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-OTHER = "spec: Forbidden: pod updates may not change fields other than"
+IMMUTABLE = "spec: Forbidden: pod updates may not change fields other than"
 NEEDS_SSD = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}]}
 NEEDS_GPU = {"matchExpressions": [{"key": "gpu", "operator": "Exists"}]}
 
@@ -18,11 +18,11 @@ def pod(**spec: Any) -> Json:
     return create("Pod", spec=pod_template(**spec)["spec"])
 
 
-def spec_of(**changes: Any) -> Callable[[Json], None]:
+def set_spec(**changes: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(changes)
 
 
-def on_nodes(*terms: Any) -> Json:
+def node_affinity(*terms: Any) -> Json:
     return {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": list(terms)}}}
 
 
@@ -31,7 +31,7 @@ def both(*terms: Json) -> Json:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "message"),
     [
         ({}, {"activeDeadlineSeconds": 5}, ""),
         ({"activeDeadlineSeconds": 5}, {"activeDeadlineSeconds": 4}, ""),
@@ -47,9 +47,9 @@ def both(*terms: Json) -> Json:
             "spec.activeDeadlineSeconds: Invalid value: null: must not update from a positive "
             "integer to nil value",
         ),
-        ({}, {"restartPolicy": "Never"}, OTHER),
-        ({}, {"hostNetwork": True}, OTHER),
-        ({}, {"nodeSelector": {"disk": "ssd"}}, OTHER),
+        ({}, {"restartPolicy": "Never"}, IMMUTABLE),
+        ({}, {"hostNetwork": True}, IMMUTABLE),
+        ({}, {"nodeSelector": {"disk": "ssd"}}, IMMUTABLE),
         (
             {},
             {"containers": [CONTAINER, {**CONTAINER, "name": "d"}]},
@@ -63,25 +63,25 @@ def both(*terms: Json) -> Json:
         ),
     ],
 )
-def test_little_of_a_pod_changes(before: Json, after: Json, said: str) -> None:
-    found = refused_update(pod(**before), spec_of(**after))
-    assert found[0].startswith(said) if said else not found
+def test_pod_spec_is_mostly_immutable(before: Json, after: Json, message: str) -> None:
+    found = refused_update(pod(**before), set_spec(**after))
+    assert found[0].startswith(message) if message else not found
 
 
-def test_a_gated_pod_may_become_choosier_about_nodes() -> None:
+def test_gated_pod_may_only_tighten_its_node_constraints() -> None:
     gated = {"schedulingGates": [{"name": "wait"}]}
-    old = pod(**gated, nodeSelector={"a": "b"}, affinity=on_nodes(NEEDS_SSD))
-    assert refused_update(old, spec_of(nodeSelector={"a": "b", "c": "d"})) == []
-    assert refused_update(old, spec_of(affinity=on_nodes(both(NEEDS_SSD, NEEDS_GPU)))) == []
-    assert refused_update(old, spec_of(nodeSelector={"c": "d"})) == [
+    old = pod(**gated, nodeSelector={"a": "b"}, affinity=node_affinity(NEEDS_SSD))
+    assert refused_update(old, set_spec(nodeSelector={"a": "b", "c": "d"})) == []
+    assert refused_update(old, set_spec(affinity=node_affinity(both(NEEDS_SSD, NEEDS_GPU)))) == []
+    assert refused_update(old, set_spec(nodeSelector={"c": "d"})) == [
         'spec.nodeSelector: Invalid value: {"c":"d"}: only additions to spec.nodeSelector are '
         "allowed (no mutations or deletions)"
     ]
     path = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
-    [more] = refused_update(old, spec_of(affinity=on_nodes(NEEDS_SSD, NEEDS_GPU)))
+    [more] = refused_update(old, set_spec(affinity=node_affinity(NEEDS_SSD, NEEDS_GPU)))
     assert more.startswith(f"{path}: Invalid value")
     assert more.endswith(": no additions/deletions to non-empty NodeSelectorTerms list are allowed")
-    [other] = refused_update(old, spec_of(affinity=on_nodes(NEEDS_GPU)))
+    [other] = refused_update(old, set_spec(affinity=node_affinity(NEEDS_GPU)))
     assert other.startswith(f"{path}[0]: Invalid value")
     assert other.endswith(": only additions are allowed (no mutations or deletions)")
 
@@ -93,7 +93,7 @@ def test_a_gated_pod_may_become_choosier_about_nodes() -> None:
         ("kubernetes.io/config.mirror", "mirror pod annotation"),
     ],
 )
-def test_annotations_that_a_pod_was_made_with_stay(annotation: str, what: str) -> None:
+def test_app_armor_and_mirror_annotations_are_immutable(annotation: str, what: str) -> None:
     old = pod(nodeName="n1")
     value = "runtime/default"
 
@@ -107,51 +107,53 @@ def test_annotations_that_a_pod_was_made_with_stay(annotation: str, what: str) -
     assert removed == [f"{path}: Forbidden: may not remove or update {what}"]
 
 
-def reported(**status: Any) -> Callable[[Json], None]:
+def set_status(**status: Any) -> Callable[[Json], None]:
     return lambda new: new.update(status=status)
 
 
-RUNS = {"name": "c", "state": {"running": {}}}
+RUNNING = {"name": "c", "state": {"running": {}}}
 
 
 @pytest.mark.parametrize(
-    ("policy", "exit_code", "revives"),
+    ("policy", "exit_code", "restarts"),
     [("Always", 0, True), ("OnFailure", 0, False), ("OnFailure", 1, True), ("Never", 1, False)],
 )
-def test_a_container_that_ended_for_good_stays_ended(
-    policy: str, exit_code: int, revives: bool
+def test_terminated_container_restarts_only_if_its_policy_allows(
+    policy: str, exit_code: int, restarts: bool
 ) -> None:
-    ended = {"name": "c", "state": {"terminated": {"exitCode": exit_code}}}
+    terminated = {"name": "c", "state": {"terminated": {"exitCode": exit_code}}}
     old = update(
-        pod(restartPolicy=policy), reported(containerStatuses=[ended]), subresource="status"
+        pod(restartPolicy=policy), set_status(containerStatuses=[terminated]), subresource="status"
     )
-    found = refused_update(old, reported(containerStatuses=[RUNS]), subresource="status")
+    found = refused_update(old, set_status(containerStatuses=[RUNNING]), subresource="status")
     path = "status.containerStatuses[0].state"
     text = f"{path}: Forbidden: may not be transitioned to non-terminated state"
-    assert found == ([] if revives else [text])
+    assert found == ([] if restarts else [text])
 
 
-def test_a_container_may_run_again_if_the_end_of_another_restarts_all() -> None:
+def test_restart_all_containers_rule_allows_a_restart() -> None:
     old = pod(restartPolicy="Never")
     codes = {"operator": "In", "values": [42]}
     rule = {"action": "RestartAllContainers", "exitCodes": codes}
     other = {**old["spec"]["containers"][0], "name": "other", "restartPolicy": "Never"}
     old["spec"]["containers"].append({**other, "restartPolicyRules": [rule]})
-    ended = {"name": "c", "state": {"terminated": {"exitCode": 0}}}
-    told = update(old, reported(containerStatuses=[ended]), subresource="status")
-    assert refused_update(told, reported(containerStatuses=[RUNS]), subresource="status") == []
+    terminated = {"name": "c", "state": {"terminated": {"exitCode": 0}}}
+    updated = update(old, set_status(containerStatuses=[terminated]), subresource="status")
+    assert (
+        refused_update(updated, set_status(containerStatuses=[RUNNING]), subresource="status") == []
+    )
 
 
-def test_a_report_tells_addresses_of_each_family_once() -> None:
+def test_pod_ips_allow_one_address_per_family() -> None:
     two = [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]
-    assert refused_update(pod(), reported(podIPs=two), subresource="status") == []
+    assert refused_update(pod(), set_status(podIPs=two), subresource="status") == []
     same = [{"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}]
-    assert refused_update(pod(), reported(podIPs=same), subresource="status") == [
+    assert refused_update(pod(), set_status(podIPs=same), subresource="status") == [
         'status.podIPs: Invalid value: [{"ip":"10.0.0.1"},{"ip":"10.0.0.2"}]: may specify no more '
         "than one IP for each IP family"
     ]
 
 
-def test_the_class_of_a_pod_stays() -> None:
-    found = refused_update(pod(), reported(qosClass="Guaranteed"), subresource="status")
+def test_qos_class_is_immutable() -> None:
+    found = refused_update(pod(), set_status(qosClass="Guaranteed"), subresource="status")
     assert found == ['status.qosClass: Invalid value: "Guaranteed": field is immutable']

@@ -8,19 +8,21 @@ from tests.support.writes import said
 QUOTAS, LIMITS = ResourceQuotas(), LimitRanges()
 
 
-def causes_of(hard: dict[str, str], *scopes: str) -> list[str]:
+def quota_errors(hard: dict[str, str], *scopes: str) -> list[str]:
     quota = {"spec": {"hard": hard, "scopes": list(scopes)}}
     return said(QUOTAS.validate(quota))
 
 
-def limited(**limit: Any) -> list[str]:
+def limit_errors(**limit: Any) -> list[str]:
     found = {"spec": {"limits": [{"type": "Container", **limit}]}}
     return said(LIMITS.validate(found))
 
 
-def test_quotas_count_standard_resources_and_any_kind_with_a_slash() -> None:
-    assert causes_of({"pods": "2", "requests.cpu": "1500m", "count/things.example.com": "3"}) == []
-    assert causes_of({"colour": "1", "pods": "1500m", "cpu": "-1"}) == [
+def test_quota_accepts_standard_and_qualified_resource_names() -> None:
+    assert (
+        quota_errors({"pods": "2", "requests.cpu": "1500m", "count/things.example.com": "3"}) == []
+    )
+    assert quota_errors({"colour": "1", "pods": "1500m", "cpu": "-1"}) == [
         'spec.hard[colour]: Invalid value: "colour": must be a standard resource type or fully '
         "qualified",
         'spec.hard[colour]: Invalid value: "colour": must be a standard resource for quota',
@@ -29,18 +31,18 @@ def test_quotas_count_standard_resources_and_any_kind_with_a_slash() -> None:
     ]
 
 
-def test_scopes_suit_what_is_counted_and_each_other() -> None:
-    assert causes_of({"pods": "2"}, "BestEffort") == []
-    assert causes_of({"cpu": "2"}, "BestEffort") == [
+def test_scopes_must_suit_the_resources_and_not_conflict() -> None:
+    assert quota_errors({"pods": "2"}, "BestEffort") == []
+    assert quota_errors({"cpu": "2"}, "BestEffort") == [
         'spec.scopes: Invalid value: ["BestEffort"]: unsupported scope applied to resource'
     ]
-    assert causes_of({"pods": "2"}, "Terminating", "NotTerminating") == [
+    assert quota_errors({"pods": "2"}, "Terminating", "NotTerminating") == [
         'spec.scopes: Invalid value: ["Terminating","NotTerminating"]: conflicting scopes'
     ]
-    assert causes_of({}, "Odd") == ['spec.scopes: Invalid value: ["Odd"]: unsupported scope']
+    assert quota_errors({}, "Odd") == ['spec.scopes: Invalid value: ["Odd"]: unsupported scope']
 
 
-def test_scopes_of_a_quota_stay() -> None:
+def test_quota_scopes_are_immutable() -> None:
     def quota(*scopes: str) -> dict[str, Any]:
         return {"spec": {"scopes": list(scopes)}}
 
@@ -49,18 +51,18 @@ def test_scopes_of_a_quota_stay() -> None:
     assert cause.message == 'Invalid value: ["A"]: field is immutable'
 
 
-def test_limits_contain_one_another() -> None:
-    assert limited(min={"cpu": "1"}, default={"cpu": "2"}, max={"cpu": "2000m"}) == []
-    assert limited(min={"cpu": "2"}, max={"cpu": "1"}) == [
+def test_limit_range_min_default_and_max_must_be_ordered() -> None:
+    assert limit_errors(min={"cpu": "1"}, default={"cpu": "2"}, max={"cpu": "2000m"}) == []
+    assert limit_errors(min={"cpu": "2"}, max={"cpu": "1"}) == [
         'spec.limits[0].min[cpu]: Invalid value: "2": min value 2 is greater than max value 1'
     ]
-    assert limited(defaultRequest={"cpu": "3"}, default={"cpu": "2"}) == [
+    assert limit_errors(defaultRequest={"cpu": "3"}, default={"cpu": "2"}) == [
         'spec.limits[0].defaultRequest[cpu]: Invalid value: "3": '
         "default request value 3 is greater than default limit value 2"
     ]
 
 
-def test_a_type_has_its_limits_once_and_pods_have_no_defaults() -> None:
+def test_limit_types_are_unique_and_pod_type_forbids_defaults() -> None:
     found = {"spec": {"limits": [{"type": "Pod", "default": {"cpu": "1"}}, {"type": "Pod"}]}}
     assert said(LIMITS.validate(found)) == [
         "spec.limits[0].default: Forbidden: may not be specified when `type` is 'Pod'",
@@ -68,18 +70,18 @@ def test_a_type_has_its_limits_once_and_pods_have_no_defaults() -> None:
     ]
 
 
-def test_a_limit_may_exceed_a_request_by_so_much() -> None:
-    assert limited(maxLimitRequestRatio={"cpu": "2"}, min={"cpu": "1"}, max={"cpu": "2"}) == []
+def test_max_limit_request_ratio_is_validated() -> None:
+    assert limit_errors(maxLimitRequestRatio={"cpu": "2"}, min={"cpu": "1"}, max={"cpu": "2"}) == []
     path = "spec.limits[0].maxLimitRequestRatio[cpu]"
-    assert limited(maxLimitRequestRatio={"cpu": "500m"}) == [
+    assert limit_errors(maxLimitRequestRatio={"cpu": "500m"}) == [
         f'{path}: Invalid value: "500m": ratio 500m is less than 1'
     ]
-    assert limited(maxLimitRequestRatio={"cpu": "3"}, min={"cpu": "1"}, max={"cpu": "2"}) == [
+    assert limit_errors(maxLimitRequestRatio={"cpu": "3"}, min={"cpu": "1"}, max={"cpu": "2"}) == [
         f'{path}: Invalid value: "3": ratio 3 is greater than max/min = 2.000000'
     ]
 
 
-def test_scopes_are_selected_by_expressions_too() -> None:
+def test_scope_selector_is_validated() -> None:
     def selected(**expression: Any) -> list[str]:
         selector = {"matchExpressions": [expression]}
         return said(QUOTAS.validate({"spec": {"hard": {"pods": "1"}, "scopeSelector": selector}}))

@@ -14,12 +14,12 @@ BAD_OPERATOR = 'Invalid value: "Near": not a valid selector operator'
 NO_SELECTOR = "Forbidden: must not be specified when labelSelector is not set"
 
 
-def against(**spec: Any) -> list[str]:
+def errors(**spec: Any) -> list[str]:
     return refused("Pod", spec=pod_template(**spec)["spec"])
 
 
 @pytest.mark.parametrize(
-    ("expression", "said"),
+    ("expression", "messages"),
     [
         ({"key": "disk", "operator": "In", "values": ["ssd"]}, []),
         ({"key": "disk", "operator": "Exists"}, []),
@@ -38,19 +38,21 @@ def against(**spec: Any) -> list[str]:
         ({"key": "disk", "operator": "Near"}, [f".operator: {BAD_OPERATOR}"]),
     ],
 )  # fmt: skip
-def test_nodes_are_chosen_by_conditions_on_labels(expression: Any, said: list[str]) -> None:
+def test_node_affinity_match_expressions_are_validated(
+    expression: Any, messages: list[str]
+) -> None:
     term = {"matchExpressions": [expression]}
     path = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms[0].matchExpressions[0]"
     affinity = {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}}
-    assert against(affinity=affinity) == [f"{path}{each}" for each in said]
+    assert errors(affinity=affinity) == [f"{path}{each}" for each in messages]
 
 
-def test_a_node_is_chosen_by_its_one_name() -> None:
+def test_node_affinity_match_fields_allow_one_node_name() -> None:
     path = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
 
     def by_field(**field: Any) -> list[str]:
         selector = {"nodeSelectorTerms": [{"matchFields": [field]}]}
-        return against(affinity={"nodeAffinity": {REQUIRED: selector}})
+        return errors(affinity={"nodeAffinity": {REQUIRED: selector}})
 
     assert by_field(key="metadata.name", operator="In", values=["n1"]) == []
     assert by_field(key="metadata.uid", operator="In", values=["a", "b"]) == [
@@ -59,15 +61,15 @@ def test_a_node_is_chosen_by_its_one_name() -> None:
         f'{path}[0].matchFields[0].key: Invalid value: "metadata.uid": not a valid field selector '
         "key",
     ]
-    assert against(affinity={"nodeAffinity": {REQUIRED: {}}}) == [
+    assert errors(affinity={"nodeAffinity": {REQUIRED: {}}}) == [
         f"{path}: Required value: must have at least one node selector term"
     ]
 
 
-def test_what_is_preferred_has_a_weight() -> None:
+def test_preferred_affinity_weight_must_be_1_to_100() -> None:
     to_nodes = {PREFERRED: [{"weight": 101, "preference": {}}]}
     to_pods = {PREFERRED: [{"weight": 0, "podAffinityTerm": {"topologyKey": ZONE}}]}
-    assert against(affinity={"nodeAffinity": to_nodes, "podAntiAffinity": to_pods}) == [
+    assert errors(affinity={"nodeAffinity": to_nodes, "podAntiAffinity": to_pods}) == [
         f"spec.affinity.nodeAffinity.{PREFERRED}[0].weight: Invalid value: 101: must be in the "
         "range 1-100",
         f"spec.affinity.podAntiAffinity.{PREFERRED}[0].weight: Invalid value: 0: must be in the "
@@ -76,7 +78,7 @@ def test_what_is_preferred_has_a_weight() -> None:
 
 
 @pytest.mark.parametrize(
-    ("term", "said"),
+    ("term", "messages"),
     [
         ({"topologyKey": ZONE, "labelSelector": BY_APP, "matchLabelKeys": ["v"]}, []),
         ({"topologyKey": ZONE, "matchLabelKeys": ["v"]}, [f".matchLabelKeys: {NO_SELECTOR}"]),
@@ -97,20 +99,20 @@ def test_what_is_preferred_has_a_weight() -> None:
         ),
     ],
 )  # fmt: skip
-def test_pods_are_near_by_labels_and_a_kind_of_place(term: Any, said: list[str]) -> None:
+def test_pod_affinity_label_keys_are_validated(term: Any, messages: list[str]) -> None:
     path = f"spec.affinity.podAffinity.{REQUIRED}[0]"
-    found = against(affinity={"podAffinity": {REQUIRED: [term]}})
-    assert found == [f"{path}{each}" for each in said]
+    found = errors(affinity={"podAffinity": {REQUIRED: [term]}})
+    assert found == [f"{path}{each}" for each in messages]
 
 
-def test_a_place_must_be_named() -> None:
-    [missing, malformed, *_] = against(affinity={"podAffinity": {REQUIRED: [{}]}})
+def test_pod_affinity_requires_a_topology_key() -> None:
+    [missing, malformed, *_] = errors(affinity={"podAffinity": {REQUIRED: [{}]}})
     path = f"spec.affinity.podAffinity.{REQUIRED}[0].topologyKey"
     assert missing == f"{path}: Required value: can not be empty"
     assert malformed.startswith(f'{path}: Invalid value: "": name part must be non-empty')
 
 
-def test_the_values_of_shared_labels_are_pinned_when_the_pod_is_made() -> None:
+def test_match_label_keys_are_merged_into_the_selector_on_create() -> None:
     spread = {
         "maxSkew": 1,
         "topologyKey": ZONE,
@@ -120,19 +122,19 @@ def test_the_values_of_shared_labels_are_pinned_when_the_pod_is_made() -> None:
     }
     labels = {"app": "web", "version": "2"}
     spec = pod_template(topologySpreadConstraints=[spread])["spec"]
-    made = create("Pod", metadata={"labels": labels}, spec=spec)
-    [constraint] = made["spec"]["topologySpreadConstraints"]
+    pod = create("Pod", metadata={"labels": labels}, spec=spec)
+    [constraint] = pod["spec"]["topologySpreadConstraints"]
     assert constraint["labelSelector"]["matchExpressions"] == [
         {"key": "version", "operator": "In", "values": ["2"]}
     ]
 
 
-def test_pods_spread_in_one_way_over_each_kind_of_place() -> None:
+def test_topology_spread_constraints_are_validated() -> None:
     good = {"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "ScheduleAnyway"}
-    assert against(topologySpreadConstraints=[good]) == []
+    assert errors(topologySpreadConstraints=[good]) == []
     bad = {**good, "maxSkew": 0, "minDomains": 0, "nodeTaintsPolicy": "Maybe"}
     path = "spec.topologySpreadConstraints"
-    assert against(topologySpreadConstraints=[good, bad]) == [
+    assert errors(topologySpreadConstraints=[good, bad]) == [
         f"{path}[0].{{topologyKey, whenUnsatisfiable}}: Duplicate value: "
         f'"{{{ZONE}, ScheduleAnyway}}"',
         f"{path}[1].maxSkew: Invalid value: 0: must be greater than zero",
@@ -142,7 +144,7 @@ def test_pods_spread_in_one_way_over_each_kind_of_place() -> None:
         f'{path}[1].nodeTaintsPolicy: Unsupported value: "Maybe": supported values: "Honor", '
         '"Ignore"',
     ]
-    assert against(topologySpreadConstraints=[{"maxSkew": 1}]) == [
+    assert errors(topologySpreadConstraints=[{"maxSkew": 1}]) == [
         f"{path}[0].topologyKey: Required value: can not be empty",
         f'{path}[0].whenUnsatisfiable: Unsupported value: "": supported values: "DoNotSchedule", '
         '"ScheduleAnyway"',
@@ -150,7 +152,7 @@ def test_pods_spread_in_one_way_over_each_kind_of_place() -> None:
 
 
 @pytest.mark.parametrize(
-    ("toleration", "said"),
+    ("toleration", "messages"),
     [
         ({"operator": "Exists"}, []),
         ({"key": "a", "value": "b", "effect": "NoExecute", "tolerationSeconds": 5}, []),
@@ -174,18 +176,18 @@ def test_pods_spread_in_one_way_over_each_kind_of_place() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_tolerations_say_what_they_tolerate(toleration: Any, said: list[str]) -> None:
-    assert against(tolerations=[toleration]) == [f"spec.tolerations[0]{each}" for each in said]
+def test_tolerations_are_validated(toleration: Any, messages: list[str]) -> None:
+    assert errors(tolerations=[toleration]) == [f"spec.tolerations[0]{each}" for each in messages]
 
 
-def test_a_gated_pod_has_no_node_and_says_that_it_waits() -> None:
+def test_gated_pod_has_no_node_and_a_scheduling_gated_condition() -> None:
     gates = [{"name": "example.com/ready"}]
-    made = create("Pod", spec=pod_template(schedulingGates=gates)["spec"])
-    [condition] = made["status"]["conditions"]
+    pod = create("Pod", spec=pod_template(schedulingGates=gates)["spec"])
+    [condition] = pod["status"]["conditions"]
     assert (condition["status"], condition["reason"]) == ("False", "SchedulingGated")
-    assert against(schedulingGates=gates, nodeName="n1") == [
+    assert errors(schedulingGates=gates, nodeName="n1") == [
         "spec.nodeName: Forbidden: cannot be set until all schedulingGates have been cleared"
     ]
-    assert against(schedulingGates=gates * 2) == [
+    assert errors(schedulingGates=gates * 2) == [
         'spec.schedulingGates[1]: Duplicate value: "example.com/ready"'
     ]

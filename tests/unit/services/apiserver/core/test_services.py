@@ -17,11 +17,11 @@ def service(**spec: Any) -> Json:
     return create("Service", spec={**SPEC, **spec})
 
 
-def against(**spec: Any) -> list[str]:
+def errors(**spec: Any) -> list[str]:
     return refused("Service", spec={**SPEC, **spec})
 
 
-def changed(**spec: Any) -> Callable[[Json], None]:
+def set_spec(**spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(spec)
 
 
@@ -38,12 +38,12 @@ def changed(**spec: Any) -> Callable[[Json], None]:
         {"trafficDistribution": "PreferSameZone"},
     ],
 )
-def test_services_of_every_type_are_taken(spec: Json) -> None:
-    assert against(**spec) == []
+def test_valid_services_of_every_type_are_accepted(spec: Json) -> None:
+    assert errors(**spec) == []
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({"type": "Proxy"}, [
             'type: Unsupported value: "Proxy": supported values: "ClusterIP", "ExternalName", '
@@ -109,53 +109,53 @@ def test_services_of_every_type_are_taken(spec: Json) -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_service_asks_for_what_its_type_has(spec: Json, said: list[str]) -> None:
-    assert against(**spec) == [f"spec.{each}" for each in said]
+def test_invalid_service_spec_is_rejected(spec: Json, messages: list[str]) -> None:
+    assert errors(**spec) == [f"spec.{each}" for each in messages]
 
 
-def test_a_change_of_type_drops_what_the_new_type_has_not() -> None:
-    balanced = service(
+def test_type_change_drops_fields_that_the_new_type_lacks() -> None:
+    load_balancer = service(
         type="LoadBalancer",
         clusterIP="10.0.0.1",
         externalTrafficPolicy="Local",
         healthCheckNodePort=31000,
         ports=[{"port": 80, "nodePort": 30000}],
     )
-    plain = update(balanced, changed(type="ClusterIP"))["spec"]
+    plain = update(load_balancer, set_spec(type="ClusterIP"))["spec"]
     assert plain["ports"] == [{"port": 80, "protocol": "TCP", "targetPort": 80}]
     assert plain["clusterIPs"] == ["10.0.0.1"]
-    gone = ("healthCheckNodePort", "allocateLoadBalancerNodePorts", "externalTrafficPolicy")
-    assert [key for key in gone if key in plain] == []
-    named = update(balanced, changed(type="ExternalName", externalName="a.b"))["spec"]
-    assert [key for key in ("clusterIP", "clusterIPs", "ipFamilies") if key in named] == []
+    dropped = ("healthCheckNodePort", "allocateLoadBalancerNodePorts", "externalTrafficPolicy")
+    assert [key for key in dropped if key in plain] == []
+    external_name = update(load_balancer, set_spec(type="ExternalName", externalName="a.b"))["spec"]
+    assert [key for key in ("clusterIP", "clusterIPs", "ipFamilies") if key in external_name] == []
 
 
-def test_addresses_stay_and_a_second_one_is_given_up_on_purpose() -> None:
+def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     both = ["10.0.0.1", "fd00::1"]
     dual: Json = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "PreferDualStack"}
     old = service(clusterIP=both[0], clusterIPs=both, **dual)
     single: Json = {"clusterIPs": both[:1], "ipFamilies": ["IPv4"]}
-    assert refused_update(old, changed(**single, ipFamilyPolicy="SingleStack")) == []
-    assert refused_update(old, changed(**single)) == [
+    assert refused_update(old, set_spec(**single, ipFamilyPolicy="SingleStack")) == []
+    assert refused_update(old, set_spec(**single)) == [
         "spec.ipFamilyPolicy: Invalid value: \"PreferDualStack\": must be set to 'SingleStack' "
         f"when releasing the secondary {what}"
         for what in ("clusterIP", "ipFamily")
     ]
-    moved = changed(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2", both[1]])
+    moved = set_spec(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2", both[1]])
     assert refused_update(old, moved) == [
         'spec.clusterIPs[0]: Invalid value: ["10.0.0.2","fd00::1"]: may not change once set'
     ]
 
 
-def test_the_class_of_a_load_balancer_stays() -> None:
+def test_load_balancer_class_is_immutable() -> None:
     old = service(type="LoadBalancer", loadBalancerClass="a.io/b")
-    assert refused_update(old, changed(loadBalancerClass="a.io/c")) == [
+    assert refused_update(old, set_spec(loadBalancerClass="a.io/c")) == [
         'spec.loadBalancerClass: Invalid value: "a.io/c": may not change once set'
     ]
 
 
 @pytest.mark.parametrize(
-    ("point", "said"),
+    ("point", "messages"),
     [
         ({"ip": "1.2.3.4"}, []),
         ({"hostname": "a.example.com"}, []),
@@ -166,19 +166,19 @@ def test_the_class_of_a_load_balancer_stays() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_load_balancer_reports_where_it_is(point: Json, said: list[str]) -> None:
+def test_load_balancer_ingress_status_is_validated(point: Json, messages: list[str]) -> None:
     def report(new: Json) -> None:
         new["status"] = {"loadBalancer": {"ingress": [point]}}
 
     path = "status.loadBalancer.ingress"
     found = refused_update(service(type="LoadBalancer"), report, subresource="status")
-    assert found == [f"{path}[0]{each}" for each in said]
+    assert found == [f"{path}[0]{each}" for each in messages]
     assert refused_update(service(), report, subresource="status") == [
         f"{path}: Forbidden: may only be used when `spec.type` is 'LoadBalancer'"
     ]
 
 
-def test_endpoints_are_addresses_that_others_reach() -> None:
+def test_endpoints_subsets_are_validated() -> None:
     subset = {"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}
     assert refused("Endpoints", subsets=[subset]) == []
     path = "subsets[0]"

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.machinery.resource import Json
 from tests.support.writes import create, refused, refused_update, update
 
-ONE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+PVC_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 VOLUME = {
     "accessModes": ["ReadWriteOnce"],
     "capacity": {"storage": "1Gi"},
@@ -20,31 +20,31 @@ ON_ONE = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["a"]
 
 
 def claim(**spec: Any) -> Json:
-    return create("PersistentVolumeClaim", spec={**ONE, **spec})
+    return create("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
 
 
 def bound(size: str = "2Gi", **spec: Any) -> Json:
     """Return a bound PVC that requests 2Gi and has the capacity `size`."""
     wanted = {"requests": {"storage": "2Gi"}}
     status = {"phase": "Bound", "capacity": {"storage": size}}
-    report = changed_status(status)
+    report = set_status(status)
     return update(claim(resources=wanted, volumeName="v", **spec), report, subresource="status")
 
 
-def changed_status(status: Json) -> Callable[[Json], None]:
+def set_status(status: Json) -> Callable[[Json], None]:
     return lambda new: new.update(status=status)
 
 
-def changed(**spec: Any) -> Callable[[Json], None]:
+def set_spec(**spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(spec)
 
 
-def sized(size: str) -> Callable[[Json], None]:
-    return changed(resources={"requests": {"storage": size}})
+def set_size(size: str) -> Callable[[Json], None]:
+    return set_spec(resources={"requests": {"storage": size}})
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({}, []),
         ({"accessModes": ["ReadWriteOncePod", "ReadWriteOnce"]}, [
@@ -66,50 +66,50 @@ def sized(size: str) -> Callable[[Json], None]:
         ]),
     ],
 )  # fmt: skip
-def test_a_claim_says_what_it_needs(spec: Json, said: list[str]) -> None:
-    found = refused("PersistentVolumeClaim", spec={**ONE, **spec})
-    assert found == [f"spec.{each}" for each in said]
+def test_pvc_spec_is_validated(spec: Json, messages: list[str]) -> None:
+    found = refused("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
+    assert found == [f"spec.{each}" for each in messages]
 
 
-def test_where_the_data_comes_from_is_said_in_both_ways() -> None:
+def test_data_source_and_data_source_ref_are_mirrored() -> None:
     by_old, by_new = claim(dataSource=SNAPSHOT), claim(dataSourceRef=SNAPSHOT)
     assert by_old["spec"] == by_new["spec"]
     assert by_old["spec"]["dataSource"] == by_old["spec"]["dataSourceRef"] == SNAPSHOT
-    elsewhere = {"apiGroup": "a.io", "kind": "Backup", "name": "b"}
-    assert "dataSource" not in claim(dataSource=elsewhere)["spec"]
+    custom_source = {"apiGroup": "a.io", "kind": "Backup", "name": "b"}
+    assert "dataSource" not in claim(dataSource=custom_source)["spec"]
 
 
-def test_a_bound_claim_grows_and_changes_in_nothing_else() -> None:
-    stays = (
+def test_bound_pvc_is_immutable_except_for_expansion() -> None:
+    immutable = (
         "spec: Forbidden: spec is immutable after creation except resources.requests and "
         "volumeAttributesClassName for bound claims\n@@ "
     )
-    assert refused_update(bound(), sized("3Gi")) == []
-    assert refused_update(claim(), changed(volumeName="v")) == []
-    assert refused_update(claim(), changed(storageClassName="fast")) == []
+    assert refused_update(bound(), set_size("3Gi")) == []
+    assert refused_update(claim(), set_spec(volumeName="v")) == []
+    assert refused_update(claim(), set_spec(storageClassName="fast")) == []
     for old, change, added in (
-        (claim(), sized("3Gi"), '+      "storage": "3Gi"'),
-        (bound(), changed(volumeName="w"), '+  "volumeName": "w"'),
+        (claim(), set_size("3Gi"), '+      "storage": "3Gi"'),
+        (bound(), set_spec(volumeName="w"), '+  "volumeName": "w"'),
         (
             claim(storageClassName="slow"),
-            changed(storageClassName="a"),
+            set_spec(storageClassName="a"),
             '+  "storageClassName": "a"',
         ),
     ):
-        [said] = refused_update(old, change)
-        assert said.startswith(stays)
-        assert added in said
+        [message] = refused_update(old, change)
+        assert message.startswith(immutable)
+        assert added in message
 
 
-def test_a_growth_that_failed_can_be_taken_back() -> None:
-    assert refused_update(bound("1Gi"), sized("1500Mi")) == []
-    assert refused_update(bound("1Gi"), sized("1Gi")) == [
+def test_failed_expansion_can_be_reduced_down_to_above_capacity() -> None:
+    assert refused_update(bound("1Gi"), set_size("1500Mi")) == []
+    assert refused_update(bound("1Gi"), set_size("1Gi")) == [
         "spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"
     ]
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({}, []),
         ({"capacity": None}, [
@@ -142,29 +142,29 @@ def test_a_growth_that_failed_can_be_taken_back() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_volume_says_what_it_has(spec: Json, said: list[str]) -> None:
-    assert refused("PersistentVolume", spec={**VOLUME, **spec}) == said
+def test_pv_spec_is_validated(spec: Json, messages: list[str]) -> None:
+    assert refused("PersistentVolume", spec={**VOLUME, **spec}) == messages
 
 
-def test_where_a_volume_lies_stays() -> None:
+def test_pv_source_and_node_affinity_are_immutable() -> None:
     volume = create("PersistentVolume", spec=VOLUME)
-    assert refused_update(volume, changed(capacity={"storage": "2Gi"})) == []
-    assert refused_update(volume, changed(hostPath={"path": "/other"})) == [
+    assert refused_update(volume, set_spec(capacity={"storage": "2Gi"})) == []
+    assert refused_update(volume, set_spec(hostPath={"path": "/other"})) == [
         "spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after "
         'creation\n@@ -1,6 +1,6 @@\n {\n   "hostPath": {\n-    "path": "/data",\n'
         '+    "path": "/other",\n     "type": ""\n   }\n }\n'
     ]
-    near = {"required": {"nodeSelectorTerms": [ON_ONE]}}
-    assert refused_update(volume, changed(nodeAffinity=near)) == []
-    held = create("PersistentVolume", spec={**VOLUME, "nodeAffinity": near})
-    [said] = refused_update(held, changed(nodeAffinity=None))
-    assert said == (
+    affinity = {"required": {"nodeSelectorTerms": [ON_ONE]}}
+    assert refused_update(volume, set_spec(nodeAffinity=affinity)) == []
+    pinned = create("PersistentVolume", spec={**VOLUME, "nodeAffinity": affinity})
+    [message] = refused_update(pinned, set_spec(nodeAffinity=None))
+    assert message == (
         "nodeAffinity: Invalid value: null: field is immutable, except for updating from beta "
         "label to GA"
     )
 
 
-def test_a_volume_tells_since_when_its_phase_is_what_it_is() -> None:
+def test_pv_phase_change_sets_last_phase_transition_time() -> None:
     volume = create("PersistentVolume", spec=VOLUME)
     volume["status"]["lastPhaseTransitionTime"] = "2025-01-01T00:00:00Z"
 

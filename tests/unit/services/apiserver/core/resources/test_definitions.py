@@ -68,7 +68,7 @@ LAMPS: Tree = {
 }
 VERSION = "spec.versions[0]"
 PROPERTIES = f"{VERSION}.schema.openAPIV3Schema.properties"
-ERROR_PATH = "spec.validation.openAPIV3Schema"
+ROOT = "spec.validation.openAPIV3Schema"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ ERROR_PATH = "spec.validation.openAPIV3Schema"
         (
             {f"{PROPERTIES}.spec.properties.color": {}},
             [
-                f"{ERROR_PATH}.properties[spec].properties[color].type: Required value: must not be "
+                f"{ROOT}.properties[spec].properties[color].type: Required value: must not be "
                 "empty for specified object fields"
             ],
         ),
@@ -96,24 +96,24 @@ ERROR_PATH = "spec.validation.openAPIV3Schema"
                 f"{VERSION}.schema.openAPIV3Schema.not": {"properties": {"size": {"title": "S"}}},
             },
             [
-                f"{ERROR_PATH}.not.properties[size].title: Forbidden: must be empty to be structural",
-                f"{ERROR_PATH}.properties[size]: Required value: because it is defined in "
-                f"{ERROR_PATH}.not.properties[size]",
+                f"{ROOT}.not.properties[size].title: Forbidden: must be empty to be structural",
+                f"{ROOT}.properties[size]: Required value: because it is defined in "
+                f"{ROOT}.not.properties[size]",
             ],
         ),
         (
             {f"{PROPERTIES}.metadata": {"type": "object", "properties": {"labels": {}}}},
             [
-                f"{ERROR_PATH}.properties[metadata].properties[labels].type: Required value: must not "
+                f"{ROOT}.properties[metadata].properties[labels].type: Required value: must not "
                 "be empty for specified object fields",
-                f"{ERROR_PATH}.properties[metadata]: Forbidden: must not specify anything other than "
+                f"{ROOT}.properties[metadata]: Forbidden: must not specify anything other than "
                 "name and generateName, but metadata is implicitly specified",
             ],
         ),
         (
             {f"{PROPERTIES}.spec.properties.ports.items.required": None},
             [
-                f"{ERROR_PATH}.properties[spec].properties[ports].items.properties[name].default: "
+                f"{ROOT}.properties[spec].properties[ports].items.properties[name].default: "
                 "Required value: this property is in x-kubernetes-list-map-keys, so it must have a "
                 "default or be a required property"
             ],
