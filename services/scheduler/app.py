@@ -35,11 +35,11 @@ from .report.metrics import SchedulerMetrics
 from .settings import read
 
 COMPONENT = "default-scheduler"
-"""Who events say they come from: tools look for this name."""
+"""The source component of Events; tools filter on this name."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Start everything: caches, events, the loop (under a Lease, unless told not to), health."""
+    """Start the informers, the Event recorder, the status server and the scheduling loop."""
     settings, cluster = read(config.config), Cluster()
     profiles, extenders = profiles_of(config, settings, cluster), Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)

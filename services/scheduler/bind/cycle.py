@@ -11,7 +11,7 @@ from .volumes import VolumeBinder
 
 
 class BindingCycle:
-    """Uses a slot; while others make something ready, another pod may have it."""
+    """Runs in a bind slot, which it releases while waiting for volumes or devices."""
 
     def __init__(
         self, cluster: Cluster, pods: Binder, volumes: VolumeBinder, reporter: Reporter
@@ -24,7 +24,7 @@ class BindingCycle:
     async def run(
         self, pod: PodInfo, plan: Plan, profile: Profile, slots: asyncio.Semaphore
     ) -> tuple[Outcome, str]:
-        """Bring an assumed pod to its node; return the outcome, and what went wrong."""
+        """Bind an assumed pod to its node; return the outcome and any error message."""
         outcome, message = await self._bind_volumes(pod, plan, profile, slots)
         if outcome is Outcome.BOUND:
             outcome, message = await self._bind_devices(pod, plan.node, profile, slots)
@@ -35,11 +35,11 @@ class BindingCycle:
         return outcome, message
 
     def waits(self, uid: str) -> bool:
-        """Whether a pod waits for what others are to do, and have not done yet."""
+        """Whether a pod is waiting for a provisioner or a device driver."""
         return self.volumes.waits(uid) or self.devices.waits(uid)
 
     def vanished(self, uid: str) -> None:
-        """A pod is gone: nobody waits any more."""
+        """Stop waiting for a deleted pod."""
         self.volumes.vanished(uid)
         self.devices.moved(uid)
 

@@ -19,20 +19,22 @@ from ..core.framework import PodInfo
 from ..core.schedule import Unschedulable
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
-"""Keeps a claim until its devices have been given back."""
+"""Keeps a ResourceClaim until its devices are deallocated."""
 
 
 class DeviceBinder:
-    """Writes what claims are given. Doing it twice is harmless: every write names what was seen."""
+    """Writes ResourceClaim allocations. Retries are safe: every write has preconditions."""
 
     def __init__(self, client: ObjectsClient, cluster: Cluster, clock: Clock) -> None:
         self._client = client
         self._cluster = cluster
         self._clock = clock
-        self._waiting: dict[str, asyncio.Event] = {}  # by uid of the pod
+        self._waiting: dict[str, asyncio.Event] = {}  # by pod uid
 
     async def bind(self, pod: Pod, node: str) -> None:
-        """Give a pod's claims their devices at a node, and reserve them, so that they stay."""
+        """Write the allocations of a pod's ResourceClaims on a node, and reserve them for
+        the pod.
+        """
         devices = self._cluster.devices
         for entry in pod.spec.resource_claims:
             if name := device_claims.claim_name(pod, entry):
@@ -50,9 +52,9 @@ class DeviceBinder:
             devices.settled(meta.uid)
 
     async def make_ready(self, pod: Pod, node: str, timeout_s: float) -> str:
-        """Bind a pod's devices, and wait until their drivers say that they can be used.
+        """Bind a pod's devices, and wait for their binding conditions.
 
-        Return why they cannot; they are given back then.
+        On failure, deallocate them and return the reason.
         """
         uid, devices = pod.metadata.uid, self._cluster.devices
         woken = self._waiting[uid] = asyncio.Event()
@@ -61,7 +63,7 @@ class DeviceBinder:
                 await self.bind(pod, node)
                 while (why := _readiness(devices.held_by(pod))) is None:
                     if not self._cluster.is_assumed(uid):
-                        return ""  # the pod is gone, as binding it will show
+                        return ""  # the pod was deleted, which the Binding will detect
                     await woken.wait()
                     woken.clear()
         except TimeoutError:
@@ -76,18 +78,18 @@ class DeviceBinder:
         return why
 
     def waits(self, uid: str) -> bool:
-        """Whether a pod waits for what drivers are to do, and have not done yet."""
+        """Whether a pod is waiting for device binding conditions."""
         return uid in self._waiting and not self._waiting[uid].is_set()
 
     def moved(self, uid: str) -> None:
-        """A claim has changed that a pod uses, or the pod is gone."""
+        """Wake a waiting pod after one of its ResourceClaims changed, or it was deleted."""
         if (woken := self._waiting.get(uid)) is not None:
             woken.set()
 
     async def refused(self, pod: PodInfo, why: Unschedulable) -> frozenset[str]:
-        """Take from a claim what keeps a pod from nodes that could run it, if nobody else uses it.
+        """PostFilter: deallocate an unshared ResourceClaim that blocks otherwise feasible nodes.
 
-        Return whom to decide on anew; if all went well, the claim's change sees to that.
+        Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.
         """
         rejections = why.rejections.items() if pod.device_claims else ()
         if (leftover := self._cluster.devices.leftover(pod.pod)) is not None:
@@ -100,7 +102,7 @@ class DeviceBinder:
         return frozenset({pod.uid})
 
     async def _give_back(self, claim: ResourceClaim) -> bool:
-        """Take from a claim what it was given; return whether that went well."""
+        """Clear a ResourceClaim's allocation; return whether the write succeeded."""
         status = dict.fromkeys(("allocation", "reservedFor", "devices"))
         try:
             await self._patch(claim, {"status": status}, subresource="status")
@@ -109,7 +111,7 @@ class DeviceBinder:
         return True
 
     async def _discard(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
-        """Delete a claim that was made for a pod in an attempt that failed."""
+        """Delete a ResourceClaim that was created for a pod in a failed attempt."""
         finalizers = [each for each in claim.metadata.finalizers if each != FINALIZER]
         meta = claim.metadata
         try:
@@ -122,7 +124,7 @@ class DeviceBinder:
         return frozenset()
 
     async def _make(self, claim: ResourceClaim) -> ResourceClaim:
-        """Make the claim for a pod's extended resources; once, however often it is tried."""
+        """Create the ResourceClaim for a pod's extended resources; idempotent."""
         meta = msgspec.to_builtins(claim.metadata)
         tree = {"metadata": {**meta, "uid": None}, "spec": msgspec.to_builtins(claim.spec)}
         try:
@@ -137,7 +139,7 @@ class DeviceBinder:
             claim = claim or await self._client.get(ResourceClaim, name, pod.metadata.namespace)
             try:
                 return await self._write(claim, pod, node)
-            except errors.Conflict:  # others write it, too: look again
+            except errors.Conflict:  # a concurrent write: read the ResourceClaim again
                 claim = None
 
     async def _write(self, claim: ResourceClaim, pod: Pod, node: str) -> None:
@@ -170,7 +172,7 @@ class DeviceBinder:
 
 
 def _readiness(claims: Iterable[ResourceClaim]) -> str | None:
-    """Return "" once all claims can be used, or why one cannot. None: not yet."""
+    """Return "" if all ResourceClaims are ready, the reason if one failed, or None if pending."""
     found = [readiness(claim) for claim in claims]
     return next(filter(None, found), None if None in found else "")
 

@@ -14,14 +14,14 @@ from ..extenders import Extenders
 from .devices import DeviceBinder
 
 BIND_S = 30.0
-"""How long a binding is tried while the API server is away; then the pod is decided on anew."""
+"""How long a Binding is retried while the API server is unavailable; then the pod is requeued."""
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
 
 
 class Outcome(Enum):
-    """What became of a binding."""
+    """The result of a binding attempt."""
 
     BOUND = "the pod is on the node"
     SETTLED_ELSEWHERE = "the pod is gone, or on another node"
@@ -29,7 +29,7 @@ class Outcome(Enum):
 
 
 class Binder:
-    """Binds pods. Doing it twice is harmless: the API server takes the first for a uid only."""
+    """Binds pods. Retries are safe: the API server accepts only the first Binding for a uid."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class Binder:
         self._rng = rng
 
     async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
-        """Bind a pod; return the outcome, and what the server said if it failed."""
+        """Bind a pod; return the outcome, and the API server's message on failure."""
         deadline_s = _now_s() + BIND_S
         attempt = 0
         while True:
@@ -59,7 +59,7 @@ class Binder:
                 )
                 if _now_s() + wait_s > deadline_s:
                     return Outcome.FAILED, error.message
-            except errors.ApiError as error:  # perhaps our own first attempt was carried out
+            except errors.ApiError as error:  # an earlier attempt may have succeeded
                 return await self._look(pod, node), error.message
             else:
                 return Outcome.BOUND, ""

@@ -1,4 +1,4 @@
-"""Nodes that fall silent."""
+"""The node lifecycle reconciler: missed heartbeats, conditions and taints."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -14,7 +14,7 @@ UNREACHABLE = "node.kubernetes.io/unreachable"
 
 
 def node(ready: str = "True", tainted_s: int | None = None, **spec: Any) -> Node:
-    """A node; `tainted_s`: unreachable for so many seconds."""
+    """A node that has had the unreachable taints for `tainted_s` seconds."""
     kinds = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
     unknown = {"status": "Unknown"} if ready == "Unknown" else {"status": "False"}
     conditions = [{"type": each, **unknown} for each in kinds]

@@ -1,4 +1,4 @@
-"""How long node agents may trust what they have read."""
+"""The node TTL annotation, for the node agents' Secret and ConfigMap caches."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""How actions become calls."""
+"""The Performer, which turns actions into API requests."""
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.events import EventRecorder

@@ -1,4 +1,4 @@
-"""What containers should ask for, from what they were seen to use."""
+"""The VPA recommender and its decaying histograms."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -51,7 +51,7 @@ def test_what_is_taken_out_again_was_never_there(samples: list[tuple[float, int]
     at = NOW + timedelta(days=400)
     changed = histogram.plus(7.0, at).minus(7.0, at)
     before, after = histogram.percentile(0.5), changed.percentile(0.5)
-    assert after == before or not changed.weights  # all else is too old to count
+    assert after == before or not changed.weights  # all other samples have decayed away
 
 
 def test_old_samples_give_way_to_new_ones() -> None:

@@ -1,4 +1,4 @@
-"""ReplicaSet: how many pods, which pods, what is reported."""
+"""The ReplicaSet reconciler: scaling, deletion order, adoption and status."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -42,7 +42,7 @@ def replicaset(replicas: int, *, min_ready_s: int = 0, **meta: Any) -> ReplicaSe
 
 
 def pod(name: str, *, ready_s: int | None = None, node: str = "", **more: Any) -> Pod:
-    """A pod of `web`; `ready_s`: ready for so many seconds."""
+    """A pod of `web` that has been ready for `ready_s` seconds."""
     meta = {"name": name, "uid": name, "labels": {"app": "web"}, "ownerReferences": OWNED}
     meta |= more.pop("metadata", {})
     status: dict[str, Any] = {"phase": "Running" if node else "Pending"}

@@ -1,4 +1,4 @@
-"""ResourceClaims: made for pods, reserved, given back, let go."""
+"""ResourceClaims: generation from templates, reservation, deallocation and deletion."""
 
 from datetime import UTC, datetime
 from typing import Any

@@ -1,4 +1,4 @@
-"""Ranges of service addresses: when they come into force, and when they may go."""
+"""The ServiceCIDR reconciler: the Ready condition and the finalizer."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,4 +1,4 @@
-"""StatefulSets: which pods come, go and change, and what is reported."""
+"""The StatefulSet reconciler: pod order, rolling updates, revisions and status."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -94,13 +94,13 @@ def observed(owner: StatefulSet, *pods: Pod, **more: Any) -> statefulset.Observe
 
 
 def single_actions(seen: statefulset.Observed) -> Iterator[Action]:
-    """Yield what a pass does, whether at the same time or not."""
+    """Yield the actions of one reconcile, with batches flattened."""
     for action in statefulset.reconcile(seen):
         yield from action.actions if isinstance(action, Batch) else (action,)
 
 
 def steps(owner: StatefulSet, *pods: Pod, **more: Any) -> list[str]:
-    """Say what a pass does to pods and claims: `+db-0 v1` creates, `-db-0` deletes."""
+    """Summarize a reconcile's pod and PVC writes: `+db-0 v1` creates, `-db-0` deletes."""
     said = []
     for action in single_actions(observed(owner, *pods, **more)):
         match action:
@@ -248,7 +248,7 @@ def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
     owner = db(volumeClaimTemplates=claims, template=template)
     claim = msgspec.convert({"metadata": {"name": "data-db-0"}}, PersistentVolumeClaim)
     seen = observed(owner, revisions=(), claims={"data-db-0": claim})
-    _, create, _ = single_actions(seen)  # after the revision, and beside the report
+    _, create, _ = single_actions(seen)  # after the revision, batched with the status patch
     assert isinstance(create, Create)
     assert create.tree == {
         "metadata": {
@@ -298,7 +298,7 @@ def test_pods_are_adopted_released_and_given_their_labels() -> None:
 
 
 def reported(owner: StatefulSet, *pods: Pod, **more: Any) -> dict[str, Any]:
-    """Return what of the status is not zero or absent."""
+    """Return the non-zero fields of the status patch."""
     for action in single_actions(observed(owner, *pods, **more)):
         if isinstance(action, Patch) and action.subresource == "status":
             return {key: value for key, value in action.tree["status"].items() if value}

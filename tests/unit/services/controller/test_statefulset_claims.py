@@ -1,4 +1,4 @@
-"""Claims of a StatefulSet's pods: when they are made, and with whom they end."""
+"""A StatefulSet's PVCs: creation, and ownerReferences for the retention policy."""
 
 from typing import Any
 
@@ -41,7 +41,7 @@ def claim(refs: Refs, **metadata: Any) -> dict[str, PersistentVolumeClaim]:
 
 
 def owners(owner: StatefulSet, refs: Refs) -> Refs | None:
-    """Return what the owners of the claim of db-1 become; None if they stay as they are."""
+    """Return the new ownerReferences of db-1's PVC; None if they are unchanged."""
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
     found = [*claims.sync_owners(owner, 1, pod, claim(refs))]
     written = [action.tree["metadata"] for action in found if isinstance(action, Patch)]

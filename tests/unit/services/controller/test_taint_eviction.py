@@ -1,4 +1,4 @@
-"""Pods on tainted nodes: who goes, when, and what they say then."""
+"""Taint eviction: which pods are evicted from a node with NoExecute taints, and when."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -18,7 +18,7 @@ def ago(seconds: float) -> str:
 
 
 def node(*keys: str, added_s: float | None = None) -> Node:
-    """A node with NoExecute taints; `added_s`: they say that they are so old."""
+    """A node with NoExecute taints whose timeAdded is `added_s` seconds ago."""
     taint: dict[str, Any] = {"effect": "NoExecute"}
     if added_s is not None:
         taint["timeAdded"] = ago(added_s)
@@ -27,7 +27,7 @@ def node(*keys: str, added_s: float | None = None) -> Node:
 
 
 def pod(name: str, bound_s: float = 1_000, **tolerated: int | None) -> Pod:
-    """A pod that tolerates taints, each for so many seconds or for ever."""
+    """A pod that tolerates each taint key for that many seconds, or forever if None."""
     tolerations = [
         {"key": key, "operator": "Exists", "tolerationSeconds": seconds}
         for key, seconds in tolerated.items()
@@ -42,7 +42,7 @@ def pod(name: str, bound_s: float = 1_000, **tolerated: int | None) -> Pod:
 
 
 def actions(found: Node, *pods: Pod, seen_s: float = 0, awaited: str = "") -> list[Any]:
-    """`seen_s`: we have known the taints for so long."""
+    """`observed_s` is how long ago the taints were first observed."""
     since = {(taint.key, ""): NOW - timedelta(seconds=seen_s) for taint in found.spec.taints}
     return list(reconcile(Observed(found, pods, since, frozenset(awaited.split()), NOW)))
 

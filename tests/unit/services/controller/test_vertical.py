@@ -1,4 +1,4 @@
-"""VerticalPodAutoscaler: what is reported, and which pods are resized, evicted or left alone."""
+"""The VPA reconciler: recommendations, in-place resizes, evictions and checkpoints."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -86,7 +86,7 @@ def actions(
 
 
 def touched(found: list[Any]) -> list[str]:
-    """`resize NAME` and `evict NAME`, in their order."""
+    """Summarize the updates as `resize NAME` and `evict NAME`, in order."""
     words = {TryPatch: "resize", TryEvict: "evict"}
     return [f"{words[type(act)]} {act.obj.metadata.name}" for act in found if type(act) in words]
 

@@ -1,4 +1,4 @@
-"""Claims and volumes: who gets what, what is written in which order, what is said."""
+"""PV and PVC binding, dynamic provisioning and reclaiming."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ OURS = {volumes.BOUND_BY_CONTROLLER: "yes"}
 
 
 def claim(size: str = "1Gi", *, status: Any = None, **fields: Any) -> PersistentVolumeClaim:
-    """A claim named `data`; further fields are its spec's."""
+    """A PVC named `data`; further keyword arguments are spec fields."""
     annotations = fields.pop("annotations", {})
     spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""} | fields
     spec["resources"] = {"requests": {"storage": size}}
@@ -26,7 +26,7 @@ def claim(size: str = "1Gi", *, status: Any = None, **fields: Any) -> Persistent
 
 
 def volume(name: str = "pv", size: str = "1Gi", *, ref: str | None = None, **fields: Any) -> Any:
-    """A free volume; `ref`: bound to the claim `data` with that uid."""
+    """An unbound PV; with `ref`, one bound to the PVC `data` with that uid."""
     meta: dict[str, Any] = {"name": name, "uid": name}
     meta |= {key: fields.pop(key) for key in ("labels", "annotations") if key in fields}
     phase = fields.pop("phase", "Available")
@@ -245,7 +245,8 @@ def test_a_volume_says_how_it_is() -> None:
     assert phases(reclaims(volume(phase="Pending", ref=""))) == ["Available"]
     bound = claim(volumeName="pv")
     assert phases(reclaims(volume(phase="Pending", ref="c1"), claim=bound)) == ["Bound"]
-    assert reclaims(volume(ref="c1"), claim=claim()) == []  # the claim's pass goes on
+    # the PVC's reconcile completes the binding
+    assert reclaims(volume(ref="c1"), claim=claim()) == []
     assert phases(reclaims(volume(phase="Bound", ref="c0"), claim=bound)) == ["Released"]
     assert phases(reclaims(volume(phase="Bound", ref="c1"))) == ["Released"]
 

@@ -1,4 +1,4 @@
-"""What holds claims, what makes them for pods, and what lets volumes grow and be attached."""
+"""PVC protection, ephemeral volumes, volume expansion and attach/detach."""
 
 from typing import Any
 
