@@ -32,7 +32,7 @@ def loop() -> Loop:
                 nodes=tuple(view.all(Node)),
                 pods=all_pods,
                 revisions=tuple(view.all(ControllerRevision)),
-                occupant=view.get(ControllerRevision, history.name_of(owner)),
+                colliding_revision=view.get(ControllerRevision, history.name_of(owner)),
                 replaceable=failures.due(owner, failed, view.now),
                 now=view.now,
             )

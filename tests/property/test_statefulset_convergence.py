@@ -25,7 +25,7 @@ def reconcile_statefulset(view: View, owner: StatefulSet) -> Iterator[Action]:
             owner=owner,
             pods=tuple(view.all(Pod)),
             revisions=tuple(view.all(ControllerRevision)),
-            occupant=view.get(ControllerRevision, history.name_of(owner)),
+            colliding_revision=view.get(ControllerRevision, history.name_of(owner)),
             claims=claims,
             now=view.now,
         )

@@ -50,11 +50,11 @@ class BindingCycle:
             return Outcome.BOUND, ""
         slots.release()
         try:
-            done = await self.volumes.bind(pod.uid, plan, profile.volumes.bind_timeout_seconds)
+            result = await self.volumes.bind(pod.uid, plan, profile.volumes.bind_timeout_seconds)
         finally:
             self._cluster.volumes.forget(plan)
         await slots.acquire()
-        return done
+        return result
 
     async def _bind_devices(
         self, pod: PodInfo, node: str, profile: Profile, slots: asyncio.Semaphore
@@ -63,6 +63,6 @@ class BindingCycle:
             return Outcome.BOUND, ""
         self._reporter.waits(pod.pod, node)
         slots.release()
-        why = await self.devices.make_ready(pod.pod, node, profile.devices.binding_timeout_s)
+        error = await self.devices.bind_and_wait(pod.pod, node, profile.devices.binding_timeout_s)
         await slots.acquire()
-        return Outcome.FAILED if why else Outcome.BOUND, why
+        return Outcome.FAILED if error else Outcome.BOUND, error

@@ -40,42 +40,42 @@ class DeviceBinder:
             if name := device_claims.claim_name(pod, entry):
                 key = f"{pod.metadata.namespace}/{name}"
                 await self._bind(name, devices.claims.get(key), pod, node)
-        if (asked := devices.to_make(pod.metadata.uid)) is not None:
-            claim = await self._make(asked.claim)
+        if (extended := devices.to_make(pod.metadata.uid)) is not None:
+            claim = await self._create_claim(extended.claim)
             devices.made(pod.metadata.uid, claim)
             await self._bind(claim.metadata.name, claim, pod, node)
-            meta, mappings = pod.metadata, msgspec.to_builtins(asked.mappings)
-            told = {"resourceClaimName": claim.metadata.name, "requestMappings": mappings}
+            meta, mappings = pod.metadata, msgspec.to_builtins(extended.mappings)
+            claim_status = {"resourceClaimName": claim.metadata.name, "requestMappings": mappings}
             change: Json = {"metadata": {"uid": meta.uid}}
-            change["status"] = {"extendedResourceClaimStatus": told}
+            change["status"] = {"extendedResourceClaimStatus": claim_status}
             await self._client.patch(Pod, meta.name, change, meta.namespace, subresource="status")
             devices.settled(meta.uid)
 
-    async def make_ready(self, pod: Pod, node: str, timeout_s: float) -> str:
+    async def bind_and_wait(self, pod: Pod, node: str, timeout_s: float) -> str:
         """Bind a pod's devices, and wait for their binding conditions.
 
         On failure, deallocate them and return the reason.
         """
         uid, devices = pod.metadata.uid, self._cluster.devices
-        woken = self._waiting[uid] = asyncio.Event()
+        wakeup = self._waiting[uid] = asyncio.Event()
         try:
             async with asyncio.timeout(timeout_s):
                 await self.bind(pod, node)
-                while (why := _readiness(devices.held_by(pod))) is None:
+                while (failure := _readiness(devices.held_by(pod))) is None:
                     if not self._cluster.is_assumed(uid):
                         return ""  # the pod was deleted, which the Binding will detect
-                    await woken.wait()
-                    woken.clear()
+                    await wakeup.wait()
+                    wakeup.clear()
         except TimeoutError:
-            why = "device binding timeout"
+            failure = "device binding timeout"
         except errors.ApiError as error:
             return error.message
         finally:
             del self._waiting[uid]
-        for claim in devices.held_by(pod) if why else ():
+        for claim in devices.held_by(pod) if failure else ():
             if {each.uid for each in claim.status.reserved_for} <= {uid}:
-                await self._give_back(claim)
-        return why
+                await self._deallocate(claim)
+        return failure
 
     def waits(self, uid: str) -> bool:
         """Whether a pod is waiting for device binding conditions."""
@@ -83,25 +83,25 @@ class DeviceBinder:
 
     def moved(self, uid: str) -> None:
         """Wake a waiting pod after one of its ResourceClaims changed, or it was deleted."""
-        if (woken := self._waiting.get(uid)) is not None:
-            woken.set()
+        if (wakeup := self._waiting.get(uid)) is not None:
+            wakeup.set()
 
-    async def refused(self, pod: PodInfo, why: Unschedulable) -> frozenset[str]:
+    async def refused(self, pod: PodInfo, unschedulable: Unschedulable) -> frozenset[str]:
         """PostFilter: deallocate an unshared ResourceClaim that blocks otherwise feasible nodes.
 
         Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.
         """
-        rejections = why.rejections.items() if pod.device_claims else ()
+        rejections = unschedulable.rejections.items() if pod.device_claims else ()
         if (leftover := self._cluster.devices.leftover(pod.pod)) is not None:
             return await self._discard(leftover, pod.uid)
         names = [name for name, each in rejections if ELSEWHERE in each.reasons]
         nodes = [node for name in names if (node := self._cluster.node(name)) is not None]
         claim = self._cluster.devices.stuck(pod.pod, nodes)
-        if claim is None or await self._give_back(claim):
+        if claim is None or await self._deallocate(claim):
             return frozenset()
         return frozenset({pod.uid})
 
-    async def _give_back(self, claim: ResourceClaim) -> bool:
+    async def _deallocate(self, claim: ResourceClaim) -> bool:
         """Clear a ResourceClaim's allocation; return whether the write succeeded."""
         status = dict.fromkeys(("allocation", "reservedFor", "devices"))
         try:
@@ -123,7 +123,7 @@ class DeviceBinder:
             return frozenset({pod_uid})
         return frozenset()
 
-    async def _make(self, claim: ResourceClaim) -> ResourceClaim:
+    async def _create_claim(self, claim: ResourceClaim) -> ResourceClaim:
         """Create the ResourceClaim for a pod's extended resources; idempotent."""
         meta = msgspec.to_builtins(claim.metadata)
         tree = {"metadata": {**meta, "uid": None}, "spec": msgspec.to_builtins(claim.spec)}
@@ -145,15 +145,15 @@ class DeviceBinder:
     async def _write(self, claim: ResourceClaim, pod: Pod, node: str) -> None:
         change: Json = {}
         if claim.status.allocation is None:
-            promised = self._cluster.devices.promised(claim.metadata.uid)
-            if promised is None:
+            allocation = self._cluster.devices.promised(claim.metadata.uid)
+            if allocation is None:
                 raise errors.Invalid(f"claim {_key(claim)} got deallocated in the meantime")
             now = timestamps.format(self._clock.now())
-            change["allocation"] = {**msgspec.to_builtins(promised), "allocationTimestamp": now}
+            change["allocation"] = {**msgspec.to_builtins(allocation), "allocationTimestamp": now}
             if FINALIZER not in claim.metadata.finalizers:
                 finalizers = [*claim.metadata.finalizers, FINALIZER]
                 claim = await self._patch(claim, {"metadata": {"finalizers": finalizers}})
-        elif (place := self._cluster.node(node)) is None or not reaches(claim, place):
+        elif (node_info := self._cluster.node(node)) is None or not reaches(claim, node_info):
             raise errors.Invalid(f"claim {_key(claim)} got allocated elsewhere in the meantime")
         if change or not device_claims.is_reserved(claim, pod):
             change |= device_claims.reservation(claim, pod)["status"]
@@ -164,8 +164,8 @@ class DeviceBinder:
         self, claim: ResourceClaim, change: Json, *, subresource: str = ""
     ) -> ResourceClaim:
         meta = claim.metadata
-        seen = {"uid": meta.uid, "resourceVersion": meta.resource_version}
-        change = {**change, "metadata": {**change.get("metadata", {}), **seen}}
+        preconditions = {"uid": meta.uid, "resourceVersion": meta.resource_version}
+        change = {**change, "metadata": {**change.get("metadata", {}), **preconditions}}
         return await self._client.patch(
             ResourceClaim, meta.name, change, meta.namespace, subresource=subresource
         )

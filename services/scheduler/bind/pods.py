@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 from ..extenders import Extenders
 from .devices import DeviceBinder
 
-BIND_S = 30.0
+BIND_TIMEOUT_S = 30.0
 """How long a Binding is retried while the API server is unavailable; then the pod is requeued."""
 
 RETRY_INITIAL_S = 0.05
@@ -45,7 +45,7 @@ class Binder:
 
     async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
         """Bind a pod; return the outcome, and the API server's message on failure."""
-        deadline_s = _now_s() + BIND_S
+        deadline_s = _now_s() + BIND_TIMEOUT_S
         attempt = 0
         while True:
             try:
@@ -60,7 +60,7 @@ class Binder:
                 if _now_s() + wait_s > deadline_s:
                     return Outcome.FAILED, error.message
             except errors.ApiError as error:  # an earlier attempt may have succeeded
-                return await self._look(pod, node), error.message
+                return await self._read_outcome(pod, node), error.message
             else:
                 return Outcome.BOUND, ""
             attempt += 1
@@ -78,7 +78,7 @@ class Binder:
             Pod, binding, meta.namespace, subresource="binding", name=meta.name
         )
 
-    async def _look(self, pod: Pod, node: str) -> Outcome:
+    async def _read_outcome(self, pod: Pod, node: str) -> Outcome:
         try:
             found = await self._client.get(Pod, pod.metadata.name, pod.metadata.namespace)
         except errors.NotFound:

@@ -36,13 +36,13 @@ class StoredCheckpoints:
 
 
 def save_checkpoints(
-    vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], kept: StoredCheckpoints, now: datetime
+    vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], stored: StoredCheckpoints, now: datetime
 ) -> Iterator[Action]:
     """Write a checkpoint for each container, unless its checkpoint is recent."""
     for name in sorted(usage):
-        old = kept.by_container.get(name)
+        old = stored.by_container.get(name)
         last = old.status.last_update_time if old else None
-        if last is not None and now < last + kept.period:
+        if last is not None and now < last + stored.period:
             continue
         status = tree_of(_status(usage[name], now))
         if old is not None:

@@ -56,7 +56,7 @@ class Observed:
     related: tuple[Pod, ...]
     """The pods of all ReplicaSets of the same Deployment; scale-down prefers co-located pods."""
     now: datetime
-    refusal: str = ""
+    last_error: str = ""
     """The API server's error for the previous reconcile's writes; empty if there was none."""
 
 
@@ -152,7 +152,7 @@ def _conditions(
     The first message is kept, because each error names a different pod.
     """
     existing = observed.owner.status.conditions
-    if not observed.refusal or missing == 0:
+    if not observed.last_error or missing == 0:
         return tuple(found for found in existing if found.type != FAILURE)
     if any(found.type == FAILURE for found in existing):
         return existing
@@ -162,7 +162,7 @@ def _conditions(
         status="True",
         last_transition_time=observed.now.replace(microsecond=0),
         reason="FailedCreate" if missing > 0 else "FailedDelete",
-        message=observed.refusal,
+        message=observed.last_error,
     )
     return (*existing, failure)
 

@@ -31,7 +31,7 @@ class Observed:
     """Owned pods, orphans whose labels may match, and any pod with one of the set's pod names."""
     revisions: tuple[ControllerRevision, ...]
     """Owned ControllerRevisions, and orphans whose labels may match."""
-    occupant: ControllerRevision | None
+    colliding_revision: ControllerRevision | None
     """An existing ControllerRevision with the name that a new one for this template would get."""
     claims: Claims
     """The PVCs of the set's pods."""
@@ -115,7 +115,7 @@ def _update_revision(
         if found is not history.in_order(revisions)[-1]:
             yield Patch(found, {"revision": history.next_number(revisions)}, is_versioned=False)
         return Version(found.metadata.name, template)
-    if observed.occupant is not None:
+    if observed.colliding_revision is not None:
         count = (owner.status.collision_count or 0) + 1
         yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
         return None

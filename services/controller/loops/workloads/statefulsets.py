@@ -38,7 +38,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
                 *revisions.by_index(_OWNER, owner.metadata.uid),
                 *revisions.by_index(_OWNER, selector_key(owner, owner.spec.selector)),
             ),
-            occupant=revisions.get(namespace, history.name_of(owner)),
+            colliding_revision=revisions.get(namespace, history.name_of(owner)),
             claims={
                 name: claim
                 for name in _claim_names(owner, pods)

@@ -39,9 +39,9 @@ def pod(*, ready: bool) -> Pod:
     return msgspec.convert(tree, Pod)
 
 
-def actions(found: Node, *pods: Pod, silent_s: float = 0) -> list[Any]:
-    heard = NOW - timedelta(seconds=silent_s)
-    return list(reconcile(Observed(found, heard, pods, 40, NOW)))
+def actions(found: Node, *pods: Pod, heartbeat_age_s: float = 0) -> list[Any]:
+    heartbeat_at = NOW - timedelta(seconds=heartbeat_age_s)
+    return list(reconcile(Observed(found, heartbeat_at, pods, 40, NOW)))
 
 
 def taints(action: Patch) -> list[tuple[str, str]] | None:
@@ -49,53 +49,55 @@ def taints(action: Patch) -> list[tuple[str, str]] | None:
     return listed and [(each["key"].partition("/")[2], each["effect"]) for each in listed]
 
 
-def test_a_node_that_reports_is_looked_at_again_when_it_may_be_silent() -> None:
-    assert actions(node(), silent_s=10) == [RecheckAt(NOW + timedelta(seconds=30))]
+def test_healthy_node_is_requeued_for_the_end_of_its_grace_period() -> None:
+    assert actions(node(), heartbeat_age_s=10) == [RecheckAt(NOW + timedelta(seconds=30))]
 
 
-def test_a_new_node_is_welcomed() -> None:
-    told, _ = reconcile(Observed(node(), NOW, (), 40, NOW, is_new=True))
-    assert isinstance(told, RecordEvent)
-    assert told.message == "Node n event: Registered Node n in Controller"
+def test_new_node_gets_a_registered_node_event() -> None:
+    event, _ = reconcile(Observed(node(), NOW, (), 40, NOW, is_new=True))
+    assert isinstance(event, RecordEvent)
+    assert event.message == "Node n event: Registered Node n in Controller"
 
 
-def test_a_silent_node_becomes_unknown() -> None:
-    patch, announced = actions(node(), silent_s=41)
-    said = {each["type"]: each["status"] for each in patch.tree["status"]["conditions"]}
-    assert set(said.values()) == {"Unknown"}
+def test_missed_heartbeats_set_the_node_conditions_to_unknown() -> None:
+    patch, event = actions(node(), heartbeat_age_s=41)
+    statuses = {each["type"]: each["status"] for each in patch.tree["status"]["conditions"]}
+    assert set(statuses.values()) == {"Unknown"}
     assert patch.tree["status"]["conditions"][0]["reason"] == "NodeStatusUnknown"
-    assert announced.reason == "NodeNotReady"
+    assert event.reason == "NodeNotReady"
 
 
 def test_an_unknown_node_is_tainted_and_its_pods_not_ready() -> None:
-    found = actions(node("Unknown"), pod(ready=True), silent_s=41)
+    found = actions(node("Unknown"), pod(ready=True), heartbeat_age_s=41)
     assert found[0].tree["status"]["conditions"][0]["status"] == "False"
     assert isinstance(found[1], RecordEvent)
     assert taints(found[2]) == [("unreachable", "NoSchedule"), ("unreachable", "NoExecute")]
     assert len(found) == 3
 
 
-def test_a_node_that_says_it_is_not_ready_is_believed() -> None:
+def test_node_reporting_not_ready_is_tainted_but_its_pods_are_not_patched() -> None:
     found = actions(node("False"), pod(ready=True))
     assert taints(found[1]) == [("not-ready", "NoSchedule"), ("not-ready", "NoExecute")]
     assert all(act.subresource != "status" for act in found if isinstance(act, Patch))
 
 
-def test_no_node_evicts_its_pods_while_none_is_ready() -> None:
+def test_no_noexecute_taint_is_set_while_no_node_is_ready() -> None:
     for found in (node("Unknown"), node("Unknown", tainted_s=1)):
         *_, patch = reconcile(Observed(found, NOW, (), 40, NOW, any_ready_since=None))
         assert taints(patch) == [("unreachable", "NoSchedule")]
 
 
-def test_nodes_may_reconnect_one_after_another() -> None:
-    silent, first_back = NOW - timedelta(seconds=99), NOW - timedelta(seconds=10)
-    seen = Observed(node("Unknown"), silent, (), 40, NOW, any_ready_since=first_back, recovery_s=40)
-    again, patch = reconcile(seen)
-    assert again == RecheckAt(NOW + timedelta(seconds=30))
+def test_noexecute_taint_waits_for_the_recovery_period_after_an_outage() -> None:
+    last_heartbeat, first_ready_at = NOW - timedelta(seconds=99), NOW - timedelta(seconds=10)
+    observed = Observed(
+        node("Unknown"), last_heartbeat, (), 40, NOW, any_ready_since=first_ready_at, recovery_s=40
+    )
+    recheck, patch = reconcile(observed)
+    assert recheck == RecheckAt(NOW + timedelta(seconds=30))
     assert taints(patch) == [("unreachable", "NoSchedule")]
 
 
-def test_a_node_that_returns_loses_its_taints() -> None:
+def test_recovered_node_loses_its_taints() -> None:
     assert taints(actions(node("True", tainted_s=99))[1]) is None
 
 

@@ -23,16 +23,16 @@ from pybernetes.services.controller.core.nodes import ttl
         ([5_000, 3], 0),
     ],
 )
-def test_the_time_grows_with_the_cluster_and_shrinks_later(sizes: list[int], seconds: int) -> None:
+def test_ttl_follows_the_cluster_size_with_hysteresis(sizes: list[int], seconds: int) -> None:
     step = 0
     for nodes in sizes:
         step = ttl.next_step(step, nodes)
     assert ttl.ttl_s(step) == seconds
 
 
-def test_a_node_says_it_once() -> None:
+def test_ttl_annotation_is_patched_only_when_it_differs() -> None:
     node = msgspec.convert({"metadata": {"name": "n"}}, Node)
     tree = {"metadata": {"annotations": {"node.alpha.kubernetes.io/ttl": "0"}}}
     assert list(ttl.reconcile(ttl.Observed(node, 0))) == [Patch(node, tree, is_versioned=False)]
-    said = msgspec.convert(tree, Node)
-    assert list(ttl.reconcile(ttl.Observed(said, 0))) == []
+    annotated = msgspec.convert(tree, Node)
+    assert list(ttl.reconcile(ttl.Observed(annotated, 0))) == []

@@ -12,12 +12,12 @@ from pybernetes.services.controller.perform import Performer
 from tests.support.objects import FakeObjects
 
 
-async def test_a_namespace_that_ends_is_asked_once_for_many_pods() -> None:
+async def test_batch_stops_after_one_create_in_a_terminating_namespace() -> None:
     causes = [{"reason": "NamespaceTerminating", "message": "it is being terminated"}]
-    refusal = errors.Forbidden("no new content", details={"causes": causes})
+    error = errors.Forbidden("no new content", details={"causes": causes})
     pods = tuple(Create(Pod, {"metadata": {"name": f"pod-{n}"}}) for n in range(100))
     async with FakeObjects() as fake, dial(fake.target, None) as channel:
-        fake.fail("Create", refusal)
+        fake.fail("Create", error)
         client = ObjectsClient(channel, field_manager="test")
         events = EventRecorder(client, component="test", clock=SystemClock(), ids=SequentialIds())
         await Performer("test", client, events)(Batch(pods), lambda obj, gone: None)

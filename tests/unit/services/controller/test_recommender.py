@@ -33,7 +33,7 @@ def used(*cores: float, every: timedelta = timedelta(minutes=1), memory: int = 5
 
 @settings(max_examples=60)
 @given(st.lists(AMOUNTS, min_size=1, max_size=30), st.floats(0.01, 1))
-def test_a_percentile_is_right_to_a_twentieth(amounts: list[float], share: float) -> None:
+def test_percentile_is_accurate_to_five_percent(amounts: list[float], share: float) -> None:
     histogram = Histogram(CPU_CORES)
     for amount in amounts:
         histogram = histogram.plus(amount, NOW)
@@ -44,7 +44,9 @@ def test_a_percentile_is_right_to_a_twentieth(amounts: list[float], share: float
 
 @settings(max_examples=60)
 @given(st.lists(st.tuples(AMOUNTS, st.integers(0, 400)), min_size=1, max_size=20))
-def test_what_is_taken_out_again_was_never_there(samples: list[tuple[float, int]]) -> None:
+def test_adding_and_removing_a_sample_keeps_the_percentile(
+    samples: list[tuple[float, int]],
+) -> None:
     histogram = Histogram(CPU_CORES)
     for amount, days in samples:
         histogram = histogram.plus(amount, NOW + timedelta(days=days))
@@ -54,7 +56,7 @@ def test_what_is_taken_out_again_was_never_there(samples: list[tuple[float, int]
     assert after == before or not changed.weights  # all other samples have decayed away
 
 
-def test_old_samples_give_way_to_new_ones() -> None:
+def test_new_samples_outweigh_old_ones() -> None:
     histogram = Histogram(CPU_CORES)
     for hour in range(24):
         histogram = histogram.plus(4.0, NOW + timedelta(hours=hour))
@@ -66,12 +68,13 @@ def test_old_samples_give_way_to_new_ones() -> None:
 @settings(max_examples=40, deadline=None)
 @given(st.lists(AMOUNTS, min_size=1, max_size=40))
 def test_the_target_is_within_its_bounds(cores: list[float]) -> None:
-    best = recommend(used(*cores), 1)
+    recommendation = recommend(used(*cores), 1)
     for name in ("cpu", "memory"):
-        least, target, most = (
-            quantity.parse(amounts[name]) for amounts in (best.lower, best.target, best.upper)
+        lower, target, upper = (
+            quantity.parse(amounts[name])
+            for amounts in (recommendation.lower, recommendation.target, recommendation.upper)
         )
-        assert least <= target <= most
+        assert lower <= target <= upper
 
 
 def test_bounds_narrow_as_the_history_grows() -> None:
@@ -85,13 +88,13 @@ def test_bounds_narrow_as_the_history_grows() -> None:
     assert lower[-1] == pytest.approx(target, rel=0.01)
 
 
-def test_idle_containers_share_what_a_pod_gets_at_least() -> None:
+def test_idle_containers_split_the_pod_minimum() -> None:
     idle = used(0.0, memory=MIB)
     assert recommend(idle, 1).target == {"cpu": "25m", "memory": "262144k"}
     assert recommend(idle, 2).target == {"cpu": "12m", "memory": "131072k"}
 
 
-def test_each_day_of_a_container_counts_with_its_peak() -> None:
+def test_memory_histogram_holds_one_peak_per_day() -> None:
     usage, peak = Usage(), None
     for hour, mib in enumerate((100, 900, 300)):
         usage, peak = with_memory(usage, peak, mib * MIB, NOW + timedelta(hours=hour))
@@ -102,7 +105,7 @@ def test_each_day_of_a_container_counts_with_its_peak() -> None:
     assert peak == Peak(NOW + timedelta(days=2), 200 * MIB)
 
 
-def test_who_was_killed_for_want_of_memory_gets_more() -> None:
+def test_oom_kill_raises_the_memory_recommendation() -> None:
     usage, peak = with_memory(Usage(), None, 900 * MIB, NOW)
     needed = needed_after_oom(1_000 * MIB, peak)
     assert needed == 1_200 * MIB

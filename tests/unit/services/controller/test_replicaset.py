@@ -54,8 +54,8 @@ def pod(name: str, *, ready_s: int | None = None, node: str = "", **more: Any) -
     return msgspec.convert(tree, Pod)
 
 
-def actions(rs: ReplicaSet, *pods: Pod, refusal: str = "") -> list[Any]:
-    return list(reconcile(Observed(rs, pods, (), NOW, refusal)))
+def actions(rs: ReplicaSet, *pods: Pod, last_error: str = "") -> list[Any]:
+    return list(reconcile(Observed(rs, pods, (), NOW, last_error)))
 
 
 def created(found: list[Any]) -> list[Create]:
@@ -84,8 +84,8 @@ def status(found: list[Any]) -> dict[str, Any]:
 
 
 def test_missing_pods_are_created_from_the_template() -> None:
-    create, twin = created(actions(replicaset(3), pod("a")))
-    assert create == twin
+    create, second = created(actions(replicaset(3), pod("a")))
+    assert create == second
     assert create.tree["metadata"] == {
         "generateName": "web-",
         "namespace": "ns",
@@ -95,11 +95,11 @@ def test_missing_pods_are_created_from_the_template() -> None:
     assert create.tree["spec"] == {"containers": [{"name": "c"}]}
 
 
-def test_one_pass_creates_no_more_than_the_burst() -> None:
+def test_one_reconcile_creates_at_most_burst_replicas() -> None:
     assert len(created(actions(replicaset(2_000)))) == BURST_REPLICAS
 
 
-def test_the_cheapest_pods_go_first() -> None:
+def test_scale_down_deletes_pods_in_deletion_rank_order() -> None:
     settled = pod("settled", ready_s=900, node="n1")
     fresh = pod("fresh", ready_s=5, node="n2")
     unready = pod("unready", node="n3")
@@ -110,26 +110,26 @@ def test_the_cheapest_pods_go_first() -> None:
         node="n4",
         metadata={"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-1"}},
     )
-    everyone = (settled, fresh, unready, unplaced, cheap)
-    order = [deleted(actions(replicaset(count), *everyone))[-1] for count in (4, 3, 2, 1, 0)]
+    all_pods = (settled, fresh, unready, unplaced, cheap)
+    order = [deleted(actions(replicaset(count), *all_pods))[-1] for count in (4, 3, 2, 1, 0)]
     assert order == ["unplaced", "unready", "cheap", "fresh", "settled"]
 
 
-def test_of_equal_pods_those_that_stand_together_go_first() -> None:
+def test_scale_down_prefers_pods_on_the_same_node() -> None:
     alone = pod("alone", ready_s=10, node="n1")
     together = [pod(f"twin-{i}", ready_s=10, node="n2") for i in range(2)]
     assert deleted(actions(replicaset(2), alone, *together))[0].startswith("twin")
 
 
-def test_pods_that_go_or_have_ended_do_not_count() -> None:
-    going = pod("going", node="n", metadata={"deletionTimestamp": NOW.isoformat()})
-    ended = pod("ended", phase="Failed")
-    found = actions(replicaset(1), going, ended)
+def test_terminating_and_terminal_pods_are_not_counted() -> None:
+    terminating = pod("going", node="n", metadata={"deletionTimestamp": NOW.isoformat()})
+    terminal = pod("ended", phase="Failed")
+    found = actions(replicaset(1), terminating, terminal)
     assert len(created(found)) == 1
     assert "readyReplicas" not in status(found)
 
 
-def test_orphans_are_adopted_and_strangers_released() -> None:
+def test_orphans_are_adopted_and_non_matching_pods_released() -> None:
     orphan = pod("orphan", metadata={"ownerReferences": []})
     relabelled = pod("relabelled", metadata={"labels": {"app": "debug"}})
     found = actions(replicaset(1), orphan, relabelled)
@@ -137,10 +137,10 @@ def test_orphans_are_adopted_and_strangers_released() -> None:
     assert found[1].tree == {"metadata": {"ownerReferences": None}}
 
 
-def test_a_replicaset_that_goes_neither_creates_nor_adopts() -> None:
-    going = replicaset(3, deletionTimestamp=NOW.isoformat())
+def test_terminating_replicaset_neither_creates_nor_adopts() -> None:
+    terminating = replicaset(3, deletionTimestamp=NOW.isoformat())
     orphan = pod("orphan", metadata={"ownerReferences": []})
-    assert [type(act) for act in actions(going, orphan)] == [Patch]
+    assert [type(act) for act in actions(terminating, orphan)] == [Patch]
 
 
 def test_availability_waits_for_min_ready_seconds() -> None:
@@ -161,17 +161,17 @@ def test_availability_waits_for_min_ready_seconds() -> None:
     assert found[-1] == RecheckAt(NOW + timedelta(seconds=20))
 
 
-def test_when_all_is_well_nothing_happens() -> None:
+def test_up_to_date_replicaset_needs_no_action() -> None:
     rs = replicaset(1)
-    seen = pod("a", ready_s=10, node="n")
+    ready_pod = pod("a", ready_s=10, node="n")
     after = msgspec.structs.replace(
-        rs, status=msgspec.convert(status(actions(rs, seen)), type(rs.status))
+        rs, status=msgspec.convert(status(actions(rs, ready_pod)), type(rs.status))
     )
-    assert actions(after, seen) == []
+    assert actions(after, ready_pod) == []
 
 
-def test_a_refusal_is_reported_before_the_next_attempt() -> None:
-    found = actions(replicaset(3), pod("a"), refusal='pods "web-x" is forbidden: no')
+def test_replica_failure_condition_is_written_before_the_retry() -> None:
+    found = actions(replicaset(3), pod("a"), last_error='pods "web-x" is forbidden: no')
     assert [type(act) for act in found] == [Patch, Batch]
     assert status(found)["conditions"] == [
         {
@@ -182,28 +182,28 @@ def test_a_refusal_is_reported_before_the_next_attempt() -> None:
             "message": 'pods "web-x" is forbidden: no',
         }
     ]
-    too_many = actions(replicaset(0), pod("a"), refusal="no")
+    too_many = actions(replicaset(0), pod("a"), last_error="no")
     assert status(too_many)["conditions"][0]["reason"] == "FailedDelete"
 
 
-def test_a_failure_is_said_once_and_taken_back_when_it_is_over() -> None:
-    told = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "a"}
-    rs = msgspec.convert({"conditions": [told]}, ReplicaSetStatus)
+def test_replica_failure_keeps_its_first_message_until_cleared() -> None:
+    failure = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "a"}
+    rs = msgspec.convert({"conditions": [failure]}, ReplicaSetStatus)
     failing = msgspec.structs.replace(replicaset(3), status=rs)
-    assert status(actions(failing, refusal="b"))["conditions"] == [told]
+    assert status(actions(failing, last_error="b"))["conditions"] == [failure]
     assert "conditions" not in status(actions(failing))
-    content = msgspec.structs.replace(replicaset(1), status=rs)
-    assert "conditions" not in status(actions(content, pod("a"), refusal="b"))
+    satisfied = msgspec.structs.replace(replicaset(1), status=rs)
+    assert "conditions" not in status(actions(satisfied, pod("a"), last_error="b"))
 
 
-def test_a_replicationcontroller_does_the_same() -> None:
+def test_replicationcontroller_is_reconciled_like_a_replicaset() -> None:
     tree = msgspec.to_builtins(replicaset(2), builtin_types=(datetime,))
     tree |= {"apiVersion": "v1", "kind": "ReplicationController"}
     tree["spec"]["selector"] = {"app": "web"}
     rc = msgspec.convert(tree, ReplicationController)
-    stranger = pod("stranger", metadata={"labels": {"app": "other"}, "ownerReferences": []})
+    unrelated = pod("stranger", metadata={"labels": {"app": "other"}, "ownerReferences": []})
     orphan = pod("orphan", metadata={"ownerReferences": []}, node="n", ready_s=3)
-    found = list(reconcile(Observed(rc, (stranger, orphan), (), NOW)))
+    found = list(reconcile(Observed(rc, (unrelated, orphan), (), NOW)))
     assert found[0] == Adopt(rc, orphan)
     assert status(found) == {
         "replicas": 1,

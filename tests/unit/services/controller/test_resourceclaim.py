@@ -11,8 +11,8 @@ from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.devices import claims, pod_claims
 
-GOING = {"deletionTimestamp": datetime(2026, 1, 1, tzinfo=UTC)}
-HELD = {"finalizers": ["other", claims.FINALIZER]}
+TERMINATING = {"deletionTimestamp": datetime(2026, 1, 1, tzinfo=UTC)}
+WITH_FINALIZER = {"finalizers": ["other", claims.FINALIZER]}
 OWNED = {
     "ownerReferences": [
         {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "web", "controller": True}
@@ -35,11 +35,11 @@ def pod(
 
 
 def claim(
-    name: str, *, reserved: tuple[str, ...] = (), given: bool = False, **meta: Any
+    name: str, *, reserved: tuple[str, ...] = (), allocated: bool = False, **meta: Any
 ) -> ResourceClaim:
     consumers = [{"resource": "pods", "name": uid, "uid": uid} for uid in reserved]
     status: dict[str, Any] = {"reservedFor": consumers}
-    if given:
+    if allocated:
         status["allocation"] = ALLOCATION
     tree = {"metadata": {"name": name, "namespace": "ns", "uid": name, **meta}, "status": status}
     return msgspec.convert(tree, ResourceClaim)
@@ -50,7 +50,7 @@ def template(name: str = "one-gpu", **meta: Any) -> ResourceClaimTemplate:
     return msgspec.convert(tree, ResourceClaimTemplate)
 
 
-def told(**names: str) -> dict[str, Any]:
+def claim_statuses(**names: str) -> dict[str, Any]:
     return {
         "resourceClaimStatuses": [
             {"name": name, "resourceClaimName": claim} for name, claim in names.items()
@@ -62,23 +62,23 @@ FROM_TEMPLATE = {"name": "gpu", "resourceClaimTemplateName": "one-gpu"}
 NAMED = {"name": "shared", "resourceClaimName": "everybodys"}
 
 
-def of_pod(found: Pod, *known: ResourceClaim | ResourceClaimTemplate) -> list[Any]:
-    by_name = {each.metadata.name: each for each in known if isinstance(each, ResourceClaim)}
+def reconcile_pod(found: Pod, *existing: ResourceClaim | ResourceClaimTemplate) -> list[Any]:
+    by_name = {each.metadata.name: each for each in existing if isinstance(each, ResourceClaim)}
     templates = {
-        each.metadata.name: each for each in known if isinstance(each, ResourceClaimTemplate)
+        each.metadata.name: each for each in existing if isinstance(each, ResourceClaimTemplate)
     }
     return list(pod_claims.reconcile(pod_claims.Observed(found, by_name, templates)))
 
 
-def made(action: Any) -> Any:
+def created_tree(action: Any) -> Any:
     assert isinstance(action, Create)
     return action.tree
 
 
-def test_a_claim_is_made_from_its_template_for_the_pod() -> None:
-    described = template(labels={"team": "ml"}, annotations={"why": "training"})
-    (action,) = of_pod(pod(NAMED, FROM_TEMPLATE), described)
-    assert made(action) == {
+def test_resource_claim_is_generated_from_its_template() -> None:
+    claim_template = template(labels={"team": "ml"}, annotations={"why": "training"})
+    (action,) = reconcile_pod(pod(NAMED, FROM_TEMPLATE), claim_template)
+    assert created_tree(action) == {
         "metadata": {
             "generateName": "web-gpu-",
             "namespace": "ns",
@@ -90,15 +90,15 @@ def test_a_claim_is_made_from_its_template_for_the_pod() -> None:
     }
 
 
-def test_long_names_are_cut_in_proportion() -> None:
+def test_long_generate_name_is_truncated_proportionally() -> None:
     entry = {**FROM_TEMPLATE, "name": "c" * 20}
-    (action,) = of_pod(pod(entry, name="p" * 60), template())
-    assert made(action)["metadata"]["generateName"] == "p" * 41 + "-" + "c" * 13
+    (action,) = reconcile_pod(pod(entry, name="p" * 60), template())
+    assert created_tree(action)["metadata"]["generateName"] == "p" * 41 + "-" + "c" * 13
 
 
-def test_a_missing_template_is_said() -> None:
+def test_missing_template_records_a_warning() -> None:
     found = pod(FROM_TEMPLATE)
-    assert of_pod(found) == [
+    assert reconcile_pod(found) == [
         RecordEvent(
             found,
             "Warning",
@@ -109,80 +109,94 @@ def test_a_missing_template_is_said() -> None:
     ]
 
 
-MADE = {**OWNED, "annotations": {"resource.kubernetes.io/pod-claim-name": "gpu"}}
+GENERATED = {**OWNED, "annotations": {"resource.kubernetes.io/pod-claim-name": "gpu"}}
 
 
-@pytest.mark.parametrize("status", [{}, told(gpu="web-gpu-lost")], ids=["first", "again"])
-def test_the_pod_is_told_of_the_claim_that_was_made(status: dict[str, Any]) -> None:
-    (action,) = of_pod(pod(FROM_TEMPLATE, status=status), claim("web-gpu-1", **MADE), template())
+@pytest.mark.parametrize("status", [{}, claim_statuses(gpu="web-gpu-lost")], ids=["first", "again"])
+def test_generated_claim_name_is_written_to_the_pod_status(status: dict[str, Any]) -> None:
+    (action,) = reconcile_pod(
+        pod(FROM_TEMPLATE, status=status), claim("web-gpu-1", **GENERATED), template()
+    )
     assert isinstance(action, Patch)
-    assert (action.subresource, action.tree) == ("status", {"status": told(gpu="web-gpu-1")})
+    assert (action.subresource, action.tree) == (
+        "status",
+        {"status": claim_statuses(gpu="web-gpu-1")},
+    )
 
 
 @pytest.mark.parametrize(
-    ("found", "known"),
+    ("found", "existing"),
     [
-        (pod(FROM_TEMPLATE, status=told(gpu="mine")), claim("mine", **OWNED)),
+        (pod(FROM_TEMPLATE, status=claim_statuses(gpu="mine")), claim("mine", **OWNED)),
         (pod(FROM_TEMPLATE, status={"resourceClaimStatuses": [{"name": "gpu"}]}), template()),
-        (pod(FROM_TEMPLATE, **GOING), template()),
+        (pod(FROM_TEMPLATE, **TERMINATING), template()),
         (pod(FROM_TEMPLATE, status={"phase": "Succeeded"}), template()),
         (pod(NAMED, node="n"), claim("everybodys")),
-        (pod(NAMED, node="n"), claim("everybodys", given=True, reserved=("web",))),
-        (pod(NAMED), claim("everybodys", given=True)),
-        (pod(NAMED, node="n"), claim("everybodys", given=True, **GOING)),
-        (pod(FROM_TEMPLATE, status={"phase": "Failed"}, node="n"), claim("gpu", given=True)),
+        (pod(NAMED, node="n"), claim("everybodys", allocated=True, reserved=("web",))),
+        (pod(NAMED), claim("everybodys", allocated=True)),
+        (pod(NAMED, node="n"), claim("everybodys", allocated=True, **TERMINATING)),
+        (pod(FROM_TEMPLATE, status={"phase": "Failed"}, node="n"), claim("gpu", allocated=True)),
     ],
     ids=[
-        *("known", "not needed", "going", "ended"),
+        *("existing", "not needed", "going", "ended"),
         *("not allocated", "reserved", "the scheduler reserves", "claim going", "over"),
     ],
 )
-def test_nothing_is_left_to_do(found: Pod, known: ResourceClaim | ResourceClaimTemplate) -> None:
-    assert of_pod(found, known) == []
+def test_pod_that_needs_no_claim_or_reservation_yields_no_action(
+    found: Pod, existing: ResourceClaim | ResourceClaimTemplate
+) -> None:
+    assert reconcile_pod(found, existing) == []
 
 
-def test_a_claim_of_another_pod_is_not_taken_for_ours() -> None:
-    found = pod(FROM_TEMPLATE, status=told(gpu="taken"), node="n")
-    (action,) = of_pod(found, claim("taken", given=True), template())
-    assert made(action)["metadata"]["generateName"] == "web-gpu-"
+def test_resource_claim_owned_by_another_pod_is_not_used() -> None:
+    found = pod(FROM_TEMPLATE, status=claim_statuses(gpu="taken"), node="n")
+    (action,) = reconcile_pod(found, claim("taken", allocated=True), template())
+    assert created_tree(action)["metadata"]["generateName"] == "web-gpu-"
 
 
-def test_a_pod_that_somebody_placed_gets_its_reservation() -> None:
-    (action,) = of_pod(pod(NAMED, node="n"), claim("everybodys", given=True, reserved=("other",)))
+def test_pod_that_bypassed_the_scheduler_gets_its_reservation() -> None:
+    (action,) = reconcile_pod(
+        pod(NAMED, node="n"), claim("everybodys", allocated=True, reserved=("other",))
+    )
     consumers = [OTHER, {"resource": "pods", "name": "web", "uid": "web"}]
     assert isinstance(action, Patch)
     assert (action.subresource, action.tree) == ("status", {"status": {"reservedFor": consumers}})
 
 
-def of_claim(
-    found: ResourceClaim, *gone: str, is_obsolete: bool = False, is_freed: bool = False
+def reconcile_claim(
+    found: ResourceClaim, *stale: str, is_obsolete: bool = False, was_deallocated: bool = False
 ) -> list[Any]:
-    seen = claims.Observed(found, frozenset(gone), is_obsolete, is_freed)
+    observed = claims.Observed(found, frozenset(stale), is_obsolete, was_deallocated)
     return [
-        "delete" if isinstance(action, Delete) else action.tree for action in claims.reconcile(seen)
+        "delete" if isinstance(action, Delete) else action.tree
+        for action in claims.reconcile(observed)
     ]
 
 
-UNUSED = {"status": {"reservedFor": None, "allocation": None}}
-LET_GO = {"metadata": {"finalizers": ["other"]}}
+DEALLOCATED = {"status": {"reservedFor": None, "allocation": None}}
+FINALIZER_REMOVED = {"metadata": {"finalizers": ["other"]}}
 
 
 @pytest.mark.parametrize(
-    ("found", "gone", "expected"),
+    ("found", "stale", "expected"),
     [
-        (claim("c", given=True, reserved=("web",), **HELD), (), []),
+        (claim("c", allocated=True, reserved=("web",), **WITH_FINALIZER), (), []),
         (
-            claim("c", given=True, reserved=("web", "other"), **HELD),
+            claim("c", allocated=True, reserved=("web", "other"), **WITH_FINALIZER),
             ("web",),
             [{"status": {"reservedFor": [OTHER]}}],
         ),
-        (claim("c", given=True, reserved=("web",), **HELD), ("web",), [UNUSED]),
-        (claim("c", given=True, reserved=("web",)), ("web",), [{"status": {"reservedFor": None}}]),
-        (claim("c", given=True, **HELD), (), []),
-        (claim("c", given=True, **HELD, **GOING), (), [UNUSED]),
-        (claim("c", given=True, reserved=("web",), **HELD, **GOING), (), []),
-        (claim("c", **HELD), (), []),
-        (claim("c", **HELD, **GOING), (), [LET_GO]),
+        (claim("c", allocated=True, reserved=("web",), **WITH_FINALIZER), ("web",), [DEALLOCATED]),
+        (
+            claim("c", allocated=True, reserved=("web",)),
+            ("web",),
+            [{"status": {"reservedFor": None}}],
+        ),
+        (claim("c", allocated=True, **WITH_FINALIZER), (), []),
+        (claim("c", allocated=True, **WITH_FINALIZER, **TERMINATING), (), [DEALLOCATED]),
+        (claim("c", allocated=True, reserved=("web",), **WITH_FINALIZER, **TERMINATING), (), []),
+        (claim("c", **WITH_FINALIZER), (), []),
+        (claim("c", **WITH_FINALIZER, **TERMINATING), (), [FINALIZER_REMOVED]),
     ],
     ids=[
         *("used", "one user less", "last user", "last user, devices of a stranger"),
@@ -190,32 +204,36 @@ LET_GO = {"metadata": {"finalizers": ["other"]}}
         "deleted and free",
     ],
 )
-def test_devices_go_back_with_their_last_user(
-    found: ResourceClaim, gone: tuple[str, ...], expected: list[Any]
+def test_resource_claim_is_deallocated_after_its_last_consumer(
+    found: ResourceClaim, stale: tuple[str, ...], expected: list[Any]
 ) -> None:
-    assert of_claim(found, *gone) == expected
+    assert reconcile_claim(found, *stale) == expected
 
 
-def test_the_finalizer_goes_with_the_devices() -> None:
-    assert of_claim(claim("c", **HELD), is_freed=True) == [LET_GO]
+def test_finalizer_is_removed_after_deallocation() -> None:
+    assert reconcile_claim(claim("c", **WITH_FINALIZER), was_deallocated=True) == [
+        FINALIZER_REMOVED
+    ]
 
 
-def test_a_claim_made_for_a_pod_goes_when_the_pod_has_ended() -> None:
-    held = claim("c", given=True, reserved=("web",), **HELD)
-    assert of_claim(held, "web", is_obsolete=True) == [UNUSED, "delete"]
-    shared = claim("c", given=True, reserved=("web", "other"), **HELD)
-    assert of_claim(shared, "web", is_obsolete=True) == [{"status": {"reservedFor": [OTHER]}}]
+def test_generated_claim_is_deleted_when_its_pod_terminates() -> None:
+    allocated_claim = claim("c", allocated=True, reserved=("web",), **WITH_FINALIZER)
+    assert reconcile_claim(allocated_claim, "web", is_obsolete=True) == [DEALLOCATED, "delete"]
+    shared = claim("c", allocated=True, reserved=("web", "other"), **WITH_FINALIZER)
+    assert reconcile_claim(shared, "web", is_obsolete=True) == [
+        {"status": {"reservedFor": [OTHER]}}
+    ]
 
 
 @pytest.mark.parametrize(
     ("found", "expected"),
     [
         (pod(), True),
-        (pod(node="n", **GOING), True),
-        (pod(**GOING), False),
+        (pod(node="n", **TERMINATING), True),
+        (pod(**TERMINATING), False),
         (pod(node="n", status={"phase": "Failed"}), False),
     ],
     ids=["waiting", "ending", "never placed", "ended"],
 )
-def test_a_pod_needs_its_claims_while_it_may_run(found: Pod, expected: bool) -> None:
+def test_pod_needs_its_resource_claims_while_it_may_run(found: Pod, expected: bool) -> None:
     assert claims.needs_claims(found) is expected

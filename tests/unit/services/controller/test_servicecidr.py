@@ -32,7 +32,9 @@ def cidr(
     return msgspec.convert(tree, ServiceCIDR)
 
 
-def seen(found: ServiceCIDR, *others: ServiceCIDR, addresses: tuple[str, ...] = ()) -> list[Action]:
+def actions(
+    found: ServiceCIDR, *others: ServiceCIDR, addresses: tuple[str, ...] = ()
+) -> list[Action]:
     return list(reconcile(Observed(found, others, addresses, NOW)))
 
 
@@ -49,32 +51,32 @@ def ready(action: Action) -> str:
     return status
 
 
-def test_a_new_range_is_held_before_it_comes_into_force() -> None:
-    (held,) = seen(cidr("a", "10.1.0.0/24", ready=False, held=False))
-    assert finalizers(held) == [FINALIZER]
-    (forced,) = seen(cidr("a", "10.1.0.0/24", ready=False))
-    assert ready(forced) == "True"
-    assert seen(cidr("a", "10.1.0.0/24")) == []
+def test_new_service_cidr_gets_the_finalizer_before_it_is_ready() -> None:
+    (patch,) = actions(cidr("a", "10.1.0.0/24", ready=False, held=False))
+    assert finalizers(patch) == [FINALIZER]
+    (status_patch,) = actions(cidr("a", "10.1.0.0/24", ready=False))
+    assert ready(status_patch) == "True"
+    assert actions(cidr("a", "10.1.0.0/24")) == []
 
 
-def test_a_range_stays_as_long_as_a_service_lives_in_it() -> None:
-    going = cidr("a", "10.1.0.0/24", deleted=NOW - timedelta(hours=1))
-    (said,) = seen(going, addresses=("10.1.0.7", "10.2.0.1"))
-    assert ready(said) == "False"
-    (let_go,) = seen(going, addresses=("10.2.0.1", "2001:db8::1"))
-    assert finalizers(let_go) == []
+def test_deletion_is_blocked_while_an_ip_address_is_in_the_range() -> None:
+    terminating = cidr("a", "10.1.0.0/24", deleted=NOW - timedelta(hours=1))
+    (status_patch,) = actions(terminating, addresses=("10.1.0.7", "10.2.0.1"))
+    assert ready(status_patch) == "False"
+    (patch,) = actions(terminating, addresses=("10.2.0.1", "2001:db8::1"))
+    assert finalizers(patch) == []
 
 
-def test_a_range_may_go_when_another_one_has_its_addresses() -> None:
-    going = cidr("a", "10.1.0.0/24", deleted=NOW - timedelta(hours=1))
+def test_deletion_proceeds_if_another_ready_cidr_covers_the_addresses() -> None:
+    terminating = cidr("a", "10.1.0.0/24", deleted=NOW - timedelta(hours=1))
     wider = cidr("b", "10.1.0.0/16")
-    (let_go,) = seen(going, wider, addresses=("10.1.0.7",))
-    assert finalizers(let_go) == []
+    (patch,) = actions(terminating, wider, addresses=("10.1.0.7",))
+    assert finalizers(patch) == []
     for other in (cidr("b", "10.1.0.0/16", ready=False), cidr("b", "10.1.0.0/16", deleted=NOW)):
-        (said,) = seen(going, other, addresses=("10.1.0.7",))
-        assert ready(said) == "False"
+        (status_patch,) = actions(terminating, other, addresses=("10.1.0.7",))
+        assert ready(status_patch) == "False"
 
 
-def test_servers_get_time_to_see_that_it_goes() -> None:
-    assert seen(cidr("a", "10.1.0.0/24", deleted=NOW)) == [RecheckAt(NOW + DELETION_GRACE)]
-    assert seen(cidr("a", "10.1.0.0/24", deleted=NOW, held=False)) == []
+def test_finalizer_removal_waits_for_the_deletion_grace_period() -> None:
+    assert actions(cidr("a", "10.1.0.0/24", deleted=NOW)) == [RecheckAt(NOW + DELETION_GRACE)]
+    assert actions(cidr("a", "10.1.0.0/24", deleted=NOW, held=False)) == []

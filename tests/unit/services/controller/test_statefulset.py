@@ -22,7 +22,7 @@ from pybernetes.services.controller.core.actions import (
 from pybernetes.services.controller.core.workloads import history, statefulset
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-MINE = [
+OWNED = [
     {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "u", "controller": True}
 ]
 
@@ -62,7 +62,7 @@ def pod(
     phase: str = "Running",
     *,
     ready_for_s: int | None = 60,
-    is_going: bool = False,
+    is_terminating: bool = False,
     **metadata: Any,
 ) -> Pod:
     name = f"db-{ordinal}"
@@ -76,9 +76,9 @@ def pod(
             "statefulset.kubernetes.io/pod-name": name,
             "controller-revision-hash": revision(image, 0).metadata.name,
         },
-        "ownerReferences": MINE,
+        "ownerReferences": OWNED,
     }
-    if is_going:
+    if is_terminating:
         meta["deletionTimestamp"] = timestamps.format(NOW)
     ready = {"type": "Ready", "status": "False"}
     if ready_for_s is not None and phase == "Running":
@@ -89,61 +89,61 @@ def pod(
 
 
 def observed(owner: StatefulSet, *pods: Pod, **more: Any) -> statefulset.Observed:
-    defaults = {"revisions": (OLD, NEW), "occupant": None, "claims": {}, "now": NOW}
+    defaults = {"revisions": (OLD, NEW), "colliding_revision": None, "claims": {}, "now": NOW}
     return statefulset.Observed(owner=owner, pods=pods, **(defaults | more))
 
 
-def single_actions(seen: statefulset.Observed) -> Iterator[Action]:
+def single_actions(inputs: statefulset.Observed) -> Iterator[Action]:
     """Yield the actions of one reconcile, with batches flattened."""
-    for action in statefulset.reconcile(seen):
+    for action in statefulset.reconcile(inputs):
         yield from action.actions if isinstance(action, Batch) else (action,)
 
 
 def steps(owner: StatefulSet, *pods: Pod, **more: Any) -> list[str]:
     """Summarize a reconcile's pod and PVC writes: `+db-0 v1` creates, `-db-0` deletes."""
-    said = []
+    summary = []
     for action in single_actions(observed(owner, *pods, **more)):
         match action:
             case Create(kind, tree) if kind is Pod:
                 image = tree["spec"]["containers"][0]["image"]
-                said.append(f"+{tree['metadata']['name']} {image}")
+                summary.append(f"+{tree['metadata']['name']} {image}")
             case Create(kind, tree) if kind is PersistentVolumeClaim:
-                said.append(f"+{tree['metadata']['name']}")
+                summary.append(f"+{tree['metadata']['name']}")
             case Delete(obj) if isinstance(obj, Pod):
-                said.append(f"-{obj.metadata.name}")
-    return said
+                summary.append(f"-{obj.metadata.name}")
+    return summary
 
 
 PARALLEL = {"podManagementPolicy": "Parallel"}
 
 
-def rolling(partition: int = 0, most: int | str | None = None) -> dict[str, Any]:
-    bounds = {"partition": partition, "maxUnavailable": most}
+def rolling(partition: int = 0, max_unavailable: int | str | None = None) -> dict[str, Any]:
+    bounds = {"partition": partition, "maxUnavailable": max_unavailable}
     return {"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": bounds}}
 
 
-def test_pods_start_in_order_each_when_the_one_before_is_available() -> None:
+def test_ordered_ready_creates_each_pod_after_the_previous_is_available() -> None:
     assert steps(db()) == ["+db-0 v2"]
     assert steps(db(), pod(0, phase="Pending")) == []
     assert steps(db(), pod(0, ready_for_s=None)) == []
     assert steps(db(minReadySeconds=90), pod(0)) == []
     assert steps(db(minReadySeconds=30), pod(0)) == ["+db-1 v2"]
     assert steps(db(), pod(0), pod(2)) == ["+db-1 v2"]
-    assert steps(db(), pod(0, is_going=True)) == []
+    assert steps(db(), pod(0, is_terminating=True)) == []
     assert steps(db(ordinals={"start": 5})) == ["+db-5 v2"]
 
 
-def test_pods_end_in_reverse_order_when_all_that_stay_are_available() -> None:
+def test_ordered_ready_scales_down_in_reverse_order() -> None:
     one = db(replicas=1)
     assert steps(one, pod(0), pod(1), pod(2)) == ["-db-2"]
-    assert steps(one, pod(0), pod(1), pod(2, is_going=True)) == []
+    assert steps(one, pod(0), pod(1), pod(2, is_terminating=True)) == []
     assert steps(one, pod(0, ready_for_s=None), pod(1), pod(2)) == []
     assert steps(one, pod(0), pod(1), pod(2, ready_for_s=None)) == ["-db-2"]
     assert steps(one, pod(0), pod(1, ready_for_s=None), pod(2, ready_for_s=None)) == []
     assert steps(one, pod(0), pod(1, ready_for_s=None), pod(2)) == ["-db-2"]
 
 
-def test_with_policy_parallel_none_waits_for_another() -> None:
+def test_parallel_policy_creates_and_deletes_all_pods_at_once() -> None:
     assert steps(db(**PARALLEL)) == ["+db-0 v2", "+db-1 v2", "+db-2 v2"]
     down = [pod(ordinal, ready_for_s=None) for ordinal in range(4)]
     assert steps(db(replicas=1, **PARALLEL), *down) == ["-db-3", "-db-2", "-db-1"]
@@ -151,47 +151,45 @@ def test_with_policy_parallel_none_waits_for_another() -> None:
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
 @pytest.mark.parametrize("policy", [{}, PARALLEL])
-def test_a_pod_that_has_ended_is_deleted_before_it_is_replaced(
-    phase: str, policy: dict[str, Any]
-) -> None:
+def test_terminal_pod_is_deleted_before_it_is_replaced(phase: str, policy: dict[str, Any]) -> None:
     others = [pod(1), pod(2)]
     assert steps(db(**policy), pod(0, phase=phase), *others) == ["-db-0"]
-    assert steps(db(**policy), pod(0, phase=phase, is_going=True), *others) == []
+    assert steps(db(**policy), pod(0, phase=phase, is_terminating=True), *others) == []
     assert steps(db(**policy), *others) == ["+db-0 v2"]
 
 
-def test_a_pod_that_its_node_refused_is_replaced_a_second_later() -> None:
-    def refused(age_s: float) -> Pod:
+def test_pod_rejected_by_its_node_is_replaced_after_one_second() -> None:
+    def rejected(age_s: float) -> Pod:
         created = timestamps.format(NOW - timedelta(seconds=age_s))
         return pod(0, phase="Failed", creationTimestamp=created)
 
-    assert steps(db(), refused(1)) == ["-db-0"]
-    assert steps(db(), refused(0)) == []
-    actions = [*statefulset.reconcile(observed(db(), refused(0)))]
+    assert steps(db(), rejected(1)) == ["-db-0"]
+    assert steps(db(), rejected(0)) == []
+    actions = [*statefulset.reconcile(observed(db(), rejected(0)))]
     assert RecheckAt(NOW + timedelta(seconds=1)) in actions
 
 
-def test_an_update_replaces_pods_from_the_last_on_one_at_a_time() -> None:
+def test_rolling_update_replaces_one_pod_at_a_time_from_the_highest() -> None:
     old = [pod(ordinal, "v1") for ordinal in range(3)]
     assert steps(db(), *old) == ["-db-2"]
-    assert steps(db(), *old[:2], pod(2, "v1", is_going=True)) == []
+    assert steps(db(), *old[:2], pod(2, "v1", is_terminating=True)) == []
     assert steps(db(), *old[:2]) == ["+db-2 v2"]
     assert steps(db(), *old[:2], pod(2, ready_for_s=None)) == []
     assert steps(db(), *old[:2], pod(2)) == ["-db-1"]
 
 
 @pytest.mark.parametrize(
-    ("most", "expected"),
+    ("max_unavailable", "expected"),
     [(2, ["-db-2", "-db-1"]), ("50%", ["-db-2"]), ("100%", ["-db-2", "-db-1", "-db-0"])],
 )
-def test_an_update_replaces_as_many_at_once_as_may_be_unavailable(
-    most: int | str, expected: list[str]
+def test_rolling_update_replaces_up_to_max_unavailable_pods(
+    max_unavailable: int | str, expected: list[str]
 ) -> None:
     old = [pod(ordinal, "v1") for ordinal in range(3)]
-    assert steps(db(**rolling(most=most)), *old) == expected
+    assert steps(db(**rolling(max_unavailable=max_unavailable)), *old) == expected
 
 
-def test_below_the_partition_pods_keep_the_old_version_even_when_they_are_replaced() -> None:
+def test_pods_below_the_partition_are_recreated_at_the_current_revision() -> None:
     owner = db(status={"currentRevision": OLD.metadata.name}, **rolling(partition=2))
     old = [pod(0, "v1"), pod(1, "v1")]
     assert steps(owner, *old, pod(2, "v1")) == ["-db-2"]
@@ -200,28 +198,28 @@ def test_below_the_partition_pods_keep_the_old_version_even_when_they_are_replac
     assert steps(owner, pod(1, "v1"), pod(2)) == ["+db-0 v1"]
 
 
-def test_without_bounds_a_pod_that_the_update_has_not_reached_comes_back_as_it_was() -> None:
+def test_without_partition_a_pod_not_yet_updated_keeps_its_revision() -> None:
     status = {"currentRevision": OLD.metadata.name}
     owner = db(status=status, updateStrategy={"type": "RollingUpdate"})
     assert steps(owner, pod(1, "v1"), pod(2)) == ["+db-0 v1"]
     assert steps(owner, pod(0, "v1"), pod(1, "v1")) == ["+db-2 v2"]
 
 
-def test_on_delete_only_who_deletes_a_pod_updates_it() -> None:
+def test_on_delete_strategy_updates_only_deleted_pods() -> None:
     owner = db(status={"currentRevision": OLD.metadata.name}, updateStrategy={"type": "OnDelete"})
     assert steps(owner, *(pod(ordinal, "v1") for ordinal in range(3))) == []
     assert steps(owner, pod(1, "v1"), pod(2, "v1")) == ["+db-0 v2"]
 
 
-def test_a_broken_update_waits_in_order_until_somebody_deletes_its_pod() -> None:
+def test_rollback_of_a_broken_update_waits_for_a_manual_pod_deletion() -> None:
     """As documented for forced roll-backs."""
     broken = pod(2, "v2", ready_for_s=None)
-    mended = db("v1", status={"currentRevision": OLD.metadata.name})
-    assert steps(mended, pod(0, "v1"), pod(1, "v1"), broken) == []
-    assert steps(mended, pod(0, "v1"), pod(1, "v1")) == ["+db-2 v1"]
+    rolled_back = db("v1", status={"currentRevision": OLD.metadata.name})
+    assert steps(rolled_back, pod(0, "v1"), pod(1, "v1"), broken) == []
+    assert steps(rolled_back, pod(0, "v1"), pod(1, "v1")) == ["+db-2 v1"]
 
 
-def test_in_parallel_a_broken_pod_is_replaced_though_no_more_may_be_unavailable() -> None:
+def test_parallel_update_replaces_an_unavailable_pod_at_max_unavailable() -> None:
     broken = pod(0, "v1", ready_for_s=None)
     assert steps(db(**PARALLEL), broken, pod(1, "v1"), pod(2, "v1")) == ["-db-0"]
     all_broken = [pod(ordinal, "v1", ready_for_s=None) for ordinal in range(3)]
@@ -229,13 +227,13 @@ def test_in_parallel_a_broken_pod_is_replaced_though_no_more_may_be_unavailable(
     assert steps(db(**PARALLEL), *all_broken[:2], pod(2, ready_for_s=None)) == []
 
 
-def test_a_name_that_belongs_to_another_pod_is_waited_for() -> None:
-    stranger = pod(0, labels={"app": "web"}, ownerReferences=[])
-    assert steps(db(), stranger) == []
-    assert steps(db(**PARALLEL), stranger) == ["+db-1 v2", "+db-2 v2"]
+def test_ordinal_is_skipped_while_a_foreign_pod_has_its_name() -> None:
+    foreign = pod(0, labels={"app": "web"}, ownerReferences=[])
+    assert steps(db(), foreign) == []
+    assert steps(db(**PARALLEL), foreign) == ["+db-1 v2", "+db-2 v2"]
 
 
-def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
+def test_new_pod_has_its_name_hostname_labels_and_pvcs() -> None:
     claims = [{"metadata": {"name": "data"}}]
     template = {
         "metadata": {"labels": {"app": "db"}, "annotations": {"a": "b"}},
@@ -247,8 +245,8 @@ def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
     }
     owner = db(volumeClaimTemplates=claims, template=template)
     claim = msgspec.convert({"metadata": {"name": "data-db-0"}}, PersistentVolumeClaim)
-    seen = observed(owner, revisions=(), claims={"data-db-0": claim})
-    _, create, _ = single_actions(seen)  # after the revision, batched with the status patch
+    inputs = observed(owner, revisions=(), claims={"data-db-0": claim})
+    _, create, _ = single_actions(inputs)  # after the revision, batched with the status patch
     assert isinstance(create, Create)
     assert create.tree == {
         "metadata": {
@@ -262,7 +260,7 @@ def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
                 "controller-revision-hash": history.name_of(owner),
             },
             "annotations": {"a": "b"},
-            "ownerReferences": [{**MINE[0], "blockOwnerDeletion": True}],
+            "ownerReferences": [{**OWNED[0], "blockOwnerDeletion": True}],
         },
         "spec": {
             "containers": [{"name": "c", "image": "v2"}],
@@ -280,12 +278,12 @@ def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
 
 def test_pods_are_adopted_released_and_given_their_labels() -> None:
     orphan = pod(0, ownerReferences=[], labels={"app": "db"})
-    strayed = pod(1, labels={})
+    relabelled = pod(1, labels={})
     renamed = pod(7, name="db-x")
-    actions = [*statefulset.reconcile(observed(db(), orphan, strayed, renamed))]
+    actions = [*statefulset.reconcile(observed(db(), orphan, relabelled, renamed))]
     assert Adopt(db(), orphan) in actions
     released = {"metadata": {"ownerReferences": None}}
-    assert Patch(strayed, released) in actions
+    assert Patch(relabelled, released) in actions
     assert Patch(renamed, released) in actions
     labels = [
         action.tree["metadata"]["labels"]
@@ -307,8 +305,8 @@ def reported(owner: StatefulSet, *pods: Pod, **more: Any) -> dict[str, Any]:
 
 def test_the_status_counts_pods_and_names_revisions() -> None:
     owner = db(status={"currentRevision": OLD.metadata.name}, minReadySeconds=10)
-    seen = [pod(0, "v1"), pod(1, "v1", is_going=True), pod(2, "v2", ready_for_s=4)]
-    assert reported(owner, *seen) == {
+    pods = [pod(0, "v1"), pod(1, "v1", is_terminating=True), pod(2, "v2", ready_for_s=4)]
+    assert reported(owner, *pods) == {
         "observedGeneration": 3,
         "replicas": 3,
         "readyReplicas": 3,
@@ -318,11 +316,11 @@ def test_the_status_counts_pods_and_names_revisions() -> None:
         "currentRevision": OLD.metadata.name,
         "updateRevision": NEW.metadata.name,
     }
-    actions = statefulset.reconcile(observed(owner, *seen))
+    actions = statefulset.reconcile(observed(owner, *pods))
     assert RecheckAt(NOW + timedelta(seconds=6)) in [*actions]
 
 
-def test_an_update_is_complete_when_all_pods_have_it_and_are_ready() -> None:
+def test_update_completes_when_all_pods_are_updated_and_ready() -> None:
     owner = db(status={"currentRevision": OLD.metadata.name})
     status = reported(owner, pod(0), pod(1), pod(2))
     assert status["currentRevision"] == status["updateRevision"] == NEW.metadata.name
@@ -346,7 +344,7 @@ def revisions_written(owner: StatefulSet, *pods: Pod, **more: Any) -> list[Any]:
     ]
 
 
-def test_a_template_gets_a_revision_and_an_earlier_one_becomes_the_newest_again() -> None:
+def test_new_template_creates_a_revision_and_rollback_renumbers_one() -> None:
     assert revisions_written(db("v3")) == [("Create", 3)]
     assert revisions_written(db("v2")) == []
     assert revisions_written(db("v1")) == [("Patch", 3)]
@@ -354,23 +352,25 @@ def test_a_template_gets_a_revision_and_an_earlier_one_becomes_the_newest_again(
     assert revisions_written(db("v2"), revisions=(OLD, orphan)) == [("Adopt", 2)]
 
 
-def test_old_revisions_are_forgotten_unless_a_pod_has_them() -> None:
+def test_old_revisions_are_deleted_unless_a_pod_uses_them() -> None:
     owner = db("v3", revisionHistoryLimit=0, status={"currentRevision": NEW.metadata.name})
-    kept = {"revisions": (OLD, NEW, revision("v3", 3))}
-    assert revisions_written(owner, pod(0, "v3"), **kept) == [("Delete", 1)]
-    assert revisions_written(owner, pod(0, "v1"), **kept) == []
+    history_fields = {"revisions": (OLD, NEW, revision("v3", 3))}
+    assert revisions_written(owner, pod(0, "v3"), **history_fields) == [("Delete", 1)]
+    assert revisions_written(owner, pod(0, "v1"), **history_fields) == []
 
 
-def test_a_revision_whose_name_is_taken_gets_another() -> None:
-    seen = observed(db("v3"), occupant=revision("v3", 1, ownerReferences=[], uid="other"))
-    (write,) = statefulset.reconcile(seen)
+def test_revision_name_collision_increments_collision_count() -> None:
+    inputs = observed(
+        db("v3"), colliding_revision=revision("v3", 1, ownerReferences=[], uid="other")
+    )
+    (write,) = statefulset.reconcile(inputs)
     assert isinstance(write, Patch)
     assert write.tree == {"status": {"collisionCount": 1}}
 
 
-def test_a_set_that_is_being_deleted_only_reports() -> None:
-    going = msgspec.structs.replace(db("v3").metadata, deletion_timestamp=NOW)
-    owner = msgspec.structs.replace(db("v3"), metadata=going)
+def test_terminating_statefulset_only_updates_its_status() -> None:
+    metadata = msgspec.structs.replace(db("v3").metadata, deletion_timestamp=NOW)
+    owner = msgspec.structs.replace(db("v3"), metadata=metadata)
     (write,) = statefulset.reconcile(observed(owner, pod(0, "v1")))
     assert isinstance(write, Patch)
     assert write.tree["status"]["replicas"] == 1

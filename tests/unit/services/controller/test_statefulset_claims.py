@@ -57,7 +57,7 @@ def owners(owner: StatefulSet, refs: Refs) -> Refs | None:
         ("Delete", "Delete", [SET | CONTROLS], [POD | CONTROLS]),
     ],
 )
-def test_a_claim_ends_with_whom_the_policy_says(
+def test_pvc_owner_follows_the_retention_policy(
     scaled: str, deleted: str, inside: Refs, outside: Refs
 ) -> None:
     for replicas, expected in ((2, inside), (1, outside)):
@@ -68,30 +68,30 @@ def test_a_claim_ends_with_whom_the_policy_says(
                 assert owners(owner, before) == expected
 
 
-def test_owners_that_others_added_stay() -> None:
+def test_foreign_owner_references_are_preserved() -> None:
     owner = db(deleted="Delete")
     assert owners(owner, [CONFIG]) == [CONFIG, SET | CONTROLS]
     assert owners(db(), [CONFIG, SET | CONTROLS]) == [CONFIG]
 
 
-def test_a_claim_that_somebody_else_controls_is_not_ours_to_end() -> None:
+def test_pvc_with_another_controller_ignores_the_retention_policy() -> None:
     owner, other = db(deleted="Delete"), CONFIG | {"controller": True}
     assert owners(owner, [other]) is None
     assert owners(owner, [other, SET | CONTROLS]) == [other]
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
-    (said,) = claims.sync_owners(owner, 1, pod, claim([other]))
-    assert isinstance(said, RecordEvent)
-    assert said.reason == "ConflictingController"
+    (event,) = claims.sync_owners(owner, 1, pod, claim([other]))
+    assert isinstance(event, RecordEvent)
+    assert event.reason == "ConflictingController"
 
 
 @pytest.mark.parametrize("former", [SET | {"uid": "before"}, POD | {"uid": "before"}])
-def test_a_claim_of_a_former_set_or_pod_is_left_to_the_garbage_collector(
+def test_pvc_with_a_stale_owner_is_left_to_the_garbage_collector(
     former: dict[str, Any],
 ) -> None:
     assert owners(db("Delete", "Delete"), [former]) is None
 
 
-def test_a_claim_that_ends_with_the_former_pod_is_not_used_again() -> None:
+def test_pvc_being_deleted_with_the_old_pod_is_not_reused() -> None:
     owner = db("Delete")
     assert claims.are_terminating(owner, 1, claim([POD]))
     assert claims.are_terminating(owner, 1, claim([], deletionTimestamp="2026-01-01T00:00:00Z"))
@@ -99,7 +99,7 @@ def test_a_claim_that_ends_with_the_former_pod_is_not_used_again() -> None:
     assert not claims.are_terminating(owner, 1, {})
 
 
-def test_a_missing_claim_is_made_from_its_template() -> None:
+def test_missing_pvc_is_created_from_its_template() -> None:
     assert claims.create_missing(db(), 1, claim([])) == []
     (create,) = claims.create_missing(db(deleted="Delete"), 1, {})
     assert create.tree == {

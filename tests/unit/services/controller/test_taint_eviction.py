@@ -41,20 +41,20 @@ def pod(name: str, bound_s: float = 1_000, **tolerated: int | None) -> Pod:
     return msgspec.convert(tree, Pod)
 
 
-def actions(found: Node, *pods: Pod, seen_s: float = 0, awaited: str = "") -> list[Any]:
+def actions(found: Node, *pods: Pod, observed_s: float = 0, pending: str = "") -> list[Any]:
     """`observed_s` is how long ago the taints were first observed."""
-    since = {(taint.key, ""): NOW - timedelta(seconds=seen_s) for taint in found.spec.taints}
-    return list(reconcile(Observed(found, pods, since, frozenset(awaited.split()), NOW)))
+    since = {(taint.key, ""): NOW - timedelta(seconds=observed_s) for taint in found.spec.taints}
+    return list(reconcile(Observed(found, pods, since, frozenset(pending.split()), NOW)))
 
 
-def test_a_pod_that_does_not_tolerate_a_taint_goes_and_says_why() -> None:
-    stays, goes = pod("stays", ill=None), pod("goes", other=None)
-    told, explained, deleted = actions(node("ill"), stays, goes)
-    assert told == RecordEvent(
-        goes, "Normal", "TaintManagerEviction", "Marking for deletion Pod ns/goes"
+def test_intolerant_pod_is_evicted_with_a_disruption_target_condition() -> None:
+    tolerant, evicted = pod("stays", ill=None), pod("goes", other=None)
+    event, patch, deleted = actions(node("ill"), tolerant, evicted)
+    assert event == RecordEvent(
+        evicted, "Normal", "TaintManagerEviction", "Marking for deletion Pod ns/goes"
     )
-    assert isinstance(explained, Patch)
-    assert explained.tree["status"]["conditions"][-1] == {
+    assert isinstance(patch, Patch)
+    assert patch.tree["status"]["conditions"][-1] == {
         "type": "DisruptionTarget",
         "observedGeneration": 1,
         "status": "True",
@@ -62,51 +62,53 @@ def test_a_pod_that_does_not_tolerate_a_taint_goes_and_says_why() -> None:
         "reason": "DeletionByTaintManager",
         "message": "Taint manager: deleting due to NoExecute taint",
     }
-    assert deleted == Delete(goes)
+    assert deleted == Delete(evicted)
 
 
-def test_what_is_explained_already_is_only_deleted() -> None:
-    goes = pod("goes")
-    patch = actions(node("ill"), goes)[1]
-    told = msgspec.convert({**msgspec.to_builtins(goes), **patch.tree}, Pod)
-    told = msgspec.structs.replace(goes, status=told.status)
-    assert [type(act) for act in actions(node("ill"), told)] == [RecordEvent, Delete]
+def test_existing_disruption_target_condition_is_not_rewritten() -> None:
+    evicted = pod("goes")
+    patch = actions(node("ill"), evicted)[1]
+    marked = msgspec.convert({**msgspec.to_builtins(evicted), **patch.tree}, Pod)
+    marked = msgspec.structs.replace(evicted, status=marked.status)
+    assert [type(act) for act in actions(node("ill"), marked)] == [RecordEvent, Delete]
 
 
-def test_a_toleration_ends_after_its_seconds_since_the_taint() -> None:
+def test_toleration_seconds_count_from_when_the_taint_was_added() -> None:
     short = pod("short", ill=10)
-    for found, seen_s in ((node("ill", added_s=4), 0), (node("ill"), 4)):
-        assert actions(found, short, seen_s=seen_s) == [RecheckAt(NOW + timedelta(seconds=6))]
-    for found, seen_s in ((node("ill", added_s=10), 0), (node("ill"), 10)):
-        assert actions(found, short, seen_s=seen_s)[-1] == Delete(short)
+    for found, observed_s in ((node("ill", added_s=4), 0), (node("ill"), 4)):
+        assert actions(found, short, observed_s=observed_s) == [
+            RecheckAt(NOW + timedelta(seconds=6))
+        ]
+    for found, observed_s in ((node("ill", added_s=10), 0), (node("ill"), 10)):
+        assert actions(found, short, observed_s=observed_s)[-1] == Delete(short)
 
 
-def test_a_pod_that_came_after_the_taint_has_its_time_too() -> None:
+def test_toleration_counts_from_binding_if_the_taint_is_older() -> None:
     late = pod("late", bound_s=3, ill=10)
     assert actions(node("ill", added_s=99), late) == [RecheckAt(NOW + timedelta(seconds=7))]
 
 
-def test_of_several_taints_the_first_to_end_counts() -> None:
+def test_earliest_expiring_toleration_wins_among_several_taints() -> None:
     both = pod("both", ill=30, full=20)
     found = actions(node("ill", "full", added_s=5), both)
     assert found == [RecheckAt(NOW + timedelta(seconds=15))]
     assert actions(node("ill", "new"), both)[-1] == Delete(both)
 
 
-def test_the_first_toleration_that_covers_a_taint_counts() -> None:
+def test_first_matching_toleration_wins() -> None:
     tolerations = [{"operator": "Exists"}, {"key": "ill", "operator": "Exists"}]
     tolerations[1]["tolerationSeconds"] = 0  # type: ignore[assignment]
     spec = {"nodeName": "n", "tolerations": tolerations}
-    patient = msgspec.convert({"metadata": {"name": "p", "uid": "p"}, "spec": spec}, Pod)
-    assert actions(node("ill"), patient) == []
+    tolerant = msgspec.convert({"metadata": {"name": "p", "uid": "p"}, "spec": spec}, Pod)
+    assert actions(node("ill"), tolerant) == []
 
 
-def test_a_taint_that_is_lifted_in_time_cancels() -> None:
-    kept = pod("kept", ill=10)
+def test_removing_the_taint_cancels_the_pending_eviction() -> None:
+    tolerant = pod("kept", ill=10)
     text = "Cancelling deletion of Pod ns/kept"
-    told = RecordEvent(kept, "Normal", "TaintManagerEviction", text)
-    assert actions(node(), kept, awaited="kept gone") == [told]
-    assert actions(node(), kept) == []
+    event = RecordEvent(tolerant, "Normal", "TaintManagerEviction", text)
+    assert actions(node(), tolerant, pending="kept gone") == [event]
+    assert actions(node(), tolerant) == []
 
 
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -120,14 +122,16 @@ def test_a_taint_left_on_a_node_that_is_ready_again_evicts_nothing() -> None:
 
 def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() -> None:
     later, due = NOW + timedelta(seconds=8), pod("due", **{UNREACHABLE: 5})
-    seen = Observed(node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, held_until=later)
-    assert list(reconcile(seen)) == [RecheckAt(later)]
+    observed = Observed(
+        node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, held_until=later
+    )
+    assert list(reconcile(observed)) == [RecheckAt(later)]
 
 
 def test_a_pod_without_controller_or_toleration_gets_the_longer_default() -> None:
     bare, owner = pod("bare"), OwnerReference(name="web", controller=True)
     metadata = msgspec.structs.replace(bare.metadata, uid="owned", owner_references=(owner,))
     both = (bare, msgspec.structs.replace(bare, metadata=metadata))
-    seen = Observed(node(UNREACHABLE, added_s=0), both, {}, frozenset(), NOW, 300, 5)
-    ends = {uid: (end - NOW).seconds for uid, end in deadlines(seen).items()}
-    assert ends == {"bare": 300, "owned": 5}
+    observed = Observed(node(UNREACHABLE, added_s=0), both, {}, frozenset(), NOW, 300, 5)
+    delays_s = {uid: (end - NOW).seconds for uid, end in deadlines(observed).items()}
+    assert delays_s == {"bare": 300, "owned": 5}

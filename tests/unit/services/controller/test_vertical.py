@@ -41,7 +41,7 @@ OWNED = [
 IDLE = {"cpu": "25m", "memory": "262144k"}
 
 
-KEPT = StoredCheckpoints({}, timedelta(minutes=1))
+NO_CHECKPOINTS = StoredCheckpoints({}, timedelta(minutes=1))
 
 
 def vpa(mode: str, **policy: Any) -> VerticalPodAutoscaler:
@@ -69,23 +69,25 @@ def usage(days: int = 8, cores: float = 0.0) -> dict[str, Usage]:
 
 
 def actions(
-    of: VerticalPodAutoscaler,
+    autoscaler: VerticalPodAutoscaler,
     *pods: Pod,
-    refusal: str = "",
-    seen: dict[str, Usage] | None = None,
+    resize_error: str = "",
+    history: dict[str, Usage] | None = None,
     error: str = "",
 ) -> list[Any]:
-    known = usage() if seen is None else seen
+    current = usage() if history is None else history
     found = []
-    for action in reconcile(Observed(of, error, pods, len(pods), known, KEPT, (), 60, NOW)):
+    for action in reconcile(
+        Observed(autoscaler, error, pods, len(pods), current, NO_CHECKPOINTS, (), 60, NOW)
+    ):
         found.append(action)
         if isinstance(action, TryPatch | TryEvict):
-            action.outcome.error = refusal if isinstance(action, TryPatch) else ""
+            action.outcome.error = resize_error if isinstance(action, TryPatch) else ""
     assert found.pop() == RecheckAt(NOW + timedelta(seconds=60))
     return found
 
 
-def touched(found: list[Any]) -> list[str]:
+def updates(found: list[Any]) -> list[str]:
     """Summarize the updates as `resize NAME` and `evict NAME`, in order."""
     words = {TryPatch: "resize", TryEvict: "evict"}
     return [f"{words[type(act)]} {act.obj.metadata.name}" for act in found if type(act) in words]
@@ -96,23 +98,28 @@ def status(found: list[Any]) -> dict[str, Any]:
     return tree
 
 
-def test_it_says_what_is_best() -> None:
-    told = status(actions(vpa("Off"), pod("a")))
-    (best,) = told["recommendation"]["containerRecommendations"]
-    assert best["containerName"] == "main"
-    assert best["target"] == best["uncappedTarget"] == best["lowerBound"] == IDLE
+def test_status_has_the_recommendation() -> None:
+    written = status(actions(vpa("Off"), pod("a")))
+    (recommendation,) = written["recommendation"]["containerRecommendations"]
+    assert recommendation["containerName"] == "main"
+    assert (
+        recommendation["target"]
+        == recommendation["uncappedTarget"]
+        == recommendation["lowerBound"]
+        == IDLE
+    )
     provided = {"type": "RecommendationProvided", "status": "True"}
-    assert told["conditions"] == [provided | {"lastTransitionTime": "2026-01-10T12:00:00Z"}]
+    assert written["conditions"] == [provided | {"lastTransitionTime": "2026-01-10T12:00:00Z"}]
 
 
-def test_it_says_why_nothing_is_recommended() -> None:
-    lonely = status(actions(vpa("Off"), seen={}))["conditions"]
-    assert [(each["type"], each["status"]) for each in lonely] == [
+def test_conditions_explain_a_missing_recommendation() -> None:
+    no_pods = status(actions(vpa("Off"), history={}))["conditions"]
+    assert [(each["type"], each["status"]) for each in no_pods] == [
         ("NoPodsMatched", "True"),
         ("RecommendationProvided", "False"),
     ]
-    lost = status(actions(vpa("Off"), seen={}, error="no such thing"))["conditions"]
-    assert (lost[0]["type"], lost[0]["message"]) == ("ConfigUnsupported", "no such thing")
+    no_target = status(actions(vpa("Off"), history={}, error="no such thing"))["conditions"]
+    assert (no_target[0]["type"], no_target[0]["message"]) == ("ConfigUnsupported", "no such thing")
 
 
 @pytest.mark.parametrize(
@@ -125,18 +132,18 @@ def test_it_says_why_nothing_is_recommended() -> None:
         ("InPlaceOrRecreate", ["resize a", "resize b"]),
     ],
 )
-def test_modes_decide_what_happens_to_pods(mode: str, done: list[str]) -> None:
-    assert touched(actions(vpa(mode), pod("a"), pod("b"))) == done
+def test_update_mode_selects_resize_eviction_or_nothing(mode: str, done: list[str]) -> None:
+    assert updates(actions(vpa(mode), pod("a"), pod("b"))) == done
 
 
 def test_a_pod_that_cannot_be_resized_is_evicted() -> None:
-    found = actions(vpa("InPlaceOrRecreate"), pod("a"), pod("b"), refusal="qos")
-    assert touched(found) == ["resize a", "evict a", "resize b"]
+    found = actions(vpa("InPlaceOrRecreate"), pod("a"), pod("b"), resize_error="qos")
+    assert updates(found) == ["resize a", "evict a", "resize b"]
     pending = {"type": "PodResizePending", "status": "True", "reason": "Infeasible"}
     stuck = pod("a", conditions=[pending])
-    assert touched(actions(vpa("InPlaceOrRecreate"), stuck, pod("b", "25m"))) == ["evict a"]
-    waits = pending | {"reason": "Deferred", "lastTransitionTime": timestamps.format(NOW)}
-    assert touched(actions(vpa("InPlaceOrRecreate"), pod("a", conditions=[waits]))) == []
+    assert updates(actions(vpa("InPlaceOrRecreate"), stuck, pod("b", "25m"))) == ["evict a"]
+    deferred = pending | {"reason": "Deferred", "lastTransitionTime": timestamps.format(NOW)}
+    assert updates(actions(vpa("InPlaceOrRecreate"), pod("a", conditions=[deferred]))) == []
 
 
 def test_a_resize_names_all_containers_and_changes_their_resources() -> None:
@@ -148,80 +155,81 @@ def test_a_resize_names_all_containers_and_changes_their_resources() -> None:
     assert (container["image"], container["resources"]) == ("app", {"requests": IDLE})
 
 
-def test_so_many_are_left_that_the_workload_goes_on() -> None:
+def test_evictions_respect_the_tolerance_and_min_replicas() -> None:
     many = [pod(f"p{number}") for number in range(5)]
-    assert touched(actions(vpa("Recreate"), *many)) == ["evict p0", "evict p1"]
-    assert touched(actions(vpa("Recreate"), many[0])) == []
-    assert touched(actions(vpa("Recreate", minReplicas=1), many[0])) == ["evict p0"]
+    assert updates(actions(vpa("Recreate"), *many)) == ["evict p0", "evict p1"]
+    assert updates(actions(vpa("Recreate"), many[0])) == []
+    assert updates(actions(vpa("Recreate", minReplicas=1), many[0])) == ["evict p0"]
 
 
-def test_evictions_may_be_for_growth_only() -> None:
+def test_eviction_requirements_can_restrict_evictions_to_increases() -> None:
     growth = [{"resources": ["cpu"], "changeRequirement": "TargetHigherThanRequests"}]
-    asked = vpa("Recreate", evictionRequirements=growth)
-    assert touched(actions(asked, pod("a"), pod("b"))) == []
+    autoscaler = vpa("Recreate", evictionRequirements=growth)
+    assert updates(actions(autoscaler, pod("a"), pod("b"))) == []
     busy = usage(cores=2.0)
-    assert touched(actions(asked, pod("a"), pod("b"), seen=busy)) == ["evict a"]
+    assert updates(actions(autoscaler, pod("a"), pod("b"), history=busy)) == ["evict a"]
 
 
-def test_within_the_bounds_only_old_pods_are_made_anew() -> None:
+def test_pod_within_the_bounds_is_evicted_only_after_12_hours() -> None:
     young_history = {"main": Usage().with_cpu(0.5, NOW)}
     near = pod("a", "400m"), pod("b", "400m")
-    assert touched(actions(vpa("Recreate"), *near, seen=young_history)) == []
+    assert updates(actions(vpa("Recreate"), *near, history=young_history)) == []
     old = pod("a", "400m", age_h=13), pod("b", "400m", age_h=13)
-    assert touched(actions(vpa("Recreate"), *old, seen=young_history)) == ["evict a"]
+    assert updates(actions(vpa("Recreate"), *old, history=young_history)) == ["evict a"]
 
 
-def test_people_are_told_of_evictions() -> None:
+def test_eviction_records_events_on_the_pod_and_the_vpa() -> None:
     found = actions(vpa("Recreate"), pod("a"), pod("b"))
     reasons = [(act.about.metadata.name, act.reason) for act in found if type(act) is RecordEvent]
     assert reasons == [("a", "EvictedByVPA"), ("web", "EvictedPod")]
 
 
-def measured(at: datetime, cpu: str = "100m") -> PodMetrics:
+def pod_metrics(at: datetime, cpu: str = "100m") -> PodMetrics:
     container = {"name": "main", "usage": {"cpu": cpu, "memory": "100Mi"}}
     metadata = {"name": "a", "namespace": "ns"}
     tree = {"metadata": metadata, "timestamp": timestamps.format(at), "containers": [container]}
     return msgspec.convert(tree, PodMetrics)
 
 
-def test_a_measurement_and_a_kill_count_once() -> None:
+def test_each_sample_and_oom_kill_is_counted_once() -> None:
     killed = {"reason": "OOMKilled", "finishedAt": timestamps.format(NOW), "exitCode": 137}
     state = [{"name": "main", "lastState": {"terminated": killed}}]
     victim = pod("a", containerStatuses=state)
-    once = update_history(UsageHistory(), [victim], [measured(NOW)])
+    once = update_history(UsageHistory(), [victim], [pod_metrics(NOW)])
     assert once.usage["main"].samples == 1
     assert once.peaks["a", "main"].oom > 250 << 20
-    assert update_history(once, [victim], [measured(NOW)]) == once
-    more = update_history(once, [victim], [measured(NOW + timedelta(minutes=1))])
+    assert update_history(once, [victim], [pod_metrics(NOW)]) == once
+    more = update_history(once, [victim], [pod_metrics(NOW + timedelta(minutes=1))])
     assert more.usage["main"].samples == 2
 
 
-def test_pods_that_are_gone_leave_what_they_taught() -> None:
-    memory = update_history(UsageHistory(), [pod("a")], [measured(NOW)])
-    later = update_history(memory, [], [])
-    assert later == UsageHistory(usage=memory.usage)
+def test_usage_history_outlives_deleted_pods() -> None:
+    history = update_history(UsageHistory(), [pod("a")], [pod_metrics(NOW)])
+    later = update_history(history, [], [])
+    assert later == UsageHistory(usage=history.usage)
 
 
-def test_what_was_learnt_is_kept_and_read_again() -> None:
-    known = usage(cores=1.5)["main"]
-    known, _ = with_memory(known, None, 700 << 20, NOW)
-    (create,) = save_checkpoints(vpa("Off"), {"main": known}, KEPT, NOW)
+def test_checkpoint_round_trips_the_usage_history() -> None:
+    current = usage(cores=1.5)["main"]
+    current, _ = with_memory(current, None, 700 << 20, NOW)
+    (create,) = save_checkpoints(vpa("Off"), {"main": current}, NO_CHECKPOINTS, NOW)
     assert isinstance(create, Create)
     assert create.tree["metadata"]["name"] == "web-main"
     written = msgspec.convert(create.tree, VerticalPodAutoscalerCheckpoint)
-    again = usage_of(written)
-    assert recommend(again, 1) == recommend(known, 1)
-    kept = StoredCheckpoints({"main": written}, timedelta(minutes=1))
+    restored = usage_of(written)
+    assert recommend(restored, 1) == recommend(current, 1)
+    stored = StoredCheckpoints({"main": written}, timedelta(minutes=1))
     assert (
-        list(save_checkpoints(vpa("Off"), {"main": again}, kept, NOW + timedelta(seconds=59))) == []
+        list(save_checkpoints(vpa("Off"), {"main": restored}, stored, NOW + timedelta(seconds=59)))
+        == []
     )
     changed = {"main": Usage().with_cpu(3.0, NOW)}
-    (patch,) = save_checkpoints(vpa("Off"), changed, kept, NOW + timedelta(minutes=1))
+    (patch,) = save_checkpoints(vpa("Off"), changed, stored, NOW + timedelta(minutes=1))
     assert isinstance(patch, Patch)
     merged = merge(create.tree, patch.tree)
     assert usage_of(msgspec.convert(merged, VerticalPodAutoscalerCheckpoint)) == changed["main"]
 
 
-def test_a_checkpoint_of_another_time_says_nothing() -> None:
+def test_checkpoint_with_an_unsupported_version_is_ignored() -> None:
     old = {"spec": {"containerName": "main"}, "status": {"version": "v1", "totalSamplesCount": 9}}
     assert usage_of(msgspec.convert(old, VerticalPodAutoscalerCheckpoint)) == Usage()

@@ -11,8 +11,8 @@ from pybernetes.machinery import local_volumes, volumes
 from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import claims, reclaiming
 
-DONE = {volumes.BIND_COMPLETED: "yes"}
-OURS = {volumes.BOUND_BY_CONTROLLER: "yes"}
+BIND_COMPLETED = {volumes.BIND_COMPLETED: "yes"}
+BOUND_BY_CONTROLLER = {volumes.BOUND_BY_CONTROLLER: "yes"}
 
 
 def claim(size: str = "1Gi", *, status: Any = None, **fields: Any) -> PersistentVolumeClaim:
@@ -48,24 +48,27 @@ def node(name: str = "node-1", **annotations: str) -> Node:
     return msgspec.convert({"metadata": meta}, Node)
 
 
-def passes(seen: claims.Observed) -> list[Any]:
-    return list(claims.reconcile(seen))
+def reconcile_pvc(inputs: claims.Observed) -> list[Any]:
+    return list(claims.reconcile(inputs))
 
 
-def said(actions: list[Any]) -> list[tuple[str, str]]:
+def events(actions: list[Any]) -> list[tuple[str, str]]:
     return [(each.reason, each.message) for each in actions if isinstance(each, RecordEvent)]
 
 
-def test_a_binding_is_written_on_the_volume_first() -> None:
-    has, wants = volume(), claim()
-    first, phase, second, status = passes(claims.Observed(wants, candidates=(has,)))
-    assert first.obj is has
+def test_binding_writes_the_pv_before_the_pvc() -> None:
+    pv, pvc = volume(), claim()
+    first, phase, second, status = reconcile_pvc(claims.Observed(pvc, candidates=(pv,)))
+    assert first.obj is pv
     assert first.is_versioned
     assert first.tree["spec"]["claimRef"]["uid"] == "c1"
-    assert first.tree["metadata"] == {"annotations": OURS}
-    assert (phase.obj, phase.tree["status"]["phase"]) == (has, "Bound")
-    changed = {"metadata": {"annotations": OURS | DONE}, "spec": {"volumeName": "pv"}}
-    assert second == Patch(wants, changed)
+    assert first.tree["metadata"] == {"annotations": BOUND_BY_CONTROLLER}
+    assert (phase.obj, phase.tree["status"]["phase"]) == (pv, "Bound")
+    changed = {
+        "metadata": {"annotations": BOUND_BY_CONTROLLER | BIND_COMPLETED},
+        "spec": {"volumeName": "pv"},
+    }
+    assert second == Patch(pvc, changed)
     assert status.tree["status"] == {
         "phase": "Bound",
         "accessModes": ["ReadWriteOnce"],
@@ -74,14 +77,14 @@ def test_a_binding_is_written_on_the_volume_first() -> None:
     }
 
 
-def test_a_whole_binding_is_left_alone() -> None:
+def test_complete_binding_needs_no_action() -> None:
     status = {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
-    wants = claim(volumeName="pv", annotations=DONE, status=status)
-    assert passes(claims.Observed(wants, volume(ref="c1", phase="Bound"))) == []
+    pvc = claim(volumeName="pv", annotations=BIND_COMPLETED, status=status)
+    assert reconcile_pvc(claims.Observed(pvc, volume(ref="c1", phase="Bound"))) == []
 
 
 @pytest.mark.parametrize(
-    ("wants", "there", "gets"),
+    ("pvc", "existing", "expected"),
     [
         (claim("2Gi"), [volume("a", "1Gi"), volume("b", "5Gi"), volume("c", "3Gi")], "c"),
         (claim("2Gi"), [volume("a", "1Gi")], None),
@@ -105,25 +108,25 @@ def test_a_whole_binding_is_left_alone() -> None:
         ),
     ],
 )
-def test_the_smallest_volume_that_fits_is_taken_unless_one_is_reserved(
-    wants: PersistentVolumeClaim, there: list[PersistentVolume], gets: str | None
+def test_smallest_matching_pv_is_chosen_unless_one_is_prebound(
+    pvc: PersistentVolumeClaim, existing: list[PersistentVolume], expected: str | None
 ) -> None:
-    found = volumes.best(wants, there)
-    assert (found.metadata.name if found else None) == gets
+    found = volumes.best(pvc, existing)
+    assert (found.metadata.name if found else None) == expected
 
 
-def test_claims_that_look_at_the_same_time_want_different_ones_of_equal_volumes() -> None:
-    there, wants = [volume(f"pv-{number}") for number in range(20)], claim()
+def test_concurrent_pvcs_spread_over_equal_pvs() -> None:
+    existing, pvc = [volume(f"pv-{number}") for number in range(20)], claim()
     found = set()
     for number in range(20):
-        meta = msgspec.structs.replace(wants.metadata, uid=f"c{number}")
-        best = volumes.best(msgspec.structs.replace(wants, metadata=meta), there)
+        meta = msgspec.structs.replace(pvc.metadata, uid=f"c{number}")
+        best = volumes.best(msgspec.structs.replace(pvc, metadata=meta), existing)
         found.add(best.metadata.name if best else None)
     assert len(found) > 10
 
 
 @pytest.mark.parametrize(
-    ("there", "reason", "text"),
+    ("existing", "reason", "text"),
     [
         (volume(ref="c0"), "FailedBinding", 'volume "pv" already bound to a different claim.'),
         (
@@ -138,52 +141,52 @@ def test_claims_that_look_at_the_same_time_want_different_ones_of_equal_volumes(
         ),
     ],
 )
-def test_a_volume_asked_for_by_name_must_be_free_and_fit(
-    there: PersistentVolume, reason: str, text: str
+def test_pv_requested_by_name_must_be_unbound_and_compatible(
+    existing: PersistentVolume, reason: str, text: str
 ) -> None:
-    wants = claim(volumeName="pv")
-    assert said(passes(claims.Observed(wants, there))) == [(reason, text)]
+    pvc = claim(volumeName="pv")
+    assert events(reconcile_pvc(claims.Observed(pvc, existing))) == [(reason, text)]
 
 
-def test_a_bound_claim_without_its_volume_is_lost_and_says_so_once() -> None:
-    wants = claim(volumeName="pv", annotations=DONE, status={"phase": "Bound"})
-    actions = passes(claims.Observed(wants))
+def test_bound_pvc_without_its_pv_is_marked_lost_once() -> None:
+    pvc = claim(volumeName="pv", annotations=BIND_COMPLETED, status={"phase": "Bound"})
+    actions = reconcile_pvc(claims.Observed(pvc))
     assert actions[0].tree["status"]["phase"] == "Lost"
     text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
-    assert said(actions) == [("ClaimLost", text)]
-    lost = claim(volumeName="pv", annotations=DONE, status={"phase": "Lost"})
-    assert passes(claims.Observed(lost)) == []
+    assert events(actions) == [("ClaimLost", text)]
+    lost = claim(volumeName="pv", annotations=BIND_COMPLETED, status={"phase": "Lost"})
+    assert reconcile_pvc(claims.Observed(lost)) == []
 
 
-def test_a_delayed_claim_waits_for_a_pod_and_then_for_its_node() -> None:
-    wants = claim(storageClassName="standard")
+def test_wait_for_first_consumer_waits_for_a_pod_and_its_node() -> None:
+    pvc = claim(storageClassName="standard")
     delayed = storage_class(volumeBindingMode=volumes.DELAYED)
     free = volume(storageClassName="standard")
-    seen = claims.Observed(wants, candidates=(free,), storage_class=delayed)
+    inputs = claims.Observed(pvc, candidates=(free,), storage_class=delayed)
     text = "waiting for first consumer to be created before binding"
-    assert said(passes(seen)) == [("WaitForFirstConsumer", text)]
-    seen = claims.Observed(wants, storage_class=delayed, waiting=("web-0",))
+    assert events(reconcile_pvc(inputs)) == [("WaitForFirstConsumer", text)]
+    inputs = claims.Observed(pvc, storage_class=delayed, waiting=("web-0",))
     text = "waiting for pod web-0 to be scheduled"
-    assert said(passes(seen)) == [("WaitForPodScheduled", text)]
+    assert events(reconcile_pvc(inputs)) == [("WaitForPodScheduled", text)]
 
 
-def test_a_claim_that_names_no_class_gets_the_default_one_late() -> None:
-    wants = claim(storageClassName=None)
-    (named,) = passes(claims.Observed(wants, default_class="standard"))
-    assert named == Patch(wants, {"spec": {"storageClassName": "standard"}})
+def test_pvc_without_a_storage_class_gets_the_default_retroactively() -> None:
+    pvc = claim(storageClassName=None)
+    (named,) = reconcile_pvc(claims.Observed(pvc, default_class="standard"))
+    assert named == Patch(pvc, {"spec": {"storageClassName": "standard"}})
     text = "no persistent volumes available for this claim and no storage class is set"
-    assert said(passes(claims.Observed(wants))) == [("FailedBinding", text)]
+    assert events(reconcile_pvc(claims.Observed(pvc))) == [("FailedBinding", text)]
     none = claim()
-    assert said(passes(claims.Observed(none, default_class="standard"))) != []
+    assert events(reconcile_pvc(claims.Observed(none, default_class="standard"))) != []
 
 
-def test_a_directory_is_made_where_the_scheduler_says() -> None:
-    wants = claim(storageClassName="standard", annotations={volumes.SELECTED_NODE: "node-1"})
+def test_local_pv_is_provisioned_on_the_selected_node() -> None:
+    pvc = claim(storageClassName="standard", annotations={volumes.SELECTED_NODE: "node-1"})
     delayed = storage_class(volumeBindingMode=volumes.DELAYED)
-    _, made = passes(claims.Observed(wants, storage_class=delayed, nodes=(node(),)))
-    assert isinstance(made, Create)
-    assert made.tree["metadata"]["name"] == "pvc-c1"
-    spec = made.tree["spec"]
+    _, create = reconcile_pvc(claims.Observed(pvc, storage_class=delayed, nodes=(node(),)))
+    assert isinstance(create, Create)
+    assert create.tree["metadata"]["name"] == "pvc-c1"
+    spec = create.tree["spec"]
     assert spec["local"] == {"path": "/data/pvc-c1"}
     assert spec["claimRef"]["uid"] == "c1"
     assert spec["persistentVolumeReclaimPolicy"] == "Delete"
@@ -191,10 +194,10 @@ def test_a_directory_is_made_where_the_scheduler_says() -> None:
     assert term["matchExpressions"][0]["values"] == ["node-1"]
 
 
-def test_a_node_that_offers_no_directory_is_not_asked_again() -> None:
-    wants = claim(storageClassName="standard", annotations={volumes.SELECTED_NODE: "node-1"})
-    *_, back = passes(claims.Observed(wants, storage_class=storage_class()))
-    assert back == Patch(wants, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
+def test_selected_node_is_cleared_if_it_has_no_local_volumes() -> None:
+    pvc = claim(storageClassName="standard", annotations={volumes.SELECTED_NODE: "node-1"})
+    *_, patch = reconcile_pvc(claims.Observed(pvc, storage_class=storage_class()))
+    assert patch == Patch(pvc, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
 
 
 @pytest.mark.parametrize(
@@ -224,81 +227,84 @@ def test_a_node_that_offers_no_directory_is_not_asked_again() -> None:
         ),
     ],
 )
-def test_what_cannot_be_made_here_is_said(
+def test_unprovisionable_pvc_records_an_event(
     found: StorageClass | None, fields: dict[str, Any], reason: str, text: str
 ) -> None:
-    wants = claim(storageClassName="standard", **fields)
-    seen = claims.Observed(wants, storage_class=found, nodes=(node(),))
-    assert said(passes(seen)) == [(reason, text)]
+    pvc = claim(storageClassName="standard", **fields)
+    inputs = claims.Observed(pvc, storage_class=found, nodes=(node(),))
+    assert events(reconcile_pvc(inputs)) == [(reason, text)]
 
 
-def reclaims(there: PersistentVolume, **seen: Any) -> list[Any]:
-    return list(reclaiming.reconcile(reclaiming.Observed(there, **seen)))
+def reconcile_pv(existing: PersistentVolume, **inputs: Any) -> list[Any]:
+    return list(reclaiming.reconcile(reclaiming.Observed(existing, **inputs)))
 
 
 def phases(actions: list[Any]) -> list[str]:
     return [each.tree["status"]["phase"] for each in actions if isinstance(each, Patch)]
 
 
-def test_a_volume_says_how_it_is() -> None:
-    assert phases(reclaims(volume(phase="Pending"))) == ["Available"]
-    assert phases(reclaims(volume(phase="Pending", ref=""))) == ["Available"]
+def test_pv_phase_follows_its_claim_ref() -> None:
+    assert phases(reconcile_pv(volume(phase="Pending"))) == ["Available"]
+    assert phases(reconcile_pv(volume(phase="Pending", ref=""))) == ["Available"]
     bound = claim(volumeName="pv")
-    assert phases(reclaims(volume(phase="Pending", ref="c1"), claim=bound)) == ["Bound"]
+    assert phases(reconcile_pv(volume(phase="Pending", ref="c1"), claim=bound)) == ["Bound"]
     # the PVC's reconcile completes the binding
-    assert reclaims(volume(ref="c1"), claim=claim()) == []
-    assert phases(reclaims(volume(phase="Bound", ref="c0"), claim=bound)) == ["Released"]
-    assert phases(reclaims(volume(phase="Bound", ref="c1"))) == ["Released"]
+    assert reconcile_pv(volume(ref="c1"), claim=claim()) == []
+    assert phases(reconcile_pv(volume(phase="Bound", ref="c0"), claim=bound)) == ["Released"]
+    assert phases(reconcile_pv(volume(phase="Bound", ref="c1"))) == ["Released"]
 
 
-def test_a_released_volume_is_kept_deleted_or_emptied_as_it_says() -> None:
+def test_released_pv_is_retained_deleted_or_recycled_by_policy() -> None:
     def released(policy: str, **fields: Any) -> Any:
         fields |= {"persistentVolumeReclaimPolicy": policy}
         return volume(phase="Released", ref="c0", **fields)
 
-    assert reclaims(released("Retain")) == []
-    ours = {volumes.PROVISIONED_BY: local_volumes.PROVISIONER}
-    directory = released("Delete", annotations=ours)
-    assert reclaims(directory) == [Delete(directory, is_versioned=True)]
-    theirs = {volumes.PROVISIONED_BY: "disk.example.com"}
-    assert reclaims(released("Delete", annotations=theirs)) == []
-    failed, why = reclaims(released("Delete", nfs={"server": "a", "path": "/"}))
+    assert reconcile_pv(released("Retain")) == []
+    built_in = {volumes.PROVISIONED_BY: local_volumes.PROVISIONER}
+    directory = released("Delete", annotations=built_in)
+    assert reconcile_pv(directory) == [Delete(directory, is_versioned=True)]
+    external = {volumes.PROVISIONED_BY: "disk.example.com"}
+    assert reconcile_pv(released("Delete", annotations=external)) == []
+    failed, event = reconcile_pv(released("Delete", nfs={"server": "a", "path": "/"}))
     assert phases([failed]) == ["Failed"]
-    assert why.reason == "VolumeFailedDelete"
+    assert event.reason == "VolumeFailedDelete"
 
     path = released("Recycle", hostPath={"path": "/tmp/x"})
-    (waits,) = reclaims(path, users=("ns/web",))
-    assert waits.message == "Volume is used by pods: ns/web"
-    assert isinstance(reclaims(path, users=("ns/web",), claim=claim())[0], Create)
-    (made,) = reclaims(path)
-    assert made.tree["metadata"]["name"] == "recycler-for-pv"
-    emptied = msgspec.convert({**made.tree, "status": {"phase": "Succeeded"}}, Pod)
-    gone, told, free, phase = reclaims(path, recycler=emptied)
-    assert gone == Delete(emptied)
-    assert told.reason == "VolumeRecycled"
+    (in_use_event,) = reconcile_pv(path, users=("ns/web",))
+    assert in_use_event.message == "Volume is used by pods: ns/web"
+    assert isinstance(reconcile_pv(path, users=("ns/web",), claim=claim())[0], Create)
+    (create,) = reconcile_pv(path)
+    assert create.tree["metadata"]["name"] == "recycler-for-pv"
+    recycler = msgspec.convert({**create.tree, "status": {"phase": "Succeeded"}}, Pod)
+    delete, recycled_event, free, phase = reconcile_pv(path, recycler=recycler)
+    assert delete == Delete(recycler)
+    assert recycled_event.reason == "VolumeRecycled"
     assert free.tree["spec"] == {"claimRef": {"uid": None, "resourceVersion": None}}
     assert phases([phase]) == ["Available"]
 
 
 @pytest.mark.parametrize("path", ["/data", "/tmp/../data", "/tmp"])
-def test_a_path_outside_of_tmp_is_never_deleted(path: str) -> None:
+def test_host_path_outside_tmp_is_never_deleted(path: str) -> None:
     policy = {"persistentVolumeReclaimPolicy": "Delete", "hostPath": {"path": path}}
-    failed, why = reclaims(volume(phase="Released", ref="c0", **policy))
+    failed, event = reconcile_pv(volume(phase="Released", ref="c0", **policy))
     assert phases([failed]) == ["Failed"]
     text = f"host_path deleter only supports /tmp/.+ but received provided {path}"
-    assert why.message == text
+    assert event.message == text
 
 
-def test_a_path_below_tmp_is_emptied_before_its_volume_is_deleted() -> None:
+def test_host_path_under_tmp_is_scrubbed_before_its_pv_is_deleted() -> None:
     policy = {"persistentVolumeReclaimPolicy": "Delete", "hostPath": {"path": "/tmp/x"}}
-    there = volume(phase="Released", ref="c0", **policy)
-    (made,) = reclaims(there)
-    emptied = msgspec.convert({**made.tree, "status": {"phase": "Succeeded"}}, Pod)
-    assert reclaims(there, recycler=emptied) == [Delete(emptied), Delete(there, is_versioned=True)]
+    existing = volume(phase="Released", ref="c0", **policy)
+    (create,) = reconcile_pv(existing)
+    recycler = msgspec.convert({**create.tree, "status": {"phase": "Succeeded"}}, Pod)
+    assert reconcile_pv(existing, recycler=recycler) == [
+        Delete(recycler),
+        Delete(existing, is_versioned=True),
+    ]
 
 
-def test_a_pod_that_emptied_a_volume_for_another_claim_counts_for_nothing() -> None:
+def test_recycler_pod_of_an_earlier_pvc_is_deleted_and_ignored() -> None:
     policy = {"persistentVolumeReclaimPolicy": "Recycle", "hostPath": {"path": "/tmp/x"}}
-    (made,) = reclaims(volume(phase="Released", ref="c0", **policy))
-    old = msgspec.convert({**made.tree, "status": {"phase": "Succeeded"}}, Pod)
-    assert reclaims(volume(phase="Released", ref="c2", **policy), recycler=old) == [Delete(old)]
+    (create,) = reconcile_pv(volume(phase="Released", ref="c0", **policy))
+    old = msgspec.convert({**create.tree, "status": {"phase": "Succeeded"}}, Pod)
+    assert reconcile_pv(volume(phase="Released", ref="c2", **policy), recycler=old) == [Delete(old)]

@@ -17,90 +17,106 @@ from pybernetes.services.controller.core.storage import (
 )
 from tests.support.builders import pod
 
-GONE = "2026-01-01T00:00:00Z"
+DELETED_AT = "2026-01-01T00:00:00Z"
 USES_DATA = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
 TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": {"accessModes": ["ReadWriteOnce"]}}
 EPHEMERAL = [{"name": "scratch", "ephemeral": {"volumeClaimTemplate": TEMPLATE}}]
 
 
-def claim(name: str = "data", *, size: str = "1Gi", has: str = "1Gi", **meta: Any) -> Any:
+def claim(name: str = "data", *, size: str = "1Gi", capacity: str = "1Gi", **meta: Any) -> Any:
     meta = {"name": name, "namespace": "default", "uid": name, **meta}
     spec = {"volumeName": "pv", "resources": {"requests": {"storage": size}}}
-    status = {"phase": "Bound", "capacity": {"storage": has}}
+    status = {"phase": "Bound", "capacity": {"storage": capacity}}
     return msgspec.convert(
         {"metadata": meta, "spec": spec, "status": status}, PersistentVolumeClaim
     )
 
 
-def volume(size: str = "1Gi", *, by: str = "", **spec: Any) -> PersistentVolume:
-    meta = {"name": "pv", "annotations": {volumes.PROVISIONED_BY: by} if by else {}}
+def volume(size: str = "1Gi", *, provisioner: str = "", **spec: Any) -> PersistentVolume:
+    meta = {
+        "name": "pv",
+        "annotations": {volumes.PROVISIONED_BY: provisioner} if provisioner else {},
+    }
     spec["claimRef"] = {"namespace": "default", "name": "data", "uid": "data"}
     tree = {"metadata": meta, "spec": {"capacity": {"storage": size}} | spec}
     return msgspec.convert(tree, PersistentVolume)
 
 
 @pytest.mark.parametrize(
-    ("held", "is_used", "finalizers"),
+    ("pvc", "is_used", "finalizers"),
     [
         (claim(), True, [protection.PVC_FINALIZER]),
         (claim(finalizers=[protection.PVC_FINALIZER]), False, "as before"),
-        (claim(finalizers=["x", protection.PVC_FINALIZER], deletionTimestamp=GONE), False, ["x"]),
-        (claim(finalizers=[protection.PVC_FINALIZER], deletionTimestamp=GONE), True, "as before"),
-        (claim(deletionTimestamp=GONE), True, "as before"),
+        (
+            claim(finalizers=["x", protection.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
+            False,
+            ["x"],
+        ),
+        (
+            claim(finalizers=[protection.PVC_FINALIZER], deletionTimestamp=DELETED_AT),
+            True,
+            "as before",
+        ),
+        (claim(deletionTimestamp=DELETED_AT), True, "as before"),
     ],
 )
-def test_what_is_deleted_is_held_while_it_is_used(
-    held: PersistentVolumeClaim, is_used: bool, finalizers: Any
+def test_deleted_pvc_keeps_its_finalizer_while_in_use(
+    pvc: PersistentVolumeClaim, is_used: bool, finalizers: Any
 ) -> None:
     actions = list(
-        protection.reconcile(protection.Observed(held, protection.PVC_FINALIZER, is_used))
+        protection.reconcile(protection.Observed(pvc, protection.PVC_FINALIZER, is_used))
     )
-    wanted = [Patch(held, {"metadata": {"finalizers": finalizers}})]
-    assert actions == ([] if finalizers == "as before" else wanted)
+    expected = [Patch(pvc, {"metadata": {"finalizers": finalizers}})]
+    assert actions == ([] if finalizers == "as before" else expected)
 
 
-def test_a_pod_uses_its_claims_as_long_as_it_is_there_and_has_a_node() -> None:
+def test_scheduled_pod_uses_its_pvcs_until_it_is_removed() -> None:
     assert not protection.uses(pod(volumes=USES_DATA), claim())
     assert protection.uses(pod(node="a", volumes=USES_DATA), claim())
     assert protection.uses(pod(node="a", phase="Succeeded", volumes=USES_DATA), claim())
     assert not protection.uses(pod(node="a", volumes=USES_DATA), claim("other"))
 
 
-def makes(it: Pod, *there: PersistentVolumeClaim) -> list[Any]:
-    seen = ephemeral.Observed(it, {each.metadata.name: each for each in there})
-    return list(ephemeral.reconcile(seen))
+def reconcile_ephemeral(consumer: Pod, *existing: PersistentVolumeClaim) -> list[Any]:
+    inputs = ephemeral.Observed(consumer, {each.metadata.name: each for each in existing})
+    return list(ephemeral.reconcile(inputs))
 
 
-def test_a_pod_gets_a_claim_of_its_own_for_each_ephemeral_volume() -> None:
-    it = pod("web", volumes=EPHEMERAL)
-    (made,) = makes(it)
-    assert isinstance(made, Create)
-    meta = made.tree["metadata"]
+def test_pvc_is_created_for_each_ephemeral_volume() -> None:
+    consumer = pod("web", volumes=EPHEMERAL)
+    (create,) = reconcile_ephemeral(consumer)
+    assert isinstance(create, Create)
+    meta = create.tree["metadata"]
     assert (meta["name"], meta["labels"]) == ("web-scratch", {"app": "web"})
-    assert meta["ownerReferences"][0]["uid"] == it.metadata.uid
-    assert made.tree["spec"] == {"accessModes": ["ReadWriteOnce"]}
-    assert makes(it, claim("web-scratch", ownerReferences=meta["ownerReferences"])) == []
+    assert meta["ownerReferences"][0]["uid"] == consumer.metadata.uid
+    assert create.tree["spec"] == {"accessModes": ["ReadWriteOnce"]}
+    assert (
+        reconcile_ephemeral(consumer, claim("web-scratch", ownerReferences=meta["ownerReferences"]))
+        == []
+    )
 
 
-def test_a_claim_of_somebody_else_is_not_taken() -> None:
-    (said,) = makes(pod("web", volumes=EPHEMERAL), claim("web-scratch"))
-    assert isinstance(said, RecordEvent)
-    assert said.reason == "FailedBinding"
-    assert said.message.endswith("was not created for pod default/web (pod is not owner)")
+def test_pvc_not_owned_by_the_pod_records_a_warning() -> None:
+    (event,) = reconcile_ephemeral(pod("web", volumes=EPHEMERAL), claim("web-scratch"))
+    assert isinstance(event, RecordEvent)
+    assert event.reason == "FailedBinding"
+    assert event.message.endswith("was not created for pod default/web (pod is not owner)")
 
 
-def test_directories_grow_at_once_and_other_volumes_by_their_drivers() -> None:
-    wants = claim(size="3Gi")
-    has = volume(by=local_volumes.PROVISIONER)
-    more, status, said = expansion.reconcile(expansion.Observed(wants, has))
-    assert more == Patch(has, {"spec": {"capacity": {"storage": "3Gi"}}})
+def test_local_pv_expands_at_once_and_others_wait_for_their_driver() -> None:
+    pvc = claim(size="3Gi")
+    pv = volume(provisioner=local_volumes.PROVISIONER)
+    pv_patch, status, event = expansion.reconcile(expansion.Observed(pvc, pv))
+    assert pv_patch == Patch(pv, {"spec": {"capacity": {"storage": "3Gi"}}})
     assert isinstance(status, Patch)
     assert status.tree == {"status": {"capacity": {"storage": "3Gi"}}}
-    assert isinstance(said, RecordEvent)
-    (waits,) = expansion.reconcile(expansion.Observed(wants, volume(by="disk.example.com")))
-    assert isinstance(waits, RecordEvent)
-    assert waits.reason == "ExternalExpanding"
-    assert list(expansion.reconcile(expansion.Observed(claim(), has))) == []
+    assert isinstance(event, RecordEvent)
+    (external_event,) = expansion.reconcile(
+        expansion.Observed(pvc, volume(provisioner="disk.example.com"))
+    )
+    assert isinstance(external_event, RecordEvent)
+    assert external_event.reason == "ExternalExpanding"
+    assert list(expansion.reconcile(expansion.Observed(claim(), pv))) == []
 
 
 DISK = {"driver": "disk.example.com", "volumeHandle": "1"}
@@ -114,20 +130,20 @@ def attached(node: str, name: str = "") -> VolumeAttachment:
     )
 
 
-def test_a_volume_is_attached_where_it_is_used_and_nowhere_else() -> None:
-    disk, it = volume(csi=DISK, accessModes=["ReadWriteOnce"]), pod(node="a")
+def test_csi_volume_is_attached_only_to_nodes_that_use_it() -> None:
+    disk, consumer = volume(csi=DISK, accessModes=["ReadWriteOnce"]), pod(node="a")
 
-    def actions(*there: VolumeAttachment, **seen: Any) -> list[Any]:
-        return list(attachment.reconcile(attachment.Observed(disk, attachments=there, **seen)))
+    def actions(*existing: VolumeAttachment, **inputs: Any) -> list[Any]:
+        return list(attachment.reconcile(attachment.Observed(disk, attachments=existing, **inputs)))
 
-    (made,) = actions(users=(("a", it),))
-    assert made.tree["metadata"]["name"] == NAME
-    assert made.tree["spec"]["source"] == {"persistentVolumeName": "pv"}
-    assert actions(attached("a"), users=(("a", it),)) == []
+    (create,) = actions(users=(("a", consumer),))
+    assert create.tree["metadata"]["name"] == NAME
+    assert create.tree["spec"]["source"] == {"persistentVolumeName": "pv"}
+    assert actions(attached("a"), users=(("a", consumer),)) == []
     assert actions(attached("a")) == [Delete(attached("a"))]
     assert actions(attached("a", "a-user's")) == []
-    detached, why = actions(attached("b"), users=(("a", it),))
+    detached, event = actions(attached("b"), users=(("a", consumer),))
     assert detached == Delete(attached("b"))
-    assert why.reason == "FailedAttachVolume"
+    assert event.reason == "FailedAttachVolume"
     driver = msgspec.convert({"spec": {"attachRequired": False}}, CSIDriver)
-    assert actions(users=(("a", it),), driver=driver) == []
+    assert actions(users=(("a", consumer),), driver=driver) == []
