@@ -29,13 +29,13 @@ from .unify import Bindings, more_general
 _UNKNOWN: Final = ("dyn", "error", "parameter")
 _SIMPLE: Final = frozenset(("bool", "int", "uint", "double", "string", "bytes"))
 _MIXED: Final = ("format",)
-"""Functions that take lists of anything: `"%d %s".format([1, "a"])`."""
+"""Functions that accept heterogeneous lists: `"%d %s".format([1, "a"])`."""
 
 
 def check(tree: Node, scope: Scope, issues: Issues) -> frozenset[str]:
-    """Set the type of every node and the overloads of every call; report what is wrong.
+    """Set the type of every node and the overloads of every call; report type errors.
 
-    Returns the variables and constants that the expression names.
+    Returns the variables and constants that the expression references.
     """
     checker = _Checker(scope, issues)
     checker.type_of(tree)
@@ -48,7 +48,7 @@ def check(tree: Node, scope: Scope, issues: Issues) -> frozenset[str]:
 
 
 def _differ(given: CelType, wanted: CelType) -> bool:
-    """Tell at once what will not fit: most functions are for simple types."""
+    """Fast check for a definite type mismatch; most functions take simple types."""
     return given.kind != wanted.kind and given.kind in _SIMPLE and wanted.kind in _SIMPLE
 
 
@@ -63,10 +63,10 @@ class _Checker:
         self.uniform: list[List | Map] = []
         """Lists and maps whose items must be of one type."""
         self.lenient = 0
-        """How many calls we are in whose arguments need not be uniform."""
+        """Nesting depth of calls whose arguments may be heterogeneous."""
 
     def type_of(self, node: Node) -> CelType:
-        """Return the type of a node, as far as it is known by now."""
+        """Check a node and return its type, which may contain unresolved type parameters."""
         match node:
             case Literal():
                 pass
@@ -100,7 +100,7 @@ class _Checker:
         return node.type
 
     def resolved(self, node: Node) -> CelType:
-        """Return the type of a node with what its parameters stand for."""
+        """Check a node and return its type with the bound type parameters substituted."""
         return self.bindings.resolved(self.type_of(node))
 
     def name(self, node: Name) -> CelType:
@@ -149,7 +149,7 @@ class _Checker:
         return DYN
 
     def dotted(self, node: Node) -> str:
-        """Return `a.b.c`, if the node is that and `a` is no variable of a macro."""
+        """Return the qualified name `a.b.c` of a select chain, unless `a` is a macro variable."""
         names: list[str] = []
         while isinstance(node, Select) and not node.optional and not node.test:
             names.append(node.field)
@@ -179,7 +179,7 @@ class _Checker:
         return self.overload(node, known)
 
     def spine(self, node: Call) -> list[Node]:
-        """Check the first operands of a chain such as `a + b + c`, and return what is left."""
+        """Iteratively check the left operands of a chain like `a + b + c`; return the rest."""
         calls: list[Call] = []
         first = node.arguments[0] if node.arguments else None
         while isinstance(first, Call) and first.function in ("_+_", "_-_", "_*_"):
@@ -195,7 +195,7 @@ class _Checker:
         return node.arguments[1:]
 
     def overload(self, node: Call, known: tuple[Overload, ...]) -> CelType:
-        """Choose the functions that can be meant, and return the type of what they return."""
+        """Select the matching overloads and return their result type."""
         given = [argument.type for argument in node.arguments]
         found: list[Overload] = []
         result: CelType | None = None
@@ -232,7 +232,7 @@ class _Checker:
         return BOOL
 
     def need(self, node: Node, wanted: CelType) -> None:
-        """Check a part that must have a certain type."""
+        """Check a node that must have a given type."""
         if not self.bindings.fits([self.type_of(node)], [wanted]):
             found = self.bindings.resolved(node.type)
             self.issues.report(node.at, f"expected type '{wanted}' but found '{found}'")
@@ -249,7 +249,7 @@ class _Checker:
         return self.bindings.resolved(one)
 
     def joined(self, entries: list[Entry]) -> CelType | None:
-        """Return the type that all values of a list have."""
+        """Return the common type of a list's values."""
         common: CelType | None = None
         for entry in entries:
             common = self.join(common, entry)
@@ -275,7 +275,7 @@ class _Checker:
             return found
         if self.bindings.fits([common], [found]):
             return more_general(common, found)
-        return DYN  # refused later, unless it is an argument of `format`
+        return DYN  # rejected later, except as an argument of `format`
 
     def make(self, node: Make) -> CelType:
         made = self.scope.object_type(node.name.removeprefix("."))
@@ -298,7 +298,7 @@ class _Checker:
         return made
 
     def within(self, names: Mapping[str, CelType], node: Node, wanted: CelType | None) -> CelType:
-        """Check a part that sees more variables."""
+        """Check a node with additional local variables in scope."""
         outer, self.locals = self.locals, {**self.locals, **names}
         try:
             if wanted is not None:

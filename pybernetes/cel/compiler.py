@@ -1,8 +1,8 @@
 """Compiles a type-checked AST into a Python function that reads its variables from a frame.
 
-What is certain to be paid is summed up here and taken from the budget at once; what depends on
-values, or on which branch is taken, is paid as it happens. Source: cel-go
-interpreter/runtimecost.go and decorators.go, with the options of Kubernetes.
+Unconditional costs are summed at compile time and charged up front; costs that depend on values or
+branches are charged at run time. Source: cel-go interpreter/runtimecost.go and decorators.go, with
+the options of Kubernetes.
 """
 
 from typing import Any, Final, NamedTuple
@@ -40,25 +40,25 @@ _INDEXES: Final = ("_[_]", "_[?_]")
 
 
 class Code(NamedTuple):
-    """A part of an expression, ready to run."""
+    """A compiled subexpression."""
 
     run: Run
     cost: int
-    """What each run costs at least."""
+    """The minimum cost of one evaluation."""
     constant: bool = False
     path: bool = False
-    """Whether it is a variable or a part of one: as a branch or an index it costs one less."""
+    """Whether it is a variable or an attribute path, which costs one less as a branch or index."""
 
 
 class Ready(NamedTuple):
-    """An expression that can run."""
+    """A compiled expression."""
 
     run: Run
     cost: int
     variables: tuple[tuple[str, int], ...]
-    """Where the frame has them."""
+    """The name and frame slot of each variable."""
     size: int
-    """How much a frame holds."""
+    """The number of slots in a frame."""
     shares: bool
     """Whether the result can hold lists and maps that belong to the program."""
 
@@ -75,7 +75,7 @@ class _Compiler:
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self.slots: dict[str, int] = {}
-        """Where the frame has the variables that the expression names."""
+        """The frame slots of the variables that the expression references."""
         self.locals: dict[str, int] = {}
         self.size = 1
         self.shares = False
@@ -85,7 +85,7 @@ class _Compiler:
         return self.size - 1
 
     def compile(self, node: Node) -> Code:
-        """Return what computes a node. Lists and maps of JSON trees stay as they are."""
+        """Compile a node. Lists and maps from JSON trees are not converted."""
         match node:
             case Literal(value=value):
                 return _constant(value)
@@ -112,7 +112,7 @@ class _Compiler:
         raise AssertionError(node)
 
     def value(self, node: Node) -> Code:
-        """Return what computes a node, with all that it holds converted."""
+        """Compile a node, converting the contents of lists and maps to CEL values."""
         code = self.compile(node)
         if not code.path or node.type.kind not in ("list", "map"):
             return code
@@ -259,7 +259,7 @@ class _Compiler:
         return Code(run, sum(code.cost for code in codes) + _OBJECT)
 
     def within(self, slots: dict[str, int], node: Node) -> Code:
-        """Compile a part that sees more variables."""
+        """Compile a node with additional local variables in scope."""
         outer, self.locals = self.locals, self.locals | slots
         code = self.value(node)
         self.locals = outer
@@ -325,7 +325,7 @@ def _is_plain(node: Call) -> bool:
 
 
 def _converted(run: Run, kind: CelType) -> Run:
-    """Return what reads a value and converts it as its type demands."""
+    """Wrap a closure to convert its JSON result to the CEL type."""
     if (read := access.READ.get(kind.kind)) is None:
         return run
     convert = read
@@ -333,7 +333,7 @@ def _converted(run: Run, kind: CelType) -> Run:
 
 
 def _converted_option(run: Run, kind: CelType) -> Run:
-    """Return what reads an optional value. Of what is absent, the last step costs nothing."""
+    """Wrap a closure that reads an optional value. If it is absent, the last step is free."""
     read = access.READ.get(kind.parameters[0].kind) if kind.kind == "optional" else None
 
     def converted(frame: Frame) -> Optional:

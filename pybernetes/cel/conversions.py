@@ -32,14 +32,14 @@ def _refused(kind: str) -> EvaluationError:
 
 
 def int64(number: int) -> int:
-    """Return a number that fits `int`."""
+    """Return a number if it is in the range of `int`. Raises EvaluationError."""
     if -(1 << 63) <= number < 1 << 63:
         return number
     raise EvaluationError("integer overflow")
 
 
 def uint64(number: int) -> Uint:
-    """Return a number that fits `uint`."""
+    """Return a number if it is in the range of `uint`. Raises EvaluationError."""
     if 0 <= number < 1 << 64:
         return Uint(number)
     raise EvaluationError("unsigned integer overflow")
@@ -82,7 +82,7 @@ def _bool_of_text(text: str) -> bool:
 
 
 def format_double(number: float) -> str:
-    """Return a number with as few digits as tell it from others, as Go's `%g` has it."""
+    """Format a double with the shortest round-trip digits, like Go's `%g`."""
     if not isfinite(number):
         return "NaN" if number != number else "+Inf" if number > 0 else "-Inf"
     sign, figures, exponent = Decimal(repr(number)).normalize().as_tuple()
@@ -158,7 +158,7 @@ _CONVERSIONS: Final = (
 )
 
 NAMES: Final = frozenset((*(name for name, _, _ in _CONVERSIONS), "bytes", "dyn", "type"))
-"""What is computed when an expression is compiled, if the argument is known by then."""
+"""Conversions that are constant-folded when their argument is a constant."""
 
 CONVERSIONS: Final = (
     *(
@@ -190,4 +190,4 @@ CONVERSIONS: Final = (
     Overload("dyn", (parameter("A"),), DYN, _same),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )
-"""`dyn` and `type` take anything."""
+"""`dyn` and `type` accept any type."""

@@ -1,6 +1,7 @@
 """DRA device selectors: `device.attributes['example.com'].model == 'a'`.
 
-Devices are the typed views of `pybernetes.api`, which stands above this layer.
+Devices are the typed views of `pybernetes.api`, which is a higher layer than this one.
+
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go.
 """
 
@@ -40,7 +41,7 @@ def _device() -> CelType:
 
 @lru_cache(maxsize=256)
 def fault(expression: str) -> str:
-    """Return what is wrong with a selector, TOO_DEAR if it may take too long, "" if nothing is."""
+    """Return a selector's compile error, TOO_EXPENSIVE above the cost limit, or ""."""
     try:
         program = compiled(expression)
     except CompileError as error:
@@ -62,7 +63,7 @@ def compiled(expression: str) -> Program:
 
 
 def selects(expression: str, device: Any) -> bool:
-    """Whether a selector means a device, as `seen` makes it.
+    """Whether a selector matches a device, given as returned by `device_variable`.
 
     Raises CompileError, EvaluationError and CostExceeded.
     """
@@ -73,7 +74,7 @@ def selects(expression: str, device: Any) -> bool:
 
 
 def seen(driver: str, device: Any) -> dict[str, Any]:
-    """Return a device of a driver as selectors see it. Raises EvaluationError."""
+    """Return the `device` variable for a driver's device. Raises EvaluationError."""
     attributes, capacity = _Domains(), _Domains()
     for name, attribute in device.attributes.items():
         domain, _, identifier = name.rpartition("/")
@@ -94,7 +95,7 @@ def seen(driver: str, device: Any) -> dict[str, Any]:
 
 
 class _Domains(dict[str, dict[str, Any]]):
-    """What each domain says; of one that says nothing, all is missing, but itself is no error."""
+    """Attributes by domain; an unknown domain is an empty map, not an error."""
 
     def __missing__(self, domain: str) -> dict[str, Any]:
         return {}

@@ -39,9 +39,9 @@ class Environment:
         self.scope = Scope(_functions(tuple(libraries)), variables)
 
     def compile(self, expression: str, wanted: CelType | None = None) -> "Program":
-        """Return the program of an expression. Raises CompileError in cel-go's words.
+        """Compile an expression. Raises CompileError with cel-go's wording.
 
-        `wanted`: the type that it must have, if that matters.
+        `wanted` is the required result type, if any.
         """
         issues = Issues(expression)
         tree = parse(expression, issues, binds="cel.bind" in self.scope.functions.macros)
@@ -54,24 +54,24 @@ class Environment:
             return Program(tree, self.scope, names)
         except RecursionError:
             raise CompileError(f"ERROR: <input>:-1:0: {_TOO_DEEP}") from None
-        except EvaluationError as error:  # of constants, which are computed now
+        except EvaluationError as error:  # from constant folding
             raise CompileError(str(error)) from None
 
 
 class Program:
-    """A compiled expression. It can run any number of times, also at once."""
+    """A compiled expression, which can be evaluated repeatedly and concurrently."""
 
     def __init__(self, tree: Node, scope: Scope, names: frozenset[str]) -> None:
         self.tree = tree
         self.type = tree.type
         self._scope = scope
         self.names = names
-        """The variables and constants that the expression names."""
+        """The variables and constants that the expression references."""
         self._run, self._cost, self._variables, size, self._shares = ready(tree, scope)
         self._blank = [None] * size
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
-        """Return the value and what it cost. Raises EvaluationError and CostExceeded."""
+        """Return the value and its cost. Raises EvaluationError and CostExceeded."""
         frame: list[Any] = self._blank.copy()
         frame[0] = budget - self._cost
         try:
@@ -93,9 +93,9 @@ class Program:
         return fresh(value, {}) if self._shares else value, budget - left
 
     def estimate(self, root: CelType | None = None) -> int:
-        """Return the highest cost that a run can have, by the sizes of the variables' types.
+        """Return the worst-case cost, from the size limits of the variables' types.
 
-        `root`: the type that Kubernetes looks up all sizes in, that of `self`.
+        `root` is the type of `self`, in which Kubernetes looks up all sizes.
         """
         return estimate(self.tree, self._scope.variables, root)
 
@@ -107,7 +107,7 @@ class Program:
 
 
 def _fault(error: Exception) -> EvaluationError:
-    """Return what users see of an error, in cel-go's words if it is none of ours."""
+    """Convert an exception to the EvaluationError that users see, with cel-go's wording."""
     if isinstance(error, EvaluationError):
         return error
     if isinstance(error, TypeError | AttributeError):

@@ -1,7 +1,7 @@
 """CEL equality. Unlike in Python, 1 is not equal to true.
 
-What is in lists and maps is compared step by step, and counted: the cost of a comparison as
-Kubernetes has it looks at the outermost sizes only.
+Nested lists and maps are compared element by element and charged for it, because Kubernetes' cost
+of a comparison considers only the outermost sizes.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,14 +13,14 @@ from .values import YEAR_ONE, Duration, Optional, Timestamp, Uint
 _NUMBERS: Final = frozenset((int, float, Uint))
 _PLAIN: Final = frozenset((str, int, bool, float, bytes, Uint, Timestamp, type(None)))
 SHARE: Final = 4
-"""So many items within items are compared for a cost of one."""
+"""Number of nested items compared per unit of cost."""
 
 Spend = Callable[[int], None]
-"""Takes what something costs; raises CostExceeded if that is more than is left."""
+"""Charges a cost; raises CostExceeded if the budget is exhausted."""
 
 
 def equal(one: Any, other: Any, spend: Spend) -> bool:
-    """Tell whether two values are equal, numbers of different types included."""
+    """Return whether two values are equal, comparing numbers across types."""
     kind, kind_of_other = type(one), type(other)
     if kind is kind_of_other:
         if kind in _PLAIN:
@@ -53,12 +53,12 @@ def _same_entries(one: Mapping[Any, Any], other: Mapping[Any, Any], spend: Spend
 
 
 def contains(items: list[Any], value: Any, spend: Spend) -> bool:
-    """Tell whether a value is in a list."""
+    """Return whether a value is in a list."""
     return any(equal(item, value, spend) for item in items)
 
 
 def has_key(entries: Mapping[Any, Any], key: Any) -> bool:
-    """Tell whether a map has a key: for Python, `true` and 1 are the same one."""
+    """Return whether a map has a key, distinguishing `true` from 1 unlike Python."""
     if type(key) is str:
         return key in entries
     if type(key) is float and (isnan(key) or not key.is_integer()):
@@ -71,7 +71,7 @@ def has_key(entries: Mapping[Any, Any], key: Any) -> bool:
 
 
 def is_zero(value: Any) -> bool:
-    """Tell whether a value is what its type has when nobody sets it: 0, "", [], null."""
+    """Return whether a value is its type's zero value: 0, "", [], null."""
     if type(value) is Optional:
         return not value.present
     if type(value) is Timestamp:

@@ -2,24 +2,24 @@
 
 
 class CompileError(Exception):
-    """An expression that is refused. Its text is what Kubernetes shows, source lines included."""
+    """An expression failed to compile. The message matches Kubernetes', with source lines."""
 
 
 class PatternError(CompileError):
-    """A regular expression, written out, that is none: Kubernetes words it differently."""
+    """A regular expression literal is invalid; Kubernetes words this error differently."""
 
 
 class EvaluationError(Exception):
-    """An expression that has no value for these variables: `no such key: x`.
+    """An expression failed to evaluate, e.g. `no such key: x`.
 
-    Functions of libraries raise it. `&&`, `||`, `all` and `exists` absorb it where another operand
-    decides. `cost` is what had been spent, once `Program.evaluate` has raised it.
+    Library functions raise it. `&&`, `||`, `all` and `exists` absorb it if another operand
+    determines the result. `Program.evaluate` sets `cost` to the cost spent so far.
     """
 
     cost: int = 0
 
 
 class CostExceeded(Exception):
-    """An evaluation that was ended because it cost more than its budget. Nothing absorbs it."""
+    """An evaluation exceeded its cost budget. No operator absorbs this error."""
 
     cost: int = 0

@@ -13,7 +13,7 @@ RESERVED: Final = frozenset(
         "while",
     }
 )
-"""Words of CEL; a field of this name is also found by it."""
+"""CEL's reserved words; a field with such a name is also accessible unescaped."""
 
 _SPELLED: Final = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
 _MEANT: Final = {spelled: name for name, spelled in _SPELLED.items()}
@@ -22,7 +22,7 @@ _ESCAPED: Final = re.compile("__[^_]+__")
 
 
 def escape(name: str) -> str | None:
-    """Return how an expression spells a field's name; None: no expression can."""
+    """Return a field's name escaped for CEL; None if it cannot be escaped."""
     if name in RESERVED:
         return f"__{name}__"
     if not _ALLOWED.fullmatch(name):
@@ -31,7 +31,7 @@ def escape(name: str) -> str | None:
 
 
 def unescape(spelled: str) -> str | None:
-    """Return the name of the field that an expression spells so; None: it cannot be one."""
+    """Return the field name for an escaped identifier; None if the escaping is invalid."""
     if "__" not in spelled:
         return spelled
     if spelled[2:-2] in RESERVED and spelled == f"__{spelled[2:-2]}__":

@@ -1,8 +1,8 @@
 """Static cost estimation: an expression's worst-case cost, from the schema's size limits.
 
 Source: cel-go checker/cost.go with Kubernetes' estimators: sizeEstimator in apiextensions-apiserver
-pkg/apiserver/schema/cel/compilation.go, and apiserver pkg/cel/library/cost.go.
-What is strange there is so here: to compare an integer of a schema costs nothing.
+pkg/apiserver/schema/cel/compilation.go, and apiserver pkg/cel/library/cost.go. Their quirks are
+preserved: comparing an integer from a schema costs nothing.
 """
 
 from collections.abc import Mapping
@@ -42,26 +42,26 @@ class Inner(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Guess:
-    """What is known of a part of an expression before it runs; an `Argument` of estimates."""
+    """The static cost and size of a subexpression; implements `Argument` for estimators."""
 
     type: CelType
     cost: int = 0
-    """The highest cost of computing it."""
+    """The worst-case cost of evaluating it."""
     known: Size | None = None
-    """Its size, as far as the expression tells."""
+    """Its size, if the expression itself determines it."""
     path: CelType | None = None
-    """The type in the schema that the part leads to."""
+    """The schema type that the subexpression refers to."""
     inner: Inner | None = None
     literal: Any = None
 
     @property
     def size(self) -> Size:
-        """Return its size, or all sizes if nothing is known."""
+        """Return its size, or the unbounded range if it is unknown."""
         return self.measured or UNKNOWN
 
     @property
     def measured(self) -> Size | None:
-        """Return its size, or None if nothing is known."""
+        """Return its size, or None if it is unknown."""
         if self.known is not None:
             return self.known
         if self.path is not None and (most := _most(self.path)) is not None:
@@ -70,7 +70,7 @@ class Guess:
 
     @property
     def item(self) -> "Guess | None":
-        """Return what is known of each item of a list."""
+        """Return the estimate for each item of a list."""
         if not self.type.parameters:
             return None
         return Guess(self.type.parameters[0], path=_below(self.path, 0))
@@ -87,7 +87,7 @@ def _most(declared: CelType) -> int | None:
 
 
 def _below(path: CelType | None, index: int) -> CelType | None:
-    """Return the schema of what a list or map holds; keys have no size there."""
+    """Return the schema type of a list's or map's elements; map keys have size 0."""
     if path is None or len(path.parameters) <= index:
         return None
     below = path.parameters[index]
@@ -95,9 +95,9 @@ def _below(path: CelType | None, index: int) -> CelType | None:
 
 
 def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None) -> int:
-    """Return the highest cost of a checked tree.
+    """Return the worst-case cost of a checked tree.
 
-    `root`: the type that sizes are looked up in, that of `self`.
+    `root` is the type of `self`, in which sizes are looked up.
     """
     return _Estimator(variables, root).of(tree).cost
 
@@ -109,7 +109,7 @@ class _Estimator:
         self.locals: dict[str, Guess] = {}
 
     def of(self, node: Node) -> Guess:
-        """Return what is known of a node."""
+        """Return the estimate for a node."""
         match node:
             case Literal(value=value):
                 size = Size(len(value), len(value)) if isinstance(value, str | bytes) else _ONE
@@ -189,7 +189,7 @@ class _Estimator:
         return Guess(node.type, bounded(paid + 1), of.inner.values if of.inner else None, path)
 
     def overload(self, overload: Overload, given: list[Guess]) -> Estimate:
-        """Return the cost of a call without that of its arguments."""
+        """Return the cost of a call, excluding its arguments."""
         if overload.name in ("_==_", "_!=_"):
             one, other = given
             if one.type.kind == "opaque" and one.type == other.type:
@@ -226,7 +226,7 @@ class _Estimator:
         )
 
     def variable(self, over: Guess, index: int) -> Guess:
-        """Return what is known of a variable of a macro: of a key (0) or of a value (-1)."""
+        """Return the estimate for a macro variable: a key (0) or a value (-1)."""
         known = None
         if over.inner:
             known = over.inner.keys if index == 0 else over.inner.values
@@ -270,7 +270,7 @@ class _Estimator:
 
 
 def _steps(macro: str, test: int, step: Guess | None) -> tuple[int, int, int, Inner | None]:
-    """Return what a macro costs before, at each item and after, and what its result holds."""
+    """Return a macro's initial, per-item and final costs, and its result's element sizes."""
     if step is None:
         if macro == "exists_one":
             return 0, test + 2, 2, None

@@ -1,7 +1,7 @@
 """A cost budget for CEL on the event loop; costlier expressions are rerun in a thread.
 
-An event loop calls `begin()` before it evaluates, and `end()` afterwards. It leaves what raised
-`InlineBudgetExceeded` to a thread, which has time.
+Code on the event loop calls `begin()` before evaluating and `end()` afterwards. On
+`InlineBudgetExceeded` it repeats the work in a thread, where this budget does not apply.
 """
 
 from collections.abc import Mapping
@@ -14,27 +14,27 @@ if TYPE_CHECKING:
     from .environment import Program  # the compiler is loaded only when it is needed
 
 INLINE_COST_MAX: Final = 50_000
-"""What may be spent while others wait: some milliseconds."""
+"""Maximum cost on the event loop: a few milliseconds."""
 
 _left: ContextVar[list[int] | None] = ContextVar("cel_cost_left", default=None)
 
 
 class InlineBudgetExceeded(Exception):
-    """What was to be evaluated takes long."""
+    """The evaluation is too expensive for the event loop."""
 
 
 def begin() -> None:
-    """Let what this task evaluates end early from now on."""
+    """Apply the inline budget to this task's evaluations."""
     _left.set([INLINE_COST_MAX])
 
 
 def end() -> None:
-    """Let what this task evaluates take its time again."""
+    """Remove the inline budget from this task."""
     _left.set(None)
 
 
 def evaluate(program: "Program", values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
-    """Do as `Program.evaluate` does; raise InlineBudgetExceeded if others would wait for long."""
+    """Call `Program.evaluate`; raise InlineBudgetExceeded if the inline budget runs out."""
     left = _left.get()
     if left is None:
         return program.evaluate(values, budget)

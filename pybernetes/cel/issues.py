@@ -8,18 +8,18 @@ _LINE_LENGTH_MAX: Final = 16384
 
 
 class Issues:
-    """Collects what the parser and the checker find."""
+    """Collects the errors of the parser and the checker."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.found: list[tuple[int, str]] = []
 
     def report(self, at: int, message: str) -> None:
-        """Add a problem at an offset of the text, or at none: -1."""
+        """Add an error at a text offset; -1 means no position."""
         self.found.append((at, message))
 
     def __str__(self) -> str:
-        """Return the problems by their place, each with its source line and a mark below it."""
+        """Return the errors in source order, each with its source line and a caret."""
         first = sorted(self.found, key=lambda issue: issue[0])[:_SHOWN_MAX]
         shown = [self._shown(*issue) for issue in first]
         if more := len(self.found) - len(first):

@@ -31,7 +31,7 @@ _BEGUN: Final = re.compile(
     |[=&|](?s:.)?|(?s:.))""",
     re.VERBOSE,
 )
-"""What cel-go gives up together where no token begins: up to the character that fits none."""
+"""The text that cel-go skips after a lexer error, up to the first unmatched character."""
 
 _WORDS: Final = frozenset(("true", "false", "null", "in"))
 _SIMPLE: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
@@ -42,7 +42,7 @@ _BYTE_ESCAPED: Final = re.compile(rb"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|(
 
 
 class Token(NamedTuple):
-    """`kind` is the sign or word itself, or what the grammar calls such tokens."""
+    """A token. `kind` is the operator or keyword itself, or the grammar's token name."""
 
     kind: str
     text: str
@@ -50,7 +50,7 @@ class Token(NamedTuple):
 
 
 def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
-    """Return the tokens, the last one being `<EOF>`. What is none is reported and left out."""
+    """Return the tokens, ending with `<EOF>`. Unrecognized text is reported and skipped."""
     found: list[Token] = []
     at = 0
     while True:
@@ -73,7 +73,7 @@ def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
 
 
 def _body(literal: str) -> tuple[str, bool]:
-    """Return what is between the quotes, and whether it is raw."""
+    """Return the text between a literal's quotes, and whether the literal is raw."""
     raw = literal[0] in "rR"
     quoted = literal[1:] if raw else literal
     ends = 3 if len(quoted) >= 6 and quoted[:3] in ('"""', "'''") else 1
@@ -81,7 +81,7 @@ def _body(literal: str) -> tuple[str, bool]:
 
 
 def string(literal: str) -> str:
-    """Return the string that a literal stands for. Raises ValueError with cel-go's words."""
+    """Decode a string literal. Raises ValueError with cel-go's wording."""
     body, raw = _body(literal)
     return body if raw or "\\" not in body else _ESCAPED.sub(_character, body)
 
@@ -97,7 +97,7 @@ def _character(escape: re.Match[str]) -> str:
 
 
 def bytes_of(literal: str) -> bytes:
-    """Return the bytes that a literal stands for. Raises ValueError with cel-go's words."""
+    """Decode a bytes literal. Raises ValueError with cel-go's wording."""
     body, raw = _body(literal[1:])
     encoded = body.encode()
     if raw or b"\\" not in encoded:

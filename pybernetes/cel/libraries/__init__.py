@@ -17,4 +17,4 @@ KUBERNETES: Final = (
     *(URLS, PATTERNS, LISTS, AUTHORIZERS, QUANTITIES, STRINGS, SETS, IPS, CIDRS, FORMATS),
     VERSIONS,
 )
-"""What every expression may use in Kubernetes 1.36."""
+"""The libraries available to every expression in Kubernetes 1.36."""

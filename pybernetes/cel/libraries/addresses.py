@@ -14,7 +14,7 @@ _GROUPS_MAX: Final = 8
 
 
 def address(text: str) -> Address:
-    """Return the address that a string spells. Raises ValueError with Go's words."""
+    """Parse an IP address. Raises ValueError with Go's wording."""
     found = re.search("[.:%]", text)
     kind = found[0] if found else ""
     try:
@@ -29,7 +29,7 @@ def address(text: str) -> Address:
 
 
 def network(text: str) -> tuple[Address, int]:
-    """Return the address and the length of the prefix: `10.0.0.1/8`. Raises ValueError."""
+    """Parse a CIDR such as `10.0.0.1/8` into address and prefix length. Raises ValueError."""
     before, slash, bits = text.rpartition("/")
     if not slash:
         raise _not_a_network(text, "no '/'")

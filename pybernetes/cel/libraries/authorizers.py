@@ -22,7 +22,7 @@ RESOURCE_CHECK: Final = opaque("kubernetes.authorization.ResourceCheck")
 DECISION: Final = opaque("kubernetes.authorization.Decision")
 
 CHECK_COST: Final = 350_000
-"""So that an expression can check twice."""
+"""Chosen so that an expression can make at most two checks."""
 
 _LIST_COST: Final = 10
 _REQUIREMENT_COST: Final = 50
@@ -31,7 +31,7 @@ _REQUIREMENT_LENGTH: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What an authorizer said."""
+    """An authorizer's decision."""
 
     cel_type: ClassVar[CelType] = DECISION
 
@@ -42,13 +42,13 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What an authorizer is asked."""
+    """The attributes of an authorization check."""
 
     verb: str
     service_account: tuple[str, str] | None = None
-    """Namespace and name; None: whoever sent the request."""
+    """Namespace and name; None for the requesting user."""
     path: str = ""
-    """Set, if this is about no resource."""
+    """Set for a non-resource check."""
     group: str = ""
     resource: str = ""
     subresource: str = ""
@@ -60,10 +60,10 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Authorizer:
-    """Whom to ask, and about whom.
+    """The authorizer to call, and the subject to check.
 
-    What `decide` raises, other than an EvaluationError, ends the evaluation. So a caller whose
-    authorizer needs time can note the question, find the answer, and evaluate once more.
+    Any exception from `decide` other than an EvaluationError aborts the evaluation. So a caller
+    with an asynchronous authorizer can record the check, resolve it, and evaluate again.
     """
 
     cel_type: ClassVar[CelType] = AUTHORIZER
@@ -74,7 +74,7 @@ class Authorizer:
 
 @dataclass(frozen=True, slots=True)
 class PathCheck:
-    """A path to ask about."""
+    """A check on a non-resource path."""
 
     cel_type: ClassVar[CelType] = PATH_CHECK
 
@@ -82,7 +82,7 @@ class PathCheck:
     path: str
 
     def check(self, verb: str) -> Decision:
-        """Ask whether the path may be requested so."""
+        """Check whether the verb is allowed on the path."""
         return self.authorizer.decide(
             Question(verb, self.authorizer.service_account, path=self.path)
         )
@@ -90,7 +90,7 @@ class PathCheck:
 
 @dataclass(frozen=True, slots=True)
 class GroupCheck:
-    """An API group to ask about."""
+    """A check on an API group."""
 
     cel_type: ClassVar[CelType] = GROUP_CHECK
 
@@ -100,7 +100,7 @@ class GroupCheck:
 
 @dataclass(frozen=True, slots=True)
 class ResourceCheck:
-    """A resource, or one object, to ask about."""
+    """A check on a resource or on one object."""
 
     cel_type: ClassVar[CelType] = RESOURCE_CHECK
 
@@ -114,7 +114,7 @@ class ResourceCheck:
     label_selector: str = ""
 
     def check(self, verb: str) -> Decision:
-        """Ask whether the verb is allowed."""
+        """Check whether the verb is allowed."""
         return self.authorizer.decide(
             Question(
                 verb,

@@ -1,6 +1,8 @@
 """Costs of functions that traverse or copy their whole first argument.
 
-`cost` functions get the result and the arguments, `estimate` functions what is known of these.
+`cost` functions receive the result and the arguments, `estimate` functions the arguments' size
+estimates.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/cost.go.
 """
 
@@ -11,22 +13,22 @@ from ..errors import CostExceeded
 from ..overloads import TRAVERSAL, Argument, Estimate, bounded, traversal
 
 COST_MAX: Final = 1_000_000
-"""What costs more is refused before it begins: no expression of Kubernetes may."""
+"""Kubernetes' per-expression limit; a costlier call is rejected before it runs."""
 
 
 def affordable(cost: float) -> None:
-    """Refuse what costs more than any expression may."""
+    """Raise CostExceeded for a cost above the per-expression limit."""
     if cost > COST_MAX:
         raise CostExceeded
 
 
 def checked(length: int) -> None:
-    """Refuse to make a string that would cost too much to read."""
+    """Raise CostExceeded for a string too long to traverse within the limit."""
     affordable(length * TRAVERSAL)
 
 
 def meter() -> Spend:
-    """Return what takes the cost of comparisons, and refuses them when it is too much."""
+    """Return a function that charges comparison costs, raising CostExceeded at the limit."""
     left = COST_MAX
 
     def spend(cost: int) -> None:
@@ -44,32 +46,32 @@ def reading(_result: Any, text: str, *_more: Any) -> int:
 
 
 def estimated_reading(text: Argument, *_more: Argument) -> Estimate:
-    """Return the highest cost of reading a string."""
+    """Return the worst-case cost of reading a string."""
     return Estimate(text.size.times(TRAVERSAL))
 
 
 def estimated_rewriting(text: Argument, *_more: Argument) -> Estimate:
-    """Return the highest cost of making a string of the same length."""
+    """Return the worst-case cost of building a string of the same length."""
     return Estimate(text.size.times(TRAVERSAL), text.size)
 
 
 def copying(_result: Any, text: str, *_more: Any) -> int:
-    """Return the cost of reading a string, and of writing as much."""
+    """Return the cost of reading a string and writing one of the same length."""
     return traversal(text, 2 * TRAVERSAL)
 
 
 def writing(result: str, *_arguments: Any) -> int:
-    """Return the cost of putting a string together."""
+    """Return the cost of building a string."""
     return traversal(result, 2 * TRAVERSAL)
 
 
 def comparing(_result: Any, items: Any, *_more: Any) -> int:
-    """Return the cost of looking at each item of a list, or character of a string."""
+    """Return the cost of visiting each item of a list, or character of a string."""
     return _through(items)
 
 
 def estimated_comparing(items: Argument, *_more: Argument) -> Estimate:
-    """Return the highest cost of looking at each item of a list, or character of a string."""
+    """Return the worst-case cost of visiting each item of a list, or character of a string."""
     item = items.item
     if item is None:
         return Estimate(items.size.times(TRAVERSAL))
@@ -78,7 +80,7 @@ def estimated_comparing(items: Argument, *_more: Argument) -> Estimate:
 
 
 def _through(value: Any) -> int:
-    """Return the cost of reading a value with all that is in it."""
+    """Return the cost of traversing a value recursively."""
     match value:
         case str():
             return int((len(value) if value.isascii() else len(value.encode())) * TRAVERSAL)

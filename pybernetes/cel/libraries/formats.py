@@ -32,16 +32,16 @@ _BASE64: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """A rule for strings."""
+    """A named string format."""
 
     cel_type: ClassVar[CelType] = FORMAT
 
     name: str
     pattern_length: int
-    """How long a regular expression for it would be: the cost of a check goes by it."""
+    """The length of an equivalent regular expression, which determines a check's cost."""
 
     def wrong(self, text: str) -> Sequence[str]:
-        """Return what is wrong with a string."""
+        """Return a string's validation errors."""
         return _RULES[self.name][1](text)
 
 
@@ -51,7 +51,7 @@ def named(name: str) -> Optional:
 
 
 def validate(rule: Format, text: str) -> Optional:
-    """Return what is wrong with a string, if anything is."""
+    """Return a string's validation errors, or optional.none() if it is valid."""
     found = list(rule.wrong(text))
     return Optional(found) if found else NONE
 

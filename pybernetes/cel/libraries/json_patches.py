@@ -11,7 +11,7 @@ from .costs import estimated_rewriting, reading
 
 
 def escape_key(key: str) -> str:
-    """Return a key as one writes it in the path of a JSON patch."""
+    """Escape a key for use in a JSON patch path."""
     return key.replace("~", "~0").replace("/", "~1")
 
 

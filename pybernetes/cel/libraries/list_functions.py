@@ -31,7 +31,7 @@ from . import costs
 _COMPARABLE: Final = (INT, UINT, DOUBLE, BOOL, DURATION, TIMESTAMP, STRING, BYTES)
 _INT_MIN, _INT_MAX = -(1 << 63), (1 << 63) - 1
 _CALL_COST: Final = 11
-"""Of a call that makes a list."""
+"""The base cost of a call that builds a list."""
 
 
 def is_sorted(items: list[Any]) -> bool:
@@ -90,7 +90,7 @@ def last_index_of(items: list[Any], wanted: Any) -> int:
 
 
 def part(items: list[Any], start: int, end: int) -> list[Any]:
-    """Return the items from one position up to another."""
+    """Return the slice from `start` up to `end`."""
     call = f"cannot slice({start}, {end})"
     if start < 0 or end < 0:
         raise EvaluationError(f"{call}, negative indexes not supported")
@@ -102,7 +102,7 @@ def part(items: list[Any], start: int, end: int) -> list[Any]:
 
 
 def flat(items: list[Any], depth: int = 1) -> list[Any]:
-    """Return a list with the items of lists in it in their places, as deep as is said."""
+    """Flatten nested lists up to `depth` levels."""
     if depth < 0:
         raise EvaluationError("level must be non-negative")
     found: list[Any] = []
@@ -115,13 +115,13 @@ def flat(items: list[Any], depth: int = 1) -> list[Any]:
 
 
 def counting(end: int) -> list[int]:
-    """Return the numbers from 0 up to another."""
+    """Return the integers from 0 up to `end`, exclusive."""
     costs.affordable(end)
     return list(range(end))
 
 
 def distinct(items: list[Any]) -> list[Any]:
-    """Return the items, each once."""
+    """Return the items without duplicates."""
     costs.affordable(len(items) ** 2)
     found: list[Any] = []
     spend = costs.meter()

@@ -23,7 +23,7 @@ _BYTES_MAX: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Ip:
-    """An address."""
+    """An IP address."""
 
     cel_type: ClassVar[CelType] = IP
 
@@ -32,7 +32,7 @@ class Ip:
 
 @dataclass(frozen=True, slots=True)
 class Cidr:
-    """An address with the length of its network's prefix."""
+    """An IP address with a prefix length."""
 
     cel_type: ClassVar[CelType] = CIDR
 
@@ -41,7 +41,7 @@ class Cidr:
 
     @property
     def size(self) -> int:
-        """The bytes of the prefix: what comparing costs goes by them."""
+        """The prefix length in bytes, which determines the comparison cost."""
         return -(-self.bits // 8)
 
     def __str__(self) -> str:
@@ -49,7 +49,7 @@ class Cidr:
 
 
 def ip(text: str) -> Ip:
-    """Return the address that a string spells."""
+    """Parse an IP address."""
     try:
         found = addresses.address(text)
     except ValueError as error:
@@ -65,7 +65,7 @@ def ip(text: str) -> Ip:
 
 
 def cidr(text: str) -> Cidr:
-    """Return the network that a string spells."""
+    """Parse a CIDR."""
     try:
         found, bits = addresses.network(text)
         _refuse_mapped(found, text)
@@ -94,7 +94,7 @@ def _spells(parse: Callable[[str], object]) -> Callable[[str], bool]:
 
 
 def is_canonical(text: str) -> bool:
-    """Return whether an address is spelled as Kubernetes would spell it."""
+    """Return whether an IP address is in canonical form."""
     return str(ip(text).address) == text
 
 
@@ -106,7 +106,7 @@ def is_link_local_multicast(found: addresses.Address) -> bool:
 
 
 def is_global_unicast(found: addresses.Address) -> bool:
-    """Return whether an address is one host's; private ones count."""
+    """Return whether an address is global unicast, which includes private addresses."""
     return not (
         found.is_unspecified
         or found.is_loopback
@@ -129,7 +129,7 @@ def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
 
 
 def masked(network: Cidr) -> Cidr:
-    """Return a network with the part of its address zeroed that is a host's."""
+    """Return a CIDR with its host bits zeroed."""
     free = network.address.max_prefixlen - network.bits
     return Cidr(type(network.address)(int(network.address) >> free << free), network.bits)
 

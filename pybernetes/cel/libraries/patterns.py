@@ -28,7 +28,7 @@ def find(text: str, pattern: str) -> str:
 
 
 def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
-    """Return all matches, or the first few; an empty one is none if it touches the one before."""
+    """Return up to `limit` matches, skipping an empty match adjacent to the previous one."""
     matches: list[str] = []
     end = -1
     for found in _compiled(pattern).finditer(text):
