@@ -60,13 +60,13 @@ def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
     return _dynamic_dispatch(node.overloads, runs), 0
 
 
-def _matches_statically(actual: CelType, needle: CelType) -> bool:
+def _matches_statically(actual: CelType, expected: CelType) -> bool:
     """Return whether a type statically matches a parameter, needing no run-time check."""
-    if needle.kind in ("dyn", "parameter"):
+    if expected.kind in ("dyn", "parameter"):
         return True
-    if actual.kind != needle.kind:
+    if actual.kind != expected.kind:
         return False
-    return all(map(_matches_statically, actual.parameters, needle.parameters))
+    return all(map(_matches_statically, actual.parameters, expected.parameters))
 
 
 def _plain(function: Callable[..., Any], runs: list[Run]) -> Run:
@@ -120,8 +120,8 @@ def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Ov
             return overload
     kinds = [type_of(value).kind for value in values]
     for overload in overloads:
-        needle = [parameter.kind for parameter in overload.parameters]
-        if all(kind == want or want in _ANY for kind, want in zip(kinds, needle, strict=True)):
+        expected = [parameter.kind for parameter in overload.parameters]
+        if all(kind == want or want in _ANY for kind, want in zip(kinds, expected, strict=True)):
             return overload
     raise EvaluationError("no such overload")
 

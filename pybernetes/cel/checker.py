@@ -47,9 +47,9 @@ def check(tree: Node, scope: Scope, issues: Issues) -> frozenset[str]:
     return frozenset(checker.used)
 
 
-def _differ(given: CelType, wanted: CelType) -> bool:
+def _differ(actual: CelType, expected: CelType) -> bool:
     """Fast check for a definite type mismatch; most functions take simple types."""
-    return given.kind != wanted.kind and given.kind in _SIMPLE and wanted.kind in _SIMPLE
+    return actual.kind != expected.kind and actual.kind in _SIMPLE and expected.kind in _SIMPLE
 
 
 class _Checker:
@@ -107,23 +107,23 @@ class _Checker:
         name = node.name
         if (local := self.locals.get(name)) is not None:
             return local
-        known = self.scope.named(name.removeprefix("."))
-        if known is None:
+        declared = self.scope.named(name.removeprefix("."))
+        if declared is None:
             self.issues.report(node.at, f"undeclared reference to '{name}' (in container '')")
             return ERROR
         node.name = name.removeprefix(".")
         self.used.add(node.name)
-        return known
+        return declared
 
     def select(self, node: Select) -> CelType:
         if not node.test and not node.optional and (dotted := self.dotted(node)):
-            known = self.scope.named(dotted)
-            if known is not None:
+            declared = self.scope.named(dotted)
+            if declared is not None:
                 self.used.add(dotted)
                 node.key = dotted
-                node.operand = Name(at=node.at, name=dotted, type=known)
+                node.operand = Name(at=node.at, name=dotted, type=declared)
                 node.field = ""
-                return known
+                return declared
         operand = self.resolved(node.operand)
         wrapped = operand.kind == "optional"
         found = self.field(node, operand.parameters[0] if wrapped else operand)
@@ -161,22 +161,22 @@ class _Checker:
     def call(self, node: Call) -> CelType:
         target = node.arguments[0] if node.member else None
         if target is not None and (prefix := self.dotted(target)):
-            whole = f"{prefix}.{node.function}"
-            if self.scope.overloads.get(whole):
-                node.function, node.member = whole, False
+            qualified = f"{prefix}.{node.function}"
+            if self.scope.overloads.get(qualified):
+                node.function, node.member = qualified, False
                 del node.arguments[0]
         self.lenient += node.function in _MIXED
         for argument in self.spine(node):
             self.type_of(argument)
         self.lenient -= node.function in _MIXED
         node.function = node.function.removeprefix(".")
-        known = self.scope.overloads.get(node.function)
-        if not known:
+        overloads = self.scope.overloads.get(node.function)
+        if not overloads:
             self.issues.report(
                 node.at, f"undeclared reference to '{node.function}' (in container '')"
             )
             return ERROR
-        return self.overload(node, known)
+        return self.overload(node, overloads)
 
     def spine(self, node: Call) -> list[Node]:
         """Iteratively check the left operands of a chain like `a + b + c`; return the rest."""
@@ -194,18 +194,18 @@ class _Checker:
             self.nodes.append(call)
         return node.arguments[1:]
 
-    def overload(self, node: Call, known: tuple[Overload, ...]) -> CelType:
+    def overload(self, node: Call, overloads: tuple[Overload, ...]) -> CelType:
         """Select the matching overloads and return their result type."""
-        given = [argument.type for argument in node.arguments]
+        actual = [argument.type for argument in node.arguments]
         found: list[Overload] = []
         result: CelType | None = None
-        for one in known:
-            if one.member != node.member or len(one.parameters) != len(given):
+        for one in overloads:
+            if one.member != node.member or len(one.parameters) != len(actual):
                 continue
-            if any(map(_differ, given, one.parameters)):
+            if any(map(_differ, actual, one.parameters)):
                 continue
-            *wanted, returned = self.bindings.instance([*one.parameters, one.result])
-            if self.bindings.fits(given, wanted):
+            *expected, returned = self.bindings.instance([*one.parameters, one.result])
+            if self.bindings.fits(actual, expected):
                 found.append(one)
                 returned = self.bindings.resolved(returned)
                 if result is None:
@@ -213,37 +213,37 @@ class _Checker:
                 elif result.kind != "dyn" and returned != result:
                     result = DYN
         if result is None:
-            shown = [str(self.bindings.resolved(one, final=True)) for one in given]
-            receiver = f"{shown.pop(0)}." if node.member else ""
+            type_names = [str(self.bindings.resolved(one, final=True)) for one in actual]
+            receiver = f"{type_names.pop(0)}." if node.member else ""
             self.issues.report(
                 node.at,
                 f"found no matching overload for '{node.function}' applied to "
-                f"'{receiver}({', '.join(shown)})'",
+                f"'{receiver}({', '.join(type_names)})'",
             )
             return ERROR
         node.overloads = tuple(found)
-        if node.function == "_+_" and given[0].keys is not None:
-            return given[0]
+        if node.function == "_+_" and actual[0].keys is not None:
+            return actual[0]
         return result
 
     def logic(self, node: Logic) -> CelType:
         for term in node.terms:
-            self.need(term, BOOL)
+            self.expect(term, BOOL)
         return BOOL
 
-    def need(self, node: Node, wanted: CelType) -> None:
+    def expect(self, node: Node, expected: CelType) -> None:
         """Check a node that must have a given type."""
-        if not self.bindings.fits([self.type_of(node)], [wanted]):
+        if not self.bindings.fits([self.type_of(node)], [expected]):
             found = self.bindings.resolved(node.type)
-            self.issues.report(node.at, f"expected type '{wanted}' but found '{found}'")
+            self.issues.report(node.at, f"expected type '{expected}' but found '{found}'")
 
     def choice(self, node: Choice) -> CelType:
-        given = [self.type_of(part) for part in (node.test, node.yes, node.no)]
+        actual = [self.type_of(part) for part in (node.test, node.yes, node.no)]
         one = self.bindings.new()
-        if not self.bindings.fits(given, [BOOL, one, one]):
-            shown = ", ".join(str(self.bindings.resolved(kind, final=True)) for kind in given)
+        if not self.bindings.fits(actual, [BOOL, one, one]):
+            type_names = ", ".join(str(self.bindings.resolved(kind, final=True)) for kind in actual)
             self.issues.report(
-                node.at, f"found no matching overload for '_?_:_' applied to '({shown})'"
+                node.at, f"found no matching overload for '_?_:_' applied to '({type_names})'"
             )
             return ERROR
         return self.bindings.resolved(one)
@@ -269,8 +269,10 @@ class _Checker:
             if found.kind == "optional":
                 found = found.parameters[0]
             elif found.kind != "dyn":
-                wanted = types.optional_of(found)
-                self.issues.report(entry.value.at, f"expected type '{wanted}' but found '{found}'")
+                expected = types.optional_of(found)
+                self.issues.report(
+                    entry.value.at, f"expected type '{expected}' but found '{found}'"
+                )
         if common is None:
             return found
         if self.bindings.fits([common], [found]):
@@ -278,13 +280,13 @@ class _Checker:
         return DYN  # rejected later, except as an argument of `format`
 
     def make(self, node: Make) -> CelType:
-        made = self.scope.object_type(node.name.removeprefix("."))
-        if made is None or made.fields is None:
+        object_type = self.scope.object_type(node.name.removeprefix("."))
+        if object_type is None or object_type.fields is None:
             self.issues.report(node.at, f"undeclared reference to '{node.name}' (in container '')")
             return ERROR
         for entry in node.fields:
             value = self.join(None, entry)
-            field = made.fields(entry.key)
+            field = object_type.fields(entry.key)
             if field is None:
                 self.issues.report(entry.at, f"undefined field '{entry.key}'")
             elif not self.bindings.fits([field.type], [value]):
@@ -295,15 +297,15 @@ class _Checker:
                 )
             else:
                 entry.key = field.key
-        return made
+        return object_type
 
-    def within(self, names: Mapping[str, CelType], node: Node, wanted: CelType | None) -> CelType:
+    def within(self, names: Mapping[str, CelType], node: Node, expected: CelType | None) -> CelType:
         """Check a node with additional local variables in scope."""
         outer, self.locals = self.locals, {**self.locals, **names}
         try:
-            if wanted is not None:
-                self.need(node, wanted)
-                return wanted
+            if expected is not None:
+                self.expect(node, expected)
+                return expected
             return self.type_of(node)
         finally:
             self.locals = outer
@@ -328,11 +330,11 @@ class _Checker:
             return types.optional_of(body)
         result = types.optional_of(self.bindings.new())
         if not self.bindings.fits([body], [result]):
-            shown = self.bindings.resolved(body)
+            type_names = self.bindings.resolved(body)
             self.issues.report(
                 node.at,
                 "found no matching overload for '_?_:_' applied to "
-                f"'(bool, {shown}, optional_type(dyn))'",
+                f"'(bool, {type_names}, optional_type(dyn))'",
             )
         return self.bindings.resolved(result)
 

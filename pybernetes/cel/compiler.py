@@ -35,7 +35,7 @@ from .values import NONE, Object, Optional
 _LIST: Final = 10
 _MAP: Final = 30
 _OBJECT: Final = 40
-_HOLDERS: Final = ("list", "map", "object", "optional", "dyn")
+_CONTAINER_KINDS: Final = ("list", "map", "object", "optional", "dyn")
 _INDEXES: Final = ("_[_]", "_[?_]")
 
 
@@ -50,7 +50,7 @@ class Code(NamedTuple):
     """Whether it is a variable or an attribute path, which costs one less as a branch or index."""
 
 
-class Ready(NamedTuple):
+class Compiled(NamedTuple):
     """A compiled expression."""
 
     run: Run
@@ -63,12 +63,12 @@ class Ready(NamedTuple):
     """Whether the result can hold lists and maps that belong to the program."""
 
 
-def ready(tree: Node, scope: Scope) -> Ready:
+def compile_tree(tree: Node, scope: Scope) -> Compiled:
     """Compile a checked tree."""
     compiler = _Compiler(scope)
     code = compiler.value(tree)
-    shares = compiler.shares and tree.type.kind in _HOLDERS
-    return Ready(code.run, code.cost, tuple(compiler.slots.items()), compiler.size, shares)
+    shares = compiler.shares and tree.type.kind in _CONTAINER_KINDS
+    return Compiled(code.run, code.cost, tuple(compiler.slots.items()), compiler.size, shares)
 
 
 class _Compiler:
@@ -152,8 +152,8 @@ class _Compiler:
     def call(self, node: Call) -> Code:
         if node.function in _INDEXES:
             return self.index(node)
-        whole = node.function not in ("size", "_==_", "_!=_")
-        codes = [self.value(one) if whole else self.compile(one) for one in node.arguments]
+        converts = node.function not in ("size", "_==_", "_!=_")
+        codes = [self.value(one) if converts else self.compile(one) for one in node.arguments]
         cost = sum(code.cost for code in codes)
         if node.function in ("or", "orValue") and node.member and len(codes) == 2:
             return Code(
@@ -162,14 +162,16 @@ class _Compiler:
         if node.function in ("_==_", "_!=_"):
             if not _is_plain(node):
                 codes = [self.value(one) for one in node.arguments]
-            run, own = equality(node, [code.run for code in codes])
+            run, call_cost = equality(node, [code.run for code in codes])
         elif node.function == "@in":
-            run, own = membership(node, [code.run for code in codes], constant=codes[1].constant)
+            run, call_cost = membership(
+                node, [code.run for code in codes], constant=codes[1].constant
+            )
         else:
-            run, own = call(node, [code.run for code in codes])
+            run, call_cost = call(node, [code.run for code in codes])
         if node.function in NAMES and all(code.constant for code in codes) and codes:
             return _constant(run([1 << 40]))
-        return Code(run, cost + own)
+        return Code(run, cost + call_cost)
 
     def index(self, node: Call) -> Code:
         of, at = (self.compile(one) for one in node.arguments)
@@ -246,15 +248,15 @@ class _Compiler:
         kind = node.type
 
         def run(frame: Frame) -> Object:
-            made = Object()
-            made.cel_type = kind
+            result = Object()
+            result.cel_type = kind
             for key, value, optional in parts:
                 found = value(frame)
                 if not optional:
-                    made[key] = found
+                    result[key] = found
                 elif found.present:
-                    made[key] = found.value
-            return made
+                    result[key] = found.value
+            return result
 
         return Code(run, sum(code.cost for code in codes) + _OBJECT)
 
@@ -268,15 +270,17 @@ class _Compiler:
     def loop(self, node: Loop) -> Code:
         over = self.compile(node.range)
         slots = {name: self.slot() for name in node.names}
-        where = tuple(slots.values())
+        indexes = tuple(slots.values())
         test = self.within(slots, node.test) if node.test else None
         cost = over.cost + 1
         if node.macro in ("all", "exists") and test:
-            some = node.macro == "exists"
-            price = loops.EXISTS_STEP if some else loops.ALL_STEP
-            each = loops.steps(over.run, where, price + test.cost)
-            return Code(loops.quantifier(each, test.run, end=some, again=price - 1), cost)
-        each = loops.steps(over.run, where, test.cost if test else 0)
+            is_exists = node.macro == "exists"
+            iteration_cost = loops.EXISTS_STEP if is_exists else loops.ALL_STEP
+            each = loops.steps(over.run, indexes, iteration_cost + test.cost)
+            return Code(
+                loops.quantifier(each, test.run, end=is_exists, again=iteration_cost - 1), cost
+            )
+        each = loops.steps(over.run, indexes, test.cost if test else 0)
         if node.macro == "exists_one" and test:
             return Code(loops.exactly_one(each, test.run), cost + 1)
         step = self.within(
@@ -284,27 +288,27 @@ class _Compiler:
         )
         filter_by = test.run if test else None
         if node.macro in ("transformMap", "transformMapEntry"):
-            key = where[0] if node.macro == "transformMap" else None
-            paid = step.cost + (3 if key else 2)
-            return Code(loops.mapping(each, filter_by, key, step.run, paid), cost)
-        paid = step.cost + loops.ADDING + (0 if step.constant else loops.LISTING)
-        return Code(loops.listing(each, filter_by, step.run, paid), cost)
+            key = indexes[0] if node.macro == "transformMap" else None
+            step_cost = step.cost + (3 if key else 2)
+            return Code(loops.mapping(each, filter_by, key, step.run, step_cost), cost)
+        step_cost = step.cost + loops.ADDING + (0 if step.constant else loops.LISTING)
+        return Code(loops.listing(each, filter_by, step.run, step_cost), cost)
 
     def bind(self, node: Bind) -> Code:
         value, slot = self.compile(node.value), self.slot()
         body = self.within({node.name: slot}, node.body)
-        given, run = value.run, body.run
+        run_value, run = value.run, body.run
         if not node.optional:
 
             def bound(frame: Frame) -> Any:
-                frame[slot] = given(frame)
+                frame[slot] = run_value(frame)
                 return run(frame)
 
             return Code(bound, value.cost + body.cost)
         flat, more = node.flat, value.cost + body.cost + (1 if node.flat else 2)
 
         def mapped(frame: Frame) -> Optional:
-            option = given(frame)
+            option = run_value(frame)
             if not option.present:
                 frame[0] -= 1
                 return NONE
@@ -387,9 +391,9 @@ def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
 
 def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
     found = []
-    for run, may_lack in zip(runs, optional, strict=True):
+    for run, is_optional in zip(runs, optional, strict=True):
         value = run(frame)
-        if not may_lack:
+        if not is_optional:
             found.append(value)
         elif value.present:
             found.append(value.value)
@@ -397,7 +401,7 @@ def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
 
 
 def _map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:
-    made: dict[Any, Any] = {}
+    result: dict[Any, Any] = {}
     for key_of, value_of, optional in parts:
         key, value = key_of(frame), value_of(frame)
         if optional:
@@ -406,7 +410,7 @@ def _map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:
             value = value.value
         if type(key) is float or not isinstance(key, str | int):
             raise EvaluationError(f"unsupported key type: {type(key).__name__}")
-        if key in made:
+        if key in result:
             raise EvaluationError(f"Failed with repeated key: {key}")
-        made[key] = value
-    return made
+        result[key] = value
+    return result

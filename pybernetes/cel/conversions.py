@@ -27,7 +27,7 @@ _PLAIN_DIGITS_MAX: Final = 6
 """Longer numbers are written with an exponent, as Go's strconv does."""
 
 
-def _refused(kind: str) -> EvaluationError:
+def _conversion_error(kind: str) -> EvaluationError:
     return EvaluationError(f"type conversion error from 'string' to '{kind}'")
 
 
@@ -60,36 +60,36 @@ def _uint_of_real(number: float) -> Uint:
 def _int_of_text(text: str) -> int:
     if _INTEGER.fullmatch(text) and -(1 << 63) <= (number := int(text)) < 1 << 63:
         return number
-    raise _refused("int")
+    raise _conversion_error("int")
 
 
 def _uint_of_text(text: str) -> Uint:
     if text.isascii() and text.isdigit() and len(text) < 30 and int(text) < 1 << 64:
         return Uint(text)
-    raise _refused("uint")
+    raise _conversion_error("uint")
 
 
 def _real_of_text(text: str) -> float:
     if not _REAL.fullmatch(text):
-        raise _refused("double")
+        raise _conversion_error("double")
     return float(text)
 
 
 def _bool_of_text(text: str) -> bool:
     if text in _TRUE or text in _FALSE:
         return text in _TRUE
-    raise _refused("bool")
+    raise _conversion_error("bool")
 
 
 def format_double(number: float) -> str:
     """Format a double with the shortest round-trip digits, like Go's `%g`."""
     if not isfinite(number):
         return "NaN" if number != number else "+Inf" if number > 0 else "-Inf"
-    sign, figures, exponent = Decimal(repr(number)).normalize().as_tuple()
-    power = len(figures) - 1 + int(exponent)
+    sign, digit_tuple, exponent = Decimal(repr(number)).normalize().as_tuple()
+    power = len(digit_tuple) - 1 + int(exponent)
     if number == 0 or -4 <= power < _PLAIN_DIGITS_MAX:
         return f"{Decimal(repr(number)):f}".removesuffix(".0")
-    digits = "".join(map(str, figures))
+    digits = "".join(map(str, digit_tuple))
     return f"{'-' * sign}{digits[0]}{'.' * (len(digits) > 1)}{digits[1:]}e{power:+03}"
 
 
@@ -100,27 +100,27 @@ def _text_of_bytes(value: bytes) -> str:
         raise EvaluationError("invalid UTF-8 in bytes, cannot convert to string") from None
 
 
-def _same(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 
-def _read(result: Any, value: Any) -> int:
+def _traversal_cost(result: Any, value: Any) -> int:
     return traversal(value)
 
 
 _CONVERSIONS: Final = (
-    ("bool", BOOL, ((BOOL, _same), (STRING, _bool_of_text))),
-    ("double", DOUBLE, ((DOUBLE, _same), (INT, float), (STRING, _real_of_text), (UINT, float))),
+    ("bool", BOOL, ((BOOL, _identity), (STRING, _bool_of_text))),
+    ("double", DOUBLE, ((DOUBLE, _identity), (INT, float), (STRING, _real_of_text), (UINT, float))),
     (
         "duration",
         DURATION,
-        ((DURATION, _same), (INT, duration_of), (STRING, parse_duration)),
+        ((DURATION, _identity), (INT, duration_of), (STRING, parse_duration)),
     ),
     (
         "int",
         INT,
         (
-            (INT, _same),
+            (INT, _identity),
             (DOUBLE, _int_of_real),
             (DURATION, lambda span: span.nanoseconds),
             (STRING, _int_of_text),
@@ -132,7 +132,7 @@ _CONVERSIONS: Final = (
         "string",
         STRING,
         (
-            (STRING, _same),
+            (STRING, _identity),
             (BOOL, lambda value: "true" if value else "false"),
             (DOUBLE, format_double),
             (DURATION, format_duration),
@@ -145,7 +145,7 @@ _CONVERSIONS: Final = (
         "timestamp",
         TIMESTAMP,
         (
-            (TIMESTAMP, _same),
+            (TIMESTAMP, _identity),
             (INT, lambda seconds: timestamp_of(seconds * SECOND)),
             (STRING, parse_timestamp),
         ),
@@ -153,7 +153,7 @@ _CONVERSIONS: Final = (
     (
         "uint",
         UINT,
-        ((UINT, _same), (DOUBLE, _uint_of_real), (INT, uint64), (STRING, _uint_of_text)),
+        ((UINT, _identity), (DOUBLE, _uint_of_real), (INT, uint64), (STRING, _uint_of_text)),
     ),
 )
 
@@ -171,23 +171,23 @@ CONVERSIONS: Final = (
         (BYTES,),
         STRING,
         _text_of_bytes,
-        cost=_read,
+        cost=_traversal_cost,
         estimate=lambda value: Estimate(
             value.size.times(0.1), Size(value.size.least // 4, value.size.most)
         ),
     ),
-    Overload("bytes", (BYTES,), BYTES, _same),
+    Overload("bytes", (BYTES,), BYTES, _identity),
     Overload(
         "bytes",
         (STRING,),
         BYTES,
         str.encode,
-        cost=_read,
+        cost=_traversal_cost,
         estimate=lambda value: Estimate(
             value.size.times(0.1), Size(value.size.least, bounded(value.size.most * 4))
         ),
     ),
-    Overload("dyn", (parameter("A"),), DYN, _same),
+    Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )
 """`dyn` and `type` accept any type."""

@@ -20,7 +20,7 @@ DOMAIN_LENGTH_MAX: Final = 63
 ID_LENGTH_MAX: Final = 32
 VALUE_LENGTH_MAX: Final = 64
 ATTRIBUTES_MAX: Final = 32
-TOO_DEAR: Final = "too complex, exceeds cost limit"
+TOO_EXPENSIVE: Final = "too complex, exceeds cost limit"
 
 
 def _by_domain(value: CelType) -> CelType:
@@ -46,7 +46,7 @@ def fault(expression: str) -> str:
         program = compiled(expression)
     except CompileError as error:
         return str(error)
-    return TOO_DEAR if program.estimate(_device()) > COST_MAX else ""
+    return TOO_EXPENSIVE if program.estimate(_device()) > COST_MAX else ""
 
 
 @lru_cache(maxsize=64)
@@ -73,7 +73,7 @@ def selects(expression: str, device: Any) -> bool:
     return value
 
 
-def seen(driver: str, device: Any) -> dict[str, Any]:
+def device_variable(driver: str, device: Any) -> dict[str, Any]:
     """Return the `device` variable for a driver's device. Raises EvaluationError."""
     attributes, capacity = _Domains(), _Domains()
     for name, attribute in device.attributes.items():

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from .checker import check
-from .compiler import ready
+from .compiler import compile_tree
 from .errors import CompileError, CostExceeded, EvaluationError
 from .estimate import estimate
 from .issues import Issues
@@ -67,7 +67,7 @@ class Program:
         self._scope = scope
         self.names = names
         """The variables and constants that the expression references."""
-        self._run, self._cost, self._variables, size, self._shares = ready(tree, scope)
+        self._run, self._cost, self._variables, size, self._shares = compile_tree(tree, scope)
         self._blank = [None] * size
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
@@ -85,7 +85,7 @@ class Program:
         except RecursionError:
             raise EvaluationError(_TOO_DEEP) from None
         except FAULTS as error:
-            fault = _fault(error)
+            fault = _evaluation_error(error)
             fault.cost = min(budget, budget - frame[0])
             raise fault from None
         if (left := frame[0]) < 0:
@@ -106,7 +106,7 @@ class Program:
         return error
 
 
-def _fault(error: Exception) -> EvaluationError:
+def _evaluation_error(error: Exception) -> EvaluationError:
     """Convert an exception to the EvaluationError that users see, with cel-go's wording."""
     if isinstance(error, EvaluationError):
         return error

@@ -12,7 +12,7 @@ from .values import YEAR_ONE, Duration, Optional, Timestamp, Uint
 
 _NUMBERS: Final = frozenset((int, float, Uint))
 _PLAIN: Final = frozenset((str, int, bool, float, bytes, Uint, Timestamp, type(None)))
-SHARE: Final = 4
+ITEMS_PER_COST: Final = 4
 """Number of nested items compared per unit of cost."""
 
 Spend = Callable[[int], None]
@@ -26,12 +26,12 @@ def equal(one: Any, other: Any, spend: Spend) -> bool:
         if kind in _PLAIN:
             return bool(one == other)
         if kind is list:
-            spend(len(one) // SHARE)
+            spend(len(one) // ITEMS_PER_COST)
             return _same_items(one, other, spend)
     elif kind in _NUMBERS and kind_of_other in _NUMBERS:
         return bool(one == other)
     if isinstance(one, Mapping):
-        spend(len(one) // SHARE)
+        spend(len(one) // ITEMS_PER_COST)
         return isinstance(other, Mapping) and _same_entries(one, other, spend)
     if kind is Optional:
         if kind_of_other is not Optional or one.present != other.present:

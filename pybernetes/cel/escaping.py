@@ -15,8 +15,8 @@ RESERVED: Final = frozenset(
 )
 """CEL's reserved words; a field with such a name is also accessible unescaped."""
 
-_SPELLED: Final = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
-_MEANT: Final = {spelled: name for name, spelled in _SPELLED.items()}
+_ESCAPES: Final = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_UNESCAPES: Final = {spelled: name for name, spelled in _ESCAPES.items()}
 _ALLOWED: Final = re.compile(r"[A-Za-z_./-][A-Za-z0-9_./-]*")
 _ESCAPED: Final = re.compile("__[^_]+__")
 
@@ -27,15 +27,15 @@ def escape(name: str) -> str | None:
         return f"__{name}__"
     if not _ALLOWED.fullmatch(name):
         return None
-    return re.sub("__|[./-]", lambda found: _SPELLED[found[0]], name)
+    return re.sub("__|[./-]", lambda found: _ESCAPES[found[0]], name)
 
 
-def unescape(spelled: str) -> str | None:
+def unescape(escaped: str) -> str | None:
     """Return the field name for an escaped identifier; None if the escaping is invalid."""
-    if "__" not in spelled:
-        return spelled
-    if spelled[2:-2] in RESERVED and spelled == f"__{spelled[2:-2]}__":
-        return spelled[2:-2]
-    if any(found not in _MEANT for found in _ESCAPED.findall(spelled)):
+    if "__" not in escaped:
+        return escaped
+    if escaped[2:-2] in RESERVED and escaped == f"__{escaped[2:-2]}__":
+        return escaped[2:-2]
+    if any(found not in _UNESCAPES for found in _ESCAPED.findall(escaped)):
         return None
-    return _ESCAPED.sub(lambda found: _MEANT[found[0]], spelled)
+    return _ESCAPED.sub(lambda found: _UNESCAPES[found[0]], escaped)

@@ -30,10 +30,10 @@ from .types import DYN, CelType
 _SCALARS: Final = frozenset(("bool", "double", "duration", "int", "timestamp", "uint"))
 _SIZED: Final = frozenset(("string", "bytes", "list", "map"))
 _ONE: Final = Size(1, 1)
-_NOTHING: Final = Size(0, 0)
+_ZERO: Final = Size(0, 0)
 
 
-class Inner(NamedTuple):
+class ElementSizes(NamedTuple):
     """The sizes of the keys (or indexes) and of the values that a list or map holds."""
 
     keys: Size
@@ -41,7 +41,7 @@ class Inner(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Guess:
+class NodeEstimate:
     """The static cost and size of a subexpression; implements `Argument` for estimators."""
 
     type: CelType
@@ -51,7 +51,7 @@ class Guess:
     """Its size, if the expression itself determines it."""
     path: CelType | None = None
     """The schema type that the subexpression refers to."""
-    inner: Inner | None = None
+    inner: ElementSizes | None = None
     literal: Any = None
 
     @property
@@ -64,7 +64,7 @@ class Guess:
         """Return its size, or None if it is unknown."""
         if self.known is not None:
             return self.known
-        if self.path is not None and (most := _most(self.path)) is not None:
+        if self.path is not None and (most := _max_size(self.path)) is not None:
             return Size(0, most)
         return _ONE if _is_scalar(self.type) else None
 
@@ -73,20 +73,20 @@ class Guess:
         """Return the estimate for each item of a list."""
         if not self.type.parameters:
             return None
-        return Guess(self.type.parameters[0], path=_below(self.path, 0))
+        return NodeEstimate(self.type.parameters[0], path=_element_type(self.path, 0))
 
 
 def _is_scalar(kind: CelType) -> bool:
     return _is_scalar(kind.parameters[0]) if kind.kind == "optional" else kind.kind in _SCALARS
 
 
-def _most(declared: CelType) -> int | None:
+def _max_size(declared: CelType) -> int | None:
     if declared.size_max is not None:
         return declared.size_max
     return None if declared.kind in _SIZED else 0
 
 
-def _below(path: CelType | None, index: int) -> CelType | None:
+def _element_type(path: CelType | None, index: int) -> CelType | None:
     """Return the schema type of a list's or map's elements; map keys have size 0."""
     if path is None or len(path.parameters) <= index:
         return None
@@ -106,14 +106,14 @@ class _Estimator:
     def __init__(self, variables: Mapping[str, CelType], root: CelType | None) -> None:
         self.variables = variables
         self.root = root
-        self.locals: dict[str, Guess] = {}
+        self.locals: dict[str, NodeEstimate] = {}
 
-    def of(self, node: Node) -> Guess:
+    def of(self, node: Node) -> NodeEstimate:
         """Return the estimate for a node."""
         match node:
             case Literal(value=value):
                 size = Size(len(value), len(value)) if isinstance(value, str | bytes) else _ONE
-                return Guess(node.type, known=size, literal=value)
+                return NodeEstimate(node.type, known=size, literal=value)
             case Name():
                 return self.name(node)
             case Select():
@@ -122,7 +122,7 @@ class _Estimator:
                 return self.call(node)
             case Logic():
                 cost = sum(self.of(term).cost for term in node.terms)
-                return Guess(node.type, bounded(cost))
+                return NodeEstimate(node.type, bounded(cost))
             case Choice():
                 return self.choice(node)
             case List():
@@ -135,25 +135,25 @@ class _Estimator:
                 return self.bind(node)
             case Make():
                 cost = 40 + sum(self.of(entry.value).cost for entry in node.fields)
-                return Guess(node.type, bounded(cost))
+                return NodeEstimate(node.type, bounded(cost))
         raise AssertionError(node)
 
-    def name(self, node: Name) -> Guess:
+    def name(self, node: Name) -> NodeEstimate:
         if (local := self.locals.get(node.name)) is not None:
-            return Guess(node.type, 1, local.known, local.path, local.inner)
+            return NodeEstimate(node.type, 1, local.known, local.path, local.inner)
         declared = self.variables.get(node.name, self.root)
         if declared is not None and declared.kind == "optional":
             declared = declared.parameters[0]
-        return Guess(node.type, 1, path=declared)
+        return NodeEstimate(node.type, 1, path=declared)
 
-    def select(self, node: Select) -> Guess:
+    def select(self, node: Select) -> NodeEstimate:
         if not node.field:
             return self.of(node.operand)
         of = self.of(node.operand)
         if node.test:
-            return Guess(node.type, of.cost)
+            return NodeEstimate(node.type, of.cost)
         if node.optional:
-            return Guess(node.type, bounded(of.cost + 1))
+            return NodeEstimate(node.type, bounded(of.cost + 1))
         step = 1 if of.type.kind in ("map", "object", "parameter") else 0
         path = of.path
         if path is not None:
@@ -162,85 +162,91 @@ class _Estimator:
                 path = found.type if found else None
             else:
                 path = None
-        return Guess(node.type, bounded(of.cost + step), path=path)
+        return NodeEstimate(node.type, bounded(of.cost + step), path=path)
 
-    def call(self, node: Call) -> Guess:
-        given = [self.of(one) for one in node.arguments]
-        paid = sum(one.cost for one in given)
+    def call(self, node: Call) -> NodeEstimate:
+        arguments = [self.of(one) for one in node.arguments]
+        arguments_cost = sum(one.cost for one in arguments)
         if node.function == "dyn":
-            (only,) = given
-            return Guess(node.type, bounded(paid + 1), only.measured, None, only.inner)
+            (only,) = arguments
+            return NodeEstimate(
+                node.type, bounded(arguments_cost + 1), only.measured, None, only.inner
+            )
         if node.function in ("_[_]", "_[?_]"):
-            return self.index(node, given, paid)
+            return self.index(node, arguments, arguments_cost)
         costs, size = [], None
         for overload in node.overloads:
-            found = self.overload(overload, given)
+            found = self.overload(overload, arguments)
             costs.append(found.cost)
             if found.size is not None:
                 size = found.size if size is None else size.union(found.size)
         inner = None
-        if node.function == "_+_" and given[0].inner and given[1].inner:
-            inner = _union(given[0].inner, given[1].inner)
-        return Guess(node.type, bounded(paid + max(costs, default=0)), size, None, inner)
+        if node.function == "_+_" and arguments[0].inner and arguments[1].inner:
+            inner = _union(arguments[0].inner, arguments[1].inner)
+        return NodeEstimate(
+            node.type, bounded(arguments_cost + max(costs, default=0)), size, None, inner
+        )
 
-    def index(self, node: Call, given: list[Guess], paid: int) -> Guess:
-        of = given[0]
-        path = _below(of.path, -1) if node.function == "_[_]" else None
-        return Guess(node.type, bounded(paid + 1), of.inner.values if of.inner else None, path)
+    def index(self, node: Call, arguments: list[NodeEstimate], arguments_cost: int) -> NodeEstimate:
+        of = arguments[0]
+        path = _element_type(of.path, -1) if node.function == "_[_]" else None
+        return NodeEstimate(
+            node.type, bounded(arguments_cost + 1), of.inner.values if of.inner else None, path
+        )
 
-    def overload(self, overload: Overload, given: list[Guess]) -> Estimate:
+    def overload(self, overload: Overload, arguments: list[NodeEstimate]) -> Estimate:
         """Return the cost of a call, excluding its arguments."""
         if overload.name in ("_==_", "_!=_"):
-            one, other = given
+            one, other = arguments
             if one.type.kind == "opaque" and one.type == other.type:
                 return Estimate(1)
             return Estimate(Size(0, min(one.size.most, other.size.most)).times(TRAVERSAL))
         if overload.name == "@in":
-            return Estimate(given[1].size.most if overload.parameters[1].kind == "list" else 1)
+            return Estimate(arguments[1].size.most if overload.parameters[1].kind == "list" else 1)
         if overload.estimate is not None:
-            return overload.estimate(*given)
+            return overload.estimate(*arguments)
         return Estimate(overload.cost if isinstance(overload.cost, int) else 1)
 
-    def choice(self, node: Choice) -> Guess:
+    def choice(self, node: Choice) -> NodeEstimate:
         test, yes, no = self.of(node.test), self.of(node.yes), self.of(node.no)
         inner = _union(yes.inner, no.inner) if yes.inner and no.inner else None
         cost = bounded(test.cost + max(yes.cost, no.cost))
-        return Guess(node.type, cost, yes.size.union(no.size), None, inner)
+        return NodeEstimate(node.type, cost, yes.size.union(no.size), None, inner)
 
     def entries(self, entries: list[Entry]) -> tuple[int, Size]:
-        given = [self.of(entry.value) for entry in entries]
-        return sum(one.cost for one in given), _range([one.size for one in given])
+        arguments = [self.of(entry.value) for entry in entries]
+        return sum(one.cost for one in arguments), _range([one.size for one in arguments])
 
-    def list(self, node: List) -> Guess:
+    def list(self, node: List) -> NodeEstimate:
         cost, values = self.entries(node.items)
         size = Size(len(node.items), len(node.items))
-        return Guess(node.type, bounded(cost + 10), size, None, Inner(_ONE, values))
+        return NodeEstimate(node.type, bounded(cost + 10), size, None, ElementSizes(_ONE, values))
 
-    def map(self, node: Map) -> Guess:
+    def map(self, node: Map) -> NodeEstimate:
         cost, values = self.entries(node.entries)
         keys = [self.of(entry.key) for entry in node.entries]
         size = Size(len(keys), len(keys))
-        inner = Inner(_range([key.size for key in keys]), values)
-        return Guess(
+        inner = ElementSizes(_range([key.size for key in keys]), values)
+        return NodeEstimate(
             node.type, bounded(cost + sum(key.cost for key in keys) + 30), size, None, inner
         )
 
-    def variable(self, over: Guess, index: int) -> Guess:
+    def variable(self, over: NodeEstimate, index: int) -> NodeEstimate:
         """Return the estimate for a macro variable: a key (0) or a value (-1)."""
         known = None
         if over.inner:
             known = over.inner.keys if index == 0 else over.inner.values
-        path = self.root if over.path is None else _below(over.path, index)
-        return Guess(DYN, 1, None if path is not None else known, path)
+        path = self.root if over.path is None else _element_type(over.path, index)
+        return NodeEstimate(DYN, 1, None if path is not None else known, path)
 
-    def loop(self, node: Loop) -> Guess:
+    def loop(self, node: Loop) -> NodeEstimate:
         over, outer = self.of(node.range), self.locals
         if len(node.names) == 1:
             index = 0 if node.range.type.kind == "map" else -1
             names = {node.names[0]: self.variable(over, index)}
         else:
             is_list = node.range.type.kind == "list"
-            key = Guess(DYN, 1, _ONE) if is_list else self.variable(over, 0)
+            key = NodeEstimate(DYN, 1, _ONE) if is_list else self.variable(over, 0)
             names = dict(zip(node.names, (key, self.variable(over, -1)), strict=True))
         self.locals = outer | names
         test = self.of(node.test).cost if node.test else 0
@@ -251,12 +257,12 @@ class _Estimator:
         start, each, end, inner = _steps(node.macro, test, step)
         cost = bounded(over.cost + start + end + bounded(over.size.most * bounded(each)))
         size = over.size if step else _ONE
-        return Guess(node.type, cost, size, None, inner)
+        return NodeEstimate(node.type, cost, size, None, inner)
 
-    def bind(self, node: Bind) -> Guess:
+    def bind(self, node: Bind) -> NodeEstimate:
         value, outer = self.of(node.value), self.locals
         inside = node.optional
-        bound = Guess(
+        bound = NodeEstimate(
             DYN, 1, None if inside else value.measured, None if inside else value.path, value.inner
         )
         self.locals = outer | {node.name: bound}
@@ -264,12 +270,14 @@ class _Estimator:
         self.locals = outer
         if not inside:
             cost = bounded(value.cost + body.cost + 10)
-            return Guess(node.type, cost, body.measured, None, body.inner)
+            return NodeEstimate(node.type, cost, body.measured, None, body.inner)
         more = 10 + value.cost + 1 + body.cost + (0 if node.flat else 1)
-        return Guess(node.type, bounded(value.cost + 1 + max(more, 1)))
+        return NodeEstimate(node.type, bounded(value.cost + 1 + max(more, 1)))
 
 
-def _steps(macro: str, test: int, step: Guess | None) -> tuple[int, int, int, Inner | None]:
+def _steps(
+    macro: str, test: int, step: NodeEstimate | None
+) -> tuple[int, int, int, ElementSizes | None]:
     """Return a macro's initial, per-item and final costs, and its result's element sizes."""
     if step is None:
         if macro == "exists_one":
@@ -277,15 +285,15 @@ def _steps(macro: str, test: int, step: Guess | None) -> tuple[int, int, int, In
         return 0, test + (4 if macro == "exists" else 3), 1, None
     if macro in ("transformMap", "transformMapEntry"):
         return 30, test + step.cost + (3 if macro == "transformMap" else 2), 1, None
-    inner = Inner(_ONE, _NOTHING.union(step.size))
+    inner = ElementSizes(_ONE, _ZERO.union(step.size))
     return 10, test + step.cost + 12, 1, inner
 
 
-def _union(one: Inner, other: Inner) -> Inner:
-    return Inner(one.keys.union(other.keys), one.values.union(other.values))
+def _union(one: ElementSizes, other: ElementSizes) -> ElementSizes:
+    return ElementSizes(one.keys.union(other.keys), one.values.union(other.values))
 
 
 def _range(sizes: list[Size]) -> Size:
     if not sizes:
-        return _NOTHING
+        return _ZERO
     return Size(min(size.least for size in sizes), max(size.most for size in sizes))

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-_SHOWN_MAX: Final = 100
+_REPORTED_MAX: Final = 100
 _LINE_LENGTH_MAX: Final = 16384
 """Longer source lines are not quoted."""
 
@@ -20,21 +20,21 @@ class Issues:
 
     def __str__(self) -> str:
         """Return the errors in source order, each with its source line and a caret."""
-        first = sorted(self.found, key=lambda issue: issue[0])[:_SHOWN_MAX]
-        shown = [self._shown(*issue) for issue in first]
+        first = sorted(self.found, key=lambda issue: issue[0])[:_REPORTED_MAX]
+        lines = [self._format(*issue) for issue in first]
         if more := len(self.found) - len(first):
-            shown.append(f"{more} more errors were truncated")
-        return "\n".join(shown)
+            lines.append(f"{more} more errors were truncated")
+        return "\n".join(lines)
 
-    def _shown(self, at: int, message: str) -> str:
+    def _format(self, at: int, message: str) -> str:
         if at < 0:
             return f"ERROR: <input>:-1:0: {message}"
         start = self.text.rfind("\n", 0, at) + 1
         number = self.text.count("\n", 0, at) + 1
         line = self.text[start:].split("\n", 1)[0].replace("\t", " ")
-        where = f"ERROR: <input>:{number}:{at - start + 1}: {message}"
+        header = f"ERROR: <input>:{number}:{at - start + 1}: {message}"
         if len(line) > _LINE_LENGTH_MAX:
-            return where
+            return header
         before = "".join("." if one < "\x80" else "\uff0e" for one in line[: at - start])
         mark = "\uff3e" if line[at - start : at - start + 1] >= "\x80" else "^"
-        return f"{where}\n | {line}\n | {before}{mark}"
+        return f"{header}\n | {line}\n | {before}{mark}"

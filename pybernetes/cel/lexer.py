@@ -25,7 +25,7 @@ _TOKEN: Final = re.compile(
     |(?P<end>\Z))""",
     re.VERBOSE,
 )
-_BEGUN: Final = re.compile(
+_INVALID_TOKEN: Final = re.compile(
     rf"""(?>[\t \r\n\f]+|//[^\n]*)*+((?:"(?:{_ESCAPE}|[^\\"\n\r])*|'(?:{_ESCAPE}|[^\\'\n\r])*)
     (?:\\(?:[xX][0-9a-fA-F]?|u[0-9a-fA-F]{{0,3}}|U[0-9a-fA-F]{{0,7}}|[0-3][0-7]?)?)?(?s:.)?
     |[=&|](?s:.)?|(?s:.))""",
@@ -33,7 +33,7 @@ _BEGUN: Final = re.compile(
 )
 """The text that cel-go skips after a lexer error, up to the first unmatched character."""
 
-_WORDS: Final = frozenset(("true", "false", "null", "in"))
+_KEYWORDS: Final = frozenset(("true", "false", "null", "in"))
 _SIMPLE: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _ESCAPED: Final = re.compile(
     r"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|[uU]([0-9a-fA-F]{4,8})|(.))"
@@ -56,17 +56,17 @@ def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
     while True:
         match = _TOKEN.match(text, at)
         if match is None:
-            wrong = _BEGUN.match(text, at)
-            if wrong is None:
+            invalid = _INVALID_TOKEN.match(text, at)
+            if invalid is None:
                 return [*found, Token("<EOF>", "<EOF>", len(text))]
-            report(wrong.start(1), f"Syntax error: token recognition error at: '{wrong[1]}'")
-            at = wrong.end()
+            report(invalid.start(1), f"Syntax error: token recognition error at: '{invalid[1]}'")
+            at = invalid.end()
             continue
         kind = str(match.lastgroup)
         if kind == "end":
             return [*found, Token("<EOF>", "<EOF>", len(text))]
         word = match[kind]
-        if kind == "sign" or word in _WORDS:
+        if kind == "sign" or word in _KEYWORDS:
             kind = word
         found.append(Token(kind, word, match.start(str(match.lastgroup))))
         at = match.end()

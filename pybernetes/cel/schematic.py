@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .access import READ
-from .equality import SHARE, Spend, equal, has_key
+from .equality import ITEMS_PER_COST, Spend, equal, has_key
 from .errors import EvaluationError
 from .escaping import escape
 from .types import CelType
@@ -25,7 +25,7 @@ def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = Fa
         read = READ.get(kind.kind)
         return read is not None and equal(read(one), read(other), spend)
     if nested:
-        spend(len(one) // SHARE)
+        spend(len(one) // ITEMS_PER_COST)
     if len(one) != len(other):
         return False
     if kind.kind == "list" and type(one) is list:

@@ -24,7 +24,7 @@ def address(text: str) -> Address:
             return IPv6Address(text)
     except AddressValueError:
         pass
-    reason = {".": _why_not_4, ":": _why_not_6}.get(kind, _why_neither)(text)
+    reason = {".": _ipv4_error, ":": _ipv6_error}.get(kind, _unknown_family_error)(text)
     raise ValueError(f"ParseAddr({quoted(text)}): {reason}")
 
 
@@ -50,16 +50,16 @@ def _not_a_network(text: str, reason: str) -> ValueError:
     return ValueError(f"netip.ParsePrefix({quoted(text)}): {reason}")
 
 
-def _why_neither(text: str) -> str:
+def _unknown_family_error(text: str) -> str:
     return "missing IPv6 address" if "%" in text else "unable to parse IP"
 
 
-def _why_not_4(text: str) -> str:
+def _ipv4_error(text: str) -> str:
     parts, at = text.split("."), 0
     for index, part in enumerate(parts):
-        odd = re.search("[^0-9]", part)
-        if odd:
-            return f"unexpected character (at {quoted(text[at + odd.start() :])})"
+        non_digit = re.search("[^0-9]", part)
+        if non_digit:
+            return f"unexpected character (at {quoted(text[at + non_digit.start() :])})"
         if len(part) > 1 and part[0] == "0":
             return "IPv4 field has octet with leading zero"
         if part and int(part) > 255:
@@ -73,7 +73,7 @@ def _why_not_4(text: str) -> str:
     return "IPv4 address too short"
 
 
-def _why_not_6(text: str) -> str:
+def _ipv6_error(text: str) -> str:
     text, percent, zone = text.partition("%")
     if percent and not zone:
         return "zone must be a non-empty string"
@@ -82,17 +82,17 @@ def _why_not_6(text: str) -> str:
     while groups < _GROUPS_MAX:
         found = re.compile("[0-9A-Fa-f]*").match(text, at)
         assert found is not None
-        here = f"(at {quoted(text[at:])})"
+        position = f"(at {quoted(text[at:])})"
         if len(found[0]) > 4:
-            return f"each group must have 4 or less digits {here}"
+            return f"each group must have 4 or less digits {position}"
         if not found[0]:
-            return f"each colon-separated field must have at least one digit {here}"
+            return f"each colon-separated field must have at least one digit {position}"
         at, groups = found.end(), groups + 1
         if text[at : at + 1] == ".":
             if not is_elided and groups != _GROUPS_MAX - 1:
-                wrong = "embedded IPv4 address must replace the final 2 fields of the address"
-                return f"{wrong} {here}"
-            return _why_not_4(text[found.start() :])
+                message = "embedded IPv4 address must replace the final 2 fields of the address"
+                return f"{message} {position}"
+            return _ipv4_error(text[found.start() :])
         if at == len(text):
             break
         if text[at] != ":":

@@ -41,7 +41,7 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class AccessCheck:
     """The attributes of an authorization check."""
 
     verb: str
@@ -68,7 +68,7 @@ class Authorizer:
 
     cel_type: ClassVar[CelType] = AUTHORIZER
 
-    decide: Callable[[Question], Decision]
+    decide: Callable[[AccessCheck], Decision]
     service_account: tuple[str, str] | None = None
 
 
@@ -84,7 +84,7 @@ class PathCheck:
     def check(self, verb: str) -> Decision:
         """Check whether the verb is allowed on the path."""
         return self.authorizer.decide(
-            Question(verb, self.authorizer.service_account, path=self.path)
+            AccessCheck(verb, self.authorizer.service_account, path=self.path)
         )
 
 
@@ -116,7 +116,7 @@ class ResourceCheck:
     def check(self, verb: str) -> Decision:
         """Check whether the verb is allowed."""
         return self.authorizer.decide(
-            Question(
+            AccessCheck(
                 verb,
                 self.authorizer.service_account,
                 group=self.group,

@@ -16,15 +16,15 @@ COST_MAX: Final = 1_000_000
 """Kubernetes' per-expression limit; a costlier call is rejected before it runs."""
 
 
-def affordable(cost: float) -> None:
+def check_cost(cost: float) -> None:
     """Raise CostExceeded for a cost above the per-expression limit."""
     if cost > COST_MAX:
         raise CostExceeded
 
 
-def checked(length: int) -> None:
+def check_length(length: int) -> None:
     """Raise CostExceeded for a string too long to traverse within the limit."""
-    affordable(length * TRAVERSAL)
+    check_cost(length * TRAVERSAL)
 
 
 def meter() -> Spend:
@@ -67,7 +67,7 @@ def writing(result: str, *_arguments: Any) -> int:
 
 def comparing(_result: Any, items: Any, *_more: Any) -> int:
     """Return the cost of visiting each item of a list, or character of a string."""
-    return _through(items)
+    return _deep_traversal(items)
 
 
 def estimated_comparing(items: Argument, *_more: Argument) -> Estimate:
@@ -79,7 +79,7 @@ def estimated_comparing(items: Argument, *_more: Argument) -> Estimate:
     return Estimate(bounded(items.size.most * each))
 
 
-def _through(value: Any) -> int:
+def _deep_traversal(value: Any) -> int:
     """Return the cost of traversing a value recursively."""
     match value:
         case str():
@@ -87,8 +87,8 @@ def _through(value: Any) -> int:
         case bytes():
             return int(len(value) * TRAVERSAL)
         case list():
-            return sum(map(_through, value))
+            return sum(map(_deep_traversal, value))
         case dict():
-            return sum(_through(key) + _through(item) for key, item in value.items())
+            return sum(_deep_traversal(key) + _deep_traversal(item) for key, item in value.items())
         case _:
             return 1

@@ -40,7 +40,7 @@ class Format:
     pattern_length: int
     """The length of an equivalent regular expression, which determines a check's cost."""
 
-    def wrong(self, text: str) -> Sequence[str]:
+    def errors(self, text: str) -> Sequence[str]:
         """Return a string's validation errors."""
         return _RULES[self.name][1](text)
 
@@ -52,7 +52,7 @@ def named(name: str) -> Optional:
 
 def validate(rule: Format, text: str) -> Optional:
     """Return a string's validation errors, or optional.none() if it is valid."""
-    found = list(rule.wrong(text))
+    found = list(rule.errors(text))
     return Optional(found) if found else NONE
 
 
@@ -69,8 +69,8 @@ def _uri(text: str) -> Sequence[str]:
     return ()
 
 
-def _must(test: Callable[[str], object], wrong: str) -> Callable[[str], Sequence[str]]:
-    return lambda text: () if test(text) else (wrong,)
+def _must(test: Callable[[str], object], message: str) -> Callable[[str], Sequence[str]]:
+    return lambda text: () if test(text) else (message,)
 
 
 def _is_date(text: str) -> bool:

@@ -77,19 +77,19 @@ def total_duration(items: list[Duration]) -> Duration:
     return Duration(found)
 
 
-def index_of(items: list[Any], wanted: Any) -> int:
+def index_of(items: list[Any], value: Any) -> int:
     """Return the position of the first item that is equal, or -1."""
     spend = costs.meter()
-    return next((index for index, item in enumerate(items) if equal(item, wanted, spend)), -1)
+    return next((index for index, item in enumerate(items) if equal(item, value, spend)), -1)
 
 
-def last_index_of(items: list[Any], wanted: Any) -> int:
+def last_index_of(items: list[Any], value: Any) -> int:
     """Return the position of the last item that is equal, or -1."""
-    found = index_of(items[::-1], wanted)
+    found = index_of(items[::-1], value)
     return found if found < 0 else len(items) - 1 - found
 
 
-def part(items: list[Any], start: int, end: int) -> list[Any]:
+def slice_of(items: list[Any], start: int, end: int) -> list[Any]:
     """Return the slice from `start` up to `end`."""
     call = f"cannot slice({start}, {end})"
     if start < 0 or end < 0:
@@ -101,28 +101,28 @@ def part(items: list[Any], start: int, end: int) -> list[Any]:
     return items[start:end]
 
 
-def flat(items: list[Any], depth: int = 1) -> list[Any]:
+def flatten(items: list[Any], depth: int = 1) -> list[Any]:
     """Flatten nested lists up to `depth` levels."""
     if depth < 0:
         raise EvaluationError("level must be non-negative")
     found: list[Any] = []
     for item in items:
         if isinstance(item, list) and depth > 0:
-            found += flat(item, depth - 1)
+            found += flatten(item, depth - 1)
         else:
             found.append(item)
     return found
 
 
-def counting(end: int) -> list[int]:
+def range_of(end: int) -> list[int]:
     """Return the integers from 0 up to `end`, exclusive."""
-    costs.affordable(end)
+    costs.check_cost(end)
     return list(range(end))
 
 
 def distinct(items: list[Any]) -> list[Any]:
     """Return the items without duplicates."""
-    costs.affordable(len(items) ** 2)
+    costs.check_cost(len(items) ** 2)
     found: list[Any] = []
     spend = costs.meter()
     for item in items:
@@ -155,12 +155,12 @@ def _fixed(size: int) -> Size:
     return Size(size, size)
 
 
-def _literal(argument: Argument, otherwise: int) -> int:
+def _literal(argument: Argument, default: int) -> int:
     found = argument.literal
-    return otherwise if not isinstance(found, int) or isinstance(found, bool) else max(found, 0)
+    return default if not isinstance(found, int) or isinstance(found, bool) else max(found, 0)
 
 
-def _estimated_part(items: Argument, start: Argument, end: Argument) -> Estimate:
+def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimate:
     length = _literal(end, items.size.most) - _literal(start, 0)
     return _estimated(1, _fixed(length if length >= 0 else UNBOUNDED))
 
@@ -244,10 +244,10 @@ LISTS: Final = Library(
             )
             for name, function in (("indexOf", index_of), ("lastIndexOf", last_index_of))
         ),
-        Overload("slice", (_ANY, INT, INT), _ANY, part, True, _result_cost, _estimated_part),
-        Overload("flatten", (list_of(_ANY),), _ANY, flat, True, _flat_cost, _estimated_flat),
+        Overload("slice", (_ANY, INT, INT), _ANY, slice_of, True, _result_cost, _estimated_slice),
+        Overload("flatten", (list_of(_ANY),), _ANY, flatten, True, _flat_cost, _estimated_flat),
         Overload(
-            "flatten", (list_of(DYN), INT), list_of(DYN), flat, True, _flat_cost, _estimated_flat
+            "flatten", (list_of(DYN), INT), list_of(DYN), flatten, True, _flat_cost, _estimated_flat
         ),
         Overload(
             "reverse",
@@ -263,7 +263,7 @@ LISTS: Final = Library(
             "lists.range",
             (INT,),
             list_of(INT),
-            counting,
+            range_of,
             False,
             _result_cost,
             lambda end: _estimated(1, _fixed(_literal(end, UNBOUNDED))),

@@ -53,14 +53,14 @@ def ip(text: str) -> Ip:
     try:
         found = addresses.address(text)
     except ValueError as error:
-        said = addresses.quoted(text)
-        detail = f"IP Address {said} parse error during conversion from string: {error}"
+        quoted_text = addresses.quoted(text)
+        detail = f"IP Address {quoted_text} parse error during conversion from string: {error}"
         raise EvaluationError(detail) from None
     if isinstance(found, IPv6Address):
         if found.scope_id:
-            said = addresses.quoted(text)
-            raise EvaluationError(f"IP address {said} with zone value is not allowed")
-        _refuse_mapped(found, text)
+            quoted_text = addresses.quoted(text)
+            raise EvaluationError(f"IP address {quoted_text} with zone value is not allowed")
+        _reject_mapped(found, text)
     return Ip(found)
 
 
@@ -68,7 +68,7 @@ def cidr(text: str) -> Cidr:
     """Parse a CIDR."""
     try:
         found, bits = addresses.network(text)
-        _refuse_mapped(found, text)
+        _reject_mapped(found, text)
     except (ValueError, EvaluationError) as error:
         why = "network address parse error during conversion from string"
         inner = "" if isinstance(error, EvaluationError) else f"{why}: "
@@ -76,21 +76,21 @@ def cidr(text: str) -> Cidr:
     return Cidr(found, bits)
 
 
-def _refuse_mapped(found: addresses.Address, text: str) -> None:
+def _reject_mapped(found: addresses.Address, text: str) -> None:
     if isinstance(found, IPv6Address) and found.ipv4_mapped is not None:
-        said = addresses.quoted(text)
-        raise EvaluationError(f"IPv4-mapped IPv6 address {said} is not allowed")
+        quoted_text = addresses.quoted(text)
+        raise EvaluationError(f"IPv4-mapped IPv6 address {quoted_text} is not allowed")
 
 
-def _spells(parse: Callable[[str], object]) -> Callable[[str], bool]:
-    def spells(text: str) -> bool:
+def _validator(parse: Callable[[str], object]) -> Callable[[str], bool]:
+    def is_valid(text: str) -> bool:
         try:
             parse(text)
         except EvaluationError:
             return False
         return True
 
-    return spells
+    return is_valid
 
 
 def is_canonical(text: str) -> bool:
@@ -130,15 +130,15 @@ def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
 
 def masked(network: Cidr) -> Cidr:
     """Return a CIDR with its host bits zeroed."""
-    free = network.address.max_prefixlen - network.bits
-    return Cidr(type(network.address)(int(network.address) >> free << free), network.bits)
+    host_bits = network.address.max_prefixlen - network.bits
+    return Cidr(type(network.address)(int(network.address) >> host_bits << host_bits), network.bits)
 
 
 def _contains(network: Cidr, address: addresses.Address) -> bool:
-    free = network.address.max_prefixlen - network.bits
+    host_bits = network.address.max_prefixlen - network.bits
     return (
         network.address.version == address.version
-        and int(network.address) >> free == int(address) >> free
+        and int(network.address) >> host_bits == int(address) >> host_bits
     )
 
 
@@ -180,7 +180,7 @@ def _test(name: str, test: Callable[[addresses.Address], bool]) -> Overload:
 IPS: Final = Library(
     (
         _reader("ip", IP, ip),
-        _reader("isIP", BOOL, _spells(ip)),
+        _reader("isIP", BOOL, _validator(ip)),
         Overload(
             "ip.isCanonical",
             (STRING,),
@@ -204,7 +204,7 @@ IPS: Final = Library(
 CIDRS: Final = Library(
     (
         _reader("cidr", CIDR, cidr),
-        _reader("isCIDR", BOOL, _spells(cidr)),
+        _reader("isCIDR", BOOL, _validator(cidr)),
         Overload("string", (CIDR,), STRING, str),
         Overload("ip", (CIDR,), IP, lambda network: Ip(network.address), member=True),
         Overload("masked", (CIDR,), CIDR, masked, member=True),

@@ -14,7 +14,7 @@ from . import costs
 
 def contains(items: list[Any], others: list[Any]) -> bool:
     """Return whether a list has all that another has."""
-    costs.affordable(len(items) * len(others))
+    costs.check_cost(len(items) * len(others))
     spend = costs.meter()
     return all(equality.contains(items, other, spend) for other in others)
 
@@ -26,7 +26,7 @@ def equivalent(items: list[Any], others: list[Any]) -> bool:
 
 def intersects(items: list[Any], others: list[Any]) -> bool:
     """Return whether two lists have an item in common."""
-    costs.affordable(len(items) * len(others))
+    costs.check_cost(len(items) * len(others))
     spend = costs.meter()
     return any(equality.contains(others, item, spend) for item in items)
 

@@ -54,7 +54,7 @@ def format_string(pattern: str, arguments: list[Any]) -> str:
         parts.append(_clause(match, arguments[index]))
         index += 1
     parts.append(pattern[done:])
-    costs.checked(sum(map(len, parts)))
+    costs.check_length(sum(map(len, parts)))
     return "".join(parts)
 
 

@@ -78,7 +78,7 @@ def replace(text: str, old: str, new: str, count: int = -1) -> str:
     if len(new) > len(old):
         times = text.count(old)
         times = min(times, count) if count >= 0 else times
-        costs.checked(len(text) + times * (len(new) - len(old)))
+        costs.check_length(len(text) + times * (len(new) - len(old)))
     return text.replace(old, new, max(count, -1))
 
 
@@ -113,7 +113,7 @@ def join(parts: list[str], separator: str = "") -> str:
     for part in parts:
         if not isinstance(part, str):
             raise EvaluationError(f"join: invalid input: {part}")
-    costs.checked(sum(map(len, parts)) + len(parts) * len(separator))
+    costs.check_length(sum(map(len, parts)) + len(parts) * len(separator))
     return separator.join(parts)
 
 

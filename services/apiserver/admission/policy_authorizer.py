@@ -3,7 +3,7 @@
 An expression aborts at an uncached check and is evaluated again once the decision is known.
 """
 
-from pybernetes.cel.libraries.authorizers import Authorizer, Decision, Question, ResourceCheck
+from pybernetes.cel.libraries.authorizers import AccessCheck, Authorizer, Decision, ResourceCheck
 from pybernetes.machinery import service_accounts
 from pybernetes.machinery.resource import Json
 
@@ -16,7 +16,7 @@ from .chain import Attributes
 
 
 class _PendingCheck(MissingInput):
-    def __init__(self, checks: "AuthorizerChecks", check: Question) -> None:
+    def __init__(self, checks: "AuthorizerChecks", check: AccessCheck) -> None:
         super().__init__(check)
         self._checks, self._check = checks, check
 
@@ -30,7 +30,7 @@ class AuthorizerChecks:
     def __init__(self, authorizers: Authorizers, attributes: Attributes) -> None:
         self._authorizers = authorizers
         self._user: Requester = attributes.user or APISERVER
-        self._decisions: dict[Question, Decision] = {}
+        self._decisions: dict[AccessCheck, Decision] = {}
         authorizer = Authorizer(self._decide)
         self.variables: Json = {
             "authorizer": authorizer,
@@ -44,13 +44,13 @@ class AuthorizerChecks:
             ),
         }
 
-    def _decide(self, check: Question) -> Decision:
+    def _decide(self, check: AccessCheck) -> Decision:
         found = self._decisions.get(check)
         if found is None:
             raise _PendingCheck(self, check)
         return found
 
-    async def resolve(self, check: Question) -> None:
+    async def resolve(self, check: AccessCheck) -> None:
         """Run an authorization check and cache the decision."""
         user = self._user
         if check.service_account is not None:

@@ -95,7 +95,7 @@ def selectors(field: str, listed: list[Any]) -> Causes:
         match device_selectors.fault(expression):
             case "":
                 return
-            case device_selectors.TOO_DEAR as detail:
+            case device_selectors.TOO_EXPENSIVE as detail:
                 yield checks.forbidden(field, detail)
             case detail:
                 yield checks.invalid(field, expression, detail)

@@ -143,7 +143,7 @@ def _judged(candidate: Candidate, selectors: Selectors) -> bool | Fault:
     for is_of_class, expressions in zip((True, False), selectors, strict=True):
         for index, expression in enumerate(expressions):
             try:
-                device = device or cel.seen(candidate.id[0], candidate.device)
+                device = device or cel.device_variable(candidate.id[0], candidate.device)
                 if not cel.selects(expression, device):
                     return False
             except CompileError as error:

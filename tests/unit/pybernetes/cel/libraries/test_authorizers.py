@@ -1,7 +1,7 @@
 import pytest
 
 from pybernetes.cel.errors import EvaluationError
-from pybernetes.cel.libraries.authorizers import AUTHORIZERS, Authorizer, Decision, Question
+from pybernetes.cel.libraries.authorizers import AUTHORIZERS, AccessCheck, Authorizer, Decision
 
 
 def _call(name: str, *arguments: object) -> object:
@@ -14,9 +14,9 @@ def _call(name: str, *arguments: object) -> object:
 
 
 def test_check_passes_all_attributes_to_the_authorizer() -> None:
-    questions: list[Question] = []
+    questions: list[AccessCheck] = []
 
-    def decide(question: Question) -> Decision:
+    def decide(question: AccessCheck) -> Decision:
         questions.append(question)
         return Decision(True, "because")
 
@@ -36,7 +36,7 @@ def test_check_passes_all_attributes_to_the_authorizer() -> None:
     assert _call("allowed", found) is True
     assert _call("reason", found) == "because"
     assert questions == [
-        Question(
+        AccessCheck(
             "update",
             ("default", "robot"),
             group="apps",

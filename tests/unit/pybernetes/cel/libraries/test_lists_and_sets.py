@@ -35,21 +35,21 @@ def test_items_are_found_by_equality_of_values() -> None:
 
 
 def test_slice_flatten_distinct_sort_and_range() -> None:
-    assert lists.part([1, 2, 3, 4], 1, 3) == [2, 3]
-    assert lists.flat([1, [2, [3]]]) == [1, 2, [3]]
-    assert lists.flat([1, [2, [3, [4]]]], 2) == [1, 2, 3, [4]]
+    assert lists.slice_of([1, 2, 3, 4], 1, 3) == [2, 3]
+    assert lists.flatten([1, [2, [3]]]) == [1, 2, [3]]
+    assert lists.flatten([1, [2, [3, [4]]]], 2) == [1, 2, 3, [4]]
     assert lists.distinct([1, 2, 1.0, "a", "a"]) == [1, 2, "a"]
     assert lists.ordered(["foo", "bar", "baz"], [3, 1, 2]) == ["bar", "baz", "foo"]
-    assert lists.counting(3) == [0, 1, 2]
+    assert lists.range_of(3) == [0, 1, 2]
 
 
 def test_invalid_slice_sort_or_range_is_an_error() -> None:
     with pytest.raises(EvaluationError, match=r"cannot slice\(1, 9\), list is length 2"):
-        lists.part([1, 2], 1, 9)
+        lists.slice_of([1, 2], 1, 9)
     with pytest.raises(EvaluationError, match="must have the same type"):
         lists.ordered([1, "a"], [1, "a"])
     with pytest.raises(CostExceeded):
-        lists.counting(2**40)
+        lists.range_of(2**40)
 
 
 def test_set_functions_ignore_order_and_duplicates() -> None:
