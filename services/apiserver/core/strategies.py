@@ -134,12 +134,12 @@ _GENERIC = Strategy()
 
 
 def of(served: ResourceType) -> Strategy:
-    """Return the strategy of what is served; custom resources bring their own."""
+    """Return a served resource's strategy; custom resources have their own."""
     if isinstance(served, CustomResource):
         return served.strategy
     return for_resource(served.resource.group, served.resource.plural)
 
 
 def for_resource(group: str, plural: str) -> Strategy:
-    """Return the strategy of a built-in resource, the generic one if it is not special."""
+    """Return the strategy of a built-in resource, or the default strategy."""
     return _GROUPS.get(group, {}).get(plural, _GENERIC)

@@ -8,7 +8,7 @@ from pybernetes.machinery.resource import Json
 
 
 def at(tree: Any, path: str) -> Any:
-    """Return what is at a dotted path of object members, None if any part is missing."""
+    """Return the value at a dotted path, or None if any part is missing."""
     if "." not in path:
         return tree.get(path) if isinstance(tree, dict) else None
     for key in _keys(path):
@@ -20,7 +20,7 @@ def at(tree: Any, path: str) -> Any:
 
 @cache
 def _keys(path: str) -> tuple[str, ...]:
-    """Split a path once: they all stand in our own code."""
+    """Split a path. An unbounded cache is safe, since all paths come from our own code."""
     return tuple(path.split("."))
 
 
@@ -57,7 +57,7 @@ def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
 
 
 def ensure(tree: Json, key: str) -> Json:
-    """Return the object under `key`, made if missing."""
+    """Return the object under `key`, creating it if missing."""
     found = tree.get(key)
     if not isinstance(found, dict):
         found = tree[key] = {}

@@ -13,7 +13,7 @@ from pybernetes.machinery.causes import Cause
 
 IMMUTABLE = "field is immutable"
 WHOLE = "[]"
-"""The path of what is wrong with an object and with no field of it."""
+"""The field path for errors about the object as a whole."""
 
 DRIVER_BYTES_MAX: Final = 63
 TOKEN_S_MIN: Final = 600
@@ -64,7 +64,7 @@ def too_long(field: str, bytes_max: int) -> Cause:
 
 
 def at_most_bytes(field: str, value: str, bytes_max: int) -> Causes:
-    """A string must not be longer than this."""
+    """Limit a string's length in bytes."""
     if len(value.encode()) > bytes_max:
         yield too_long(field, bytes_max)
 
@@ -76,42 +76,42 @@ def too_many(field: str, found: int, items_max: int) -> Cause:
 
 
 def at_least(field: str, value: Any, minimum: int) -> Causes:
-    """A number, if given, must not be below the minimum."""
+    """Require a number, if set, to be at least `minimum`."""
     if isinstance(value, int) and value < minimum:
         yield invalid(field, value, f"must be greater than or equal to {minimum}")
 
 
 def positive(field: str, value: Any) -> Causes:
-    """A number, if given, must be above zero."""
+    """Require a number, if set, to be positive."""
     if isinstance(value, int) and value <= 0:
         yield invalid(field, value, "must be greater than zero")
 
 
 def within(field: str, value: Any, low: int, high: int) -> Causes:
-    """A number, if given, must lie in a range, ends included."""
+    """Require a number, if set, to be in an inclusive range."""
     if isinstance(value, int) and not low <= value <= high:
         yield invalid(field, value, f"must be between {low} and {high}, inclusive")
 
 
 def port(field: str, number: int) -> Causes:
-    """A port must have a number that there is."""
+    """Require a valid port number."""
     yield from within(field, number, 1, 65535)
 
 
 def immutable(field: str, new: Any, old: Any) -> Causes:
-    """A field must not change."""
+    """Forbid changing a field."""
     if new != old:
         yield invalid(field, new, IMMUTABLE)
 
 
 def one_of(field: str, value: Any, supported: Iterable[str]) -> Causes:
-    """A string, if given, must be one of a set."""
+    """Require a string, if set, to be one of the supported values."""
     if value and value not in (allowed := tuple(supported)):
         yield not_supported(field, value, allowed)
 
 
 def chosen(field: str, value: Any, supported: Iterable[str]) -> Causes:
-    """A string must be there, and be one of a set."""
+    """Require a string to be set to one of the supported values."""
     if not value:
         yield required(field)
     else:
@@ -119,7 +119,7 @@ def chosen(field: str, value: Any, supported: Iterable[str]) -> Causes:
 
 
 def unless_empty(field: str, value: Any, rule: NameRule) -> Causes:
-    """A string must be there, and follow a rule for names."""
+    """Require a string to be set and to satisfy a name rule."""
     if not value:
         yield required(field)
     else:
@@ -127,9 +127,9 @@ def unless_empty(field: str, value: Any, rule: NameRule) -> Causes:
 
 
 def all_or_some(field: str, listed: Sequence[str], others: str, empty: str = "") -> Causes:
-    """A list must name everything, by `*`, or some of what `others` calls.
+    """Require a non-empty list that is either just `*` or has no `*`.
 
-    `empty`: what is said if it names nothing.
+    `others` names the items in error messages; `empty` is the detail for an empty list.
     """
     if not listed:
         yield required(field, empty)
@@ -138,20 +138,20 @@ def all_or_some(field: str, listed: Sequence[str], others: str, empty: str = "")
 
 
 def once(field: str, listed: Sequence[Any]) -> Causes:
-    """No item of a list may be there twice."""
+    """Forbid duplicate items."""
     for index, item in enumerate(listed):
         if item in listed[:index]:
             yield duplicate(f"{field}[{index}]", item)
 
 
 def named(field: str, value: Any, rule: NameRule) -> Causes:
-    """A string must follow a rule for names."""
+    """Require a string to satisfy a name rule."""
     for message in rule(value if isinstance(value, str) else ""):
         yield invalid(field, value, message)
 
 
 def driver(field: str, name: str) -> Causes:
-    """A driver, of volumes or of devices, is called by a short domain, whatever its case."""
+    """Validate a CSI or DRA driver name: a short, case-insensitive DNS subdomain."""
     if not name:
         yield required(field)
     yield from at_most_bytes(field, name, DRIVER_BYTES_MAX)
@@ -160,7 +160,7 @@ def driver(field: str, name: str) -> Causes:
 
 
 def domain_path(field: str, value: str) -> Causes:
-    """A controller is called by a path, with the domain of who wrote it before it."""
+    """Require a domain-prefixed path, such as `acme.io/foo`."""
     domain, _, path = value.partition("/")
     if not value:
         yield required(field)
@@ -174,7 +174,7 @@ def domain_path(field: str, value: str) -> Causes:
 
 
 def token_lifetime(field: str, seconds: int) -> Causes:
-    """The token of a service account must live for a while, and not for ever."""
+    """Require a ServiceAccount token lifetime between 10 minutes and 2^32 seconds."""
     if seconds < TOKEN_S_MIN:
         yield invalid(field, seconds, "may not specify a duration less than 10 minutes")
     if seconds > TOKEN_S_MAX:
@@ -182,27 +182,29 @@ def token_lifetime(field: str, seconds: int) -> Causes:
 
 
 def descending_path(field: str, path: str) -> Causes:
-    """A path must be relative and must not climb."""
+    """Require a relative path without `..` segments."""
     if path.startswith("/"):
         yield invalid(field, path, "must be a relative path")
     yield from no_backsteps(field, path)
 
 
 def local_path(field: str, path: str) -> Causes:
-    """A path must descend, and not begin as those names do that are kept for the node agent."""
+    """Require a descending path that does not start with `..`, a prefix reserved for the
+    kubelet.
+    """
     yield from descending_path(field, path)
     if path.startswith("..") and not path.startswith("../"):
         yield invalid(field, path, "must not start with '..'")
 
 
 def no_backsteps(field: str, path: str) -> Causes:
-    """A path must not have `..` among its parts."""
+    """Forbid `..` path segments."""
     if ".." in path.split("/"):
         yield invalid(field, path, "must not contain '..'")
 
 
 def labels(field: str, found: Mapping[str, Any]) -> Causes:
-    """Keys and values of labels must be well-formed."""
+    """Validate label keys and values."""
     for key, value in found.items():
         for message in names.qualified_name(key):
             yield invalid(field, key, message)
@@ -211,7 +213,7 @@ def labels(field: str, found: Mapping[str, Any]) -> Causes:
 
 
 def finalizer(field: str, name: str, *, needs_path: bool = True) -> Causes:
-    """A finalizer must be one of Kubernetes' own, or be qualified by a domain and a path."""
+    """Require a standard or fully qualified finalizer name."""
     messages = names.qualified_name(name)
     for message in messages:
         yield invalid(field, name, message)
@@ -221,14 +223,14 @@ def finalizer(field: str, name: str, *, needs_path: bool = True) -> Causes:
 
 
 def annotation_keys(field: str, found: Iterable[str]) -> Causes:
-    """Keys of annotations must be well-formed, whatever their case."""
+    """Validate annotation keys, case-insensitively."""
     for key in found:
         for message in names.qualified_name(key.lower()):
             yield invalid(field, key, message)
 
 
 def label_selector(field: str, selector: Any) -> Causes:
-    """A LabelSelector, if given, must be well-formed."""
+    """Validate a LabelSelector, if set."""
     if not isinstance(selector, Mapping):
         return
     yield from labels(f"{field}.matchLabels", selector.get("matchLabels") or {})
@@ -239,7 +241,10 @@ def label_selector(field: str, selector: Any) -> Causes:
 def label_operator(
     field: str, expression: Mapping[str, Any], *, is_lenient: bool = False
 ) -> Causes:
-    """An operator needs values, or takes none. Lenient: it may be one that we do not know."""
+    """Check that a selector operator has the right values.
+
+    `is_lenient` allows unknown operators.
+    """
     operator, values = expression.get("operator"), expression.get("values") or []
     if operator in ("In", "NotIn"):
         if not values:
@@ -259,7 +264,7 @@ def label_operator(
 def label_requirement(
     field: str, expression: Mapping[str, Any], *, is_lenient: bool = False
 ) -> Causes:
-    """A requirement on a label, whose key and values are well-formed."""
+    """Validate a label selector requirement's operator, key and values."""
     yield from label_operator(field, expression, is_lenient=is_lenient)
     for message in names.qualified_name(expression.get("key") or ""):
         yield invalid(f"{field}.key", expression.get("key") or "", message)
@@ -269,7 +274,7 @@ def label_requirement(
 
 
 def internal(found: Mapping[str, Any], **keys: str) -> dict[str, str]:
-    """Return strings of an object as Kubernetes shows them: under the names of its own types."""
+    """Return string fields under their Go names, as Kubernetes' error messages show them."""
     return {shown: found.get(key) or "" for shown, key in keys.items()}
 
 

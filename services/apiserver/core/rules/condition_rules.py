@@ -16,7 +16,7 @@ STATUSES: Final = ("False", "True", "Unknown")
 
 
 def conditions(field: str, listed: list[Any] | None) -> Causes:
-    """Each condition says since when and why it holds, and no type is there twice."""
+    """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason."""
     seen: set[str] = set()
     for index, found in enumerate(listed or ()):
         path, type_ = f"{field}[{index}]", found.get("type") or ""

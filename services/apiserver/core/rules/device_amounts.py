@@ -16,21 +16,21 @@ from .checks import Causes
 
 SETS_MAX: Final = 8
 COUNTERS_MAX: Final = 32
-"""Of one set."""
+"""Maximum number of counters per counter set."""
 CONSUMPTIONS_MAX: Final = 2
-"""Sets from which one device takes something."""
+"""Maximum number of counter sets that one device consumes from."""
 VALUES_MAX: Final = 10
 
 
 def counter_sets(field: str, listed: list[Any]) -> Causes:
-    """Yield what is wrong with counters that devices share."""
+    """Validate sharedCounters."""
     yield from device_rules.each(
         field, listed, partial(_counters, key="name"), key="name", items_max=SETS_MAX
     )
 
 
 def consumptions(field: str, listed: list[Any]) -> Causes:
-    """Yield what is wrong with what a device takes of them."""
+    """Validate a device's consumesCounters."""
     rule = partial(_counters, key="counterSet")
     yield from device_rules.each(field, listed, rule, key="counterSet", items_max=CONSUMPTIONS_MAX)
 
@@ -50,7 +50,7 @@ def _counters(path: str, found: Json, *, key: str) -> Causes:
 
 
 def capacity(field: str, found: Json, *, is_shared: bool) -> Causes:
-    """Yield what is wrong with a capacity of a device, which may be for one claim or for many."""
+    """Validate a capacity's requestPolicy; `is_shared` is allowMultipleAllocations."""
     policy = found.get("requestPolicy")
     if policy is None:
         return

@@ -14,7 +14,7 @@ from . import checks
 from .checks import Causes
 
 REQUESTS_MAX: Final = 32
-"""In one claim; and so many constraints, configurations and selectors."""
+"""Maximum number of requests per ResourceClaim; also of constraints, configs and selectors."""
 ALTERNATIVES_MAX: Final = 8
 EXPRESSION_BYTES_MAX: Final = 10 * 1024
 DOMAIN_BYTES_MAX: Final = 63
@@ -29,11 +29,11 @@ _REFERENCE: Final = (
 )
 
 Names = Mapping[str, set[str]]
-"""Requests of a claim, each with its alternatives."""
+"""The request names of a ResourceClaim, each with its subrequest names."""
 
 
 def claim(path: str, spec: Json) -> Causes:
-    """Yield what is wrong with the spec of a claim, or of a template for claims."""
+    """Validate the spec of a ResourceClaim or ResourceClaimTemplate."""
     devices = trees.members(spec, "devices")
     requests = trees.items(devices, "requests")
     known = names_of(requests)
@@ -48,7 +48,7 @@ def claim(path: str, spec: Json) -> Causes:
 
 
 def names_of(requests: list[Any]) -> Names:
-    """Return what the parts of a claim can be called by."""
+    """Return the names of the requests and their subrequests."""
     return {
         request.get("name") or "": {
             alternative.get("name") or "" for alternative in trees.items(request, "firstAvailable")
@@ -65,7 +65,7 @@ def each(
     key: str = "",
     items_max: int = REQUESTS_MAX,
 ) -> Causes:
-    """Judge every item, unless they are too many; no two may have the same `key`."""
+    """Validate a list's length and each item, and require unique values of `key`."""
     if len(listed) > items_max:
         yield checks.too_many(field, len(listed), items_max)
         return
@@ -80,7 +80,7 @@ def each(
 
 
 def selectors(field: str, listed: list[Any]) -> Causes:
-    """Each selector says something about devices, in not too many words."""
+    """Validate CEL device selectors: their length, compilation and cost."""
 
     def rule(place: str, selector: Json) -> Causes:
         if selector.get("cel") is None:
@@ -90,7 +90,7 @@ def selectors(field: str, listed: list[Any]) -> Causes:
         if len(expression.encode()) > EXPRESSION_BYTES_MAX:
             yield checks.too_long(field, EXPRESSION_BYTES_MAX)
             return
-        from pybernetes.cel import device_selectors  # CEL is loaded with the first expression
+        from pybernetes.cel import device_selectors  # lazy: CEL is slow to import
 
         match device_selectors.fault(expression):
             case "":
@@ -104,7 +104,7 @@ def selectors(field: str, listed: list[Any]) -> Causes:
 
 
 def configurations(field: str, listed: list[Any], known: Names | None = None) -> Causes:
-    """Each configuration is for a driver; in a claim, for some of its requests."""
+    """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
     def rule(place: str, found: Json) -> Causes:
         for index, name in enumerate(trees.items(found, "requests") if known is not None else ()):
@@ -125,7 +125,7 @@ def configurations(field: str, listed: list[Any], known: Names | None = None) ->
 
 
 def pool(field: str, name: str) -> Causes:
-    """A pool is called by domains, with slashes between them."""
+    """Validate a pool name: DNS subdomains separated by slashes."""
     if not name:
         yield checks.required(field)
         return
@@ -135,7 +135,7 @@ def pool(field: str, name: str) -> Causes:
 
 
 def qualified(field: str, name: str, *, needs_domain: bool = False) -> Causes:
-    """An attribute is called by an identifier, with the domain of who defined it before it."""
+    """Validate an attribute name: a C identifier with an optional domain prefix."""
     domain, slash, identifier = name.rpartition("/")
     if not name:
         yield checks.required(field, "name required")
@@ -157,14 +157,14 @@ def qualified(field: str, name: str, *, needs_domain: bool = False) -> Causes:
 
 
 def taint(path: str, found: Json) -> Causes:
-    """A taint has a key and an effect."""
+    """Validate a device taint's key, value and effect."""
     yield from checks.named(f"{path}.key", found.get("key"), names.qualified_name)
     yield from checks.named(f"{path}.value", found.get("value"), names.label_value)
     yield from checks.chosen(f"{path}.effect", found.get("effect"), _EFFECTS)
 
 
 def bindings(path: str, found: Json) -> Causes:
-    """Yield what is wrong with the conditions for which pods wait before they are bound."""
+    """Validate bindingConditions and bindingFailureConditions."""
     wanted, failures = (
         trees.items(found, key) for key in ("bindingConditions", "bindingFailureConditions")
     )
@@ -187,7 +187,7 @@ def bindings(path: str, found: Json) -> Causes:
 
 
 def result(path: str, found: Json, known: Names) -> Causes:
-    """Yield what is wrong with a device that a claim is given."""
+    """Validate a device allocation result."""
     yield from _reference(f"{path}.request", found.get("request") or "", known)
     yield from checks.driver(f"{path}.driver", found.get("driver") or "")
     yield from pool(f"{path}.pool", found.get("pool") or "")

@@ -1,8 +1,7 @@
 """Validation of IP addresses and CIDRs, in Kubernetes' wording.
 
-Any spelling will do that everybody reads alike; `canonical` fields, which are newer, take only the
-shortest. What was stored before may be spelled worse, which is why `parse` is lenient.
-
+Any unambiguous form is accepted; newer, `canonical` fields require the canonical form. Values
+stored earlier may be less strict, so `parse` is lenient.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go, as of 1.36, and
 ValidateEndpointIP of pkg/apis/core/validation/validation.go.
 """
@@ -19,7 +18,7 @@ from .checks import Causes
 Address = IPv4Address | IPv6Address
 
 KNOWN_MAX: Final = 8_192
-"""Texts whose faults are remembered: those of large Services come again with each change."""
+"""Cache size: the addresses of large Services are validated again on every change."""
 
 _LEADING_ZEROS: Final = re.compile(r"(^|\.)0+(?=\d)")
 _NOT_AN_IP: Final = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
@@ -28,26 +27,26 @@ _NEIGHBOURS: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16")))
 
 
 def parse(text: str) -> Address | None:
-    """Return the address that a text means; None if it means none."""
+    """Parse an IP address leniently, or return None if it is invalid."""
     found = _read(text)
     return getattr(found, "ipv4_mapped", None) or found
 
 
 @lru_cache(maxsize=KNOWN_MAX)
 def family(text: str) -> str:
-    """Return `IPv4`, `IPv6`, or "" for what is no address."""
+    """Return `IPv4`, `IPv6`, or "" for an invalid address."""
     found = parse(text)
     return f"IPv{found.version}" if found is not None else ""
 
 
 def are_dual(texts: Iterable[str]) -> bool:
-    """Tell whether addresses or ranges are of both families, with no family twice."""
+    """Return whether the addresses or CIDRs are dual-stack: exactly one of each family."""
     families = [family(text.partition("/")[0]) for text in texts]
     return sorted(families) == ["IPv4", "IPv6"]
 
 
 def address(field: str, text: str, *, canonical: bool = False) -> Causes:
-    """A text must be an address that everybody reads alike."""
+    """Require an unambiguous IP address: no leading zeros, and not IPv4-mapped."""
     for why in _misspelled(text, canonical):
         yield checks.invalid(field, text, why)
 
@@ -67,7 +66,7 @@ def _misspelled(text: str, canonical: bool) -> tuple[str, ...]:
 
 
 def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
-    """A text must be a range of addresses, such as 10.0.0.0/8, without bits behind its prefix."""
+    """Require a CIDR, such as 10.0.0.0/8, with no bits set beyond the prefix."""
     start, _, length = text.partition("/")
     first = _read(start)
     if first is None or not _is_length(length, first):
@@ -85,22 +84,22 @@ def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
 
 
 def not_an_address(field: str, host: str) -> Causes:
-    """A host must be called by its name."""
+    """Require a host to be a DNS name, not an IP address."""
     if parse(host) is not None:
         yield checks.invalid(field, host, "must be a DNS name, not an IP address")
 
 
 @lru_cache(maxsize=KNOWN_MAX)
 def is_loopback(text: str) -> bool:
-    """Return whether a text is an address of the loopback interface."""
+    """Return whether a string is a loopback address."""
     found = parse(text)
     return found is not None and found.is_loopback
 
 
 def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
-    """An address must be one that other machines can reach under it.
+    """Forbid unspecified, loopback and link-local addresses.
 
-    `loopback`: whether 127.0.0.0/8 will do, since all machines are this one.
+    `loopback` allows 127.0.0.0/8, for clusters whose nodes all run on one machine.
     """
     for why in _unreachable(text, loopback):
         yield checks.invalid(field, text, why)
@@ -124,14 +123,14 @@ def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
 
 
 def warnings(field: str, text: str) -> Iterator[str]:
-    """Yield what a text that is an address should rather be."""
+    """Warn about an IP address that is not in canonical form."""
     found = parse(text)
     if found is not None:
         yield from _not_canonical(field, text, str(found), found.version, "IP address")
 
 
 def cidr_warnings(field: str, text: str) -> Iterator[str]:
-    """Yield what a text that is a range of addresses should rather be."""
+    """Warn about a CIDR that is ambiguous or not in canonical form."""
     start, _, length = text.partition("/")
     first = parse(start)
     if first is None or not _is_length(length, first):
@@ -160,9 +159,9 @@ def _not_canonical(field: str, text: str, canonical: str, version: int, kind: st
 
 
 def _read(text: str) -> Address | None:
-    """Return the address as it is written: an IPv4 one within an IPv6 one stays there."""
+    """Parse an address without unwrapping IPv4-mapped IPv6 addresses."""
     if "%" in text:
-        return None  # a zone is known on one machine only
+        return None  # zone IDs are local to one machine
     try:
         return ip_address(_plain(text))
     except ValueError:
@@ -170,7 +169,7 @@ def _read(text: str) -> Address | None:
 
 
 def _is_length(text: str, first: Address) -> bool:
-    """Return whether a prefix of an address may be of this length."""
+    """Return whether a string is a valid prefix length for the address's family."""
     return re.fullmatch("[0-9]{1,3}", text) is not None and int(text) <= first.max_prefixlen
 
 

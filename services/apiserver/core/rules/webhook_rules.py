@@ -15,13 +15,13 @@ from . import checks
 from .checks import Causes
 
 REVIEW_VERSIONS: Final = ("v1", "v1beta1")
-"""A webhook must understand one."""
+"""A webhook must support at least one of these."""
 
 _FORM: Final = "; desired format: https://host[/path]"
 
 
 def client_config(field: str, config: Json) -> Causes:
-    """A webhook is at an address, or at a service; not at both."""
+    """Require exactly one of a valid `url` or `service`."""
     url, service = config.get("url"), config.get("service")
     if (url is None) == (service is None):
         yield checks.required(field, "exactly one of url or service is required")
@@ -32,7 +32,7 @@ def client_config(field: str, config: Json) -> Causes:
 
 
 def versions_distinct(field: str, versions: Sequence[str]) -> Causes:
-    """Versions are well-formed and there once, and we can speak one of them."""
+    """Require valid, unique review versions, including at least one supported version."""
     for index, version in enumerate(versions):
         if version in versions[:index]:
             yield checks.invalid(f"{field}[{index}]", version, "duplicate version")
@@ -65,7 +65,7 @@ def _url(field: str, url: str) -> Causes:
 
 
 def _service(field: str, service: Json) -> Causes:
-    # Kubernetes mixes up the two: it asks for the namespace where the name is missing.
+    # Kubernetes swaps the two: it reports the namespace if the name is missing, and vice versa.
     for missing, named in (("namespace", "name"), ("name", "namespace")):
         if not service.get(missing):
             yield checks.required(f"{field}.{named}")

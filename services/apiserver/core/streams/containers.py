@@ -13,7 +13,10 @@ LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 
 def choose(pod: Json, wanted: str) -> str:
-    """Return the name of the container that is meant. Raises BadRequest if that is not clear."""
+    """Return the requested or default container's name.
+
+    Raises BadRequest if invalid or ambiguous.
+    """
     name = trees.name_of(pod)
     ordinary, initial, ephemeral = (names(pod, each) for each in LISTS)
     if not wanted:
@@ -41,7 +44,7 @@ def names(pod: Json, listed: str) -> list[str]:
 
 
 def spec_of(pod: Json, name: str) -> Json:
-    """Return the description of a container that exists."""
+    """Return the spec of an existing container."""
     for listed in LISTS:
         for container in trees.items(pod, f"spec.{listed}"):
             if container["name"] == name:

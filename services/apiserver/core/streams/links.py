@@ -1,7 +1,7 @@
 """Rewrites the links in HTML pages as they stream through the proxy.
 
-Pure. A page is cut into tokens as browsers do it, as far as it takes to find attributes that hold
-URLs; all else stays as it came, byte for byte.
+Pure. A page is tokenized as in browsers, just enough to find URL attributes; everything else passes
+through byte for byte.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (atomsToAttrs), and
 the HTML Standard, section 13.2.5.
 """
@@ -12,7 +12,7 @@ from html import escape, unescape
 from typing import Final
 
 KEPT_BYTES_MAX: Final = 64 << 10
-"""An attribute that does not end before, such as an image in its URL, goes on as it is."""
+"""Buffer limit. A longer attribute, such as an inline image, passes through unchanged."""
 
 URLS: Final = {
     b"a": (b"href",),
@@ -46,7 +46,7 @@ URLS: Final = {
 _RAW: Final = frozenset(
     (b"iframe", b"noembed", b"noframes", b"script", b"style", b"textarea", b"title", b"xmp")
 )
-"""Elements that hold text only, up to their own end."""
+"""Raw text elements, whose content is not parsed up to their end tag."""
 
 _SPACE: Final = rb"[\t\n\f\r ]"
 _START: Final = re.compile(rb"<([A-Za-z][^\t\n\f\r />]*+)")
@@ -59,17 +59,17 @@ _REFERENCE: Final = re.compile(r"&(?:#[0-9]+|#[xX][0-9a-fA-F]+|[A-Za-z][A-Za-z0-
 _COMMENT: Final = b"<!--"
 _COMMENT_END: Final = re.compile(rb"--!?>")
 _END_BYTES_MAX: Final = len(b"</textarea>")
-"""Of what ends a comment, or an element that holds text."""
+"""The longest terminator of a comment or raw text element."""
 
 _Step = tuple[int, bytes]
-"""Up to where a page is dealt with, and what is to be there instead."""
+"""The offset up to which input was consumed, and the output for it."""
 
 
 class Links:
-    """One page on its way."""
+    """A streaming link rewriter for one page."""
 
     def __init__(self, rewrite: Callable[[str], str]) -> None:
-        """`rewrite` returns where a URL leads now."""
+        """`rewrite` maps a URL to its replacement."""
         self._rewrite = rewrite
         self._state = self._text
         self._rest = b""
@@ -77,7 +77,7 @@ class Links:
         self._end = _COMMENT_END
 
     def feed(self, data: bytes) -> bytes:
-        """Take what came next; return what can go on."""
+        """Consume a chunk and return the output that is ready."""
         page, at = self._rest + data, 0
         done: list[bytes] = []
         while at < len(page):
@@ -92,11 +92,11 @@ class Links:
         return b"".join(done)
 
     def finish(self) -> bytes:
-        """Return what was kept back, as the page has ended."""
+        """Return the buffered bytes at the end of the page."""
         rest, self._rest = self._rest, b""
         return rest
 
-    # --- states: each makes one step, or returns None until more has come ---
+    # --- states: each takes one step, or returns None if it needs more input ---
 
     def _text(self, page: bytes, at: int) -> _Step | None:
         tag = page.find(b"<", at)
@@ -133,7 +133,7 @@ class Links:
             return start + 1, page[at : start + 1]
         end = _end(_NAME, page, start)
         if _end(_SPACES, page, end) == len(page):
-            return None  # its value may come yet
+            return None  # its value may be in the next chunk
         equals = _end(_EQUALS, page, end)
         if equals == end or page.startswith(b">", equals):
             return equals, page[at:equals]
@@ -146,7 +146,7 @@ class Links:
         return value.end(), page[at:equals] + new
 
     def _link(self, value: re.Match[bytes]) -> bytes:
-        """Return an attribute's value with the URL that it is to have."""
+        """Return an attribute value with its URL rewritten."""
         text = value[value.lastindex or 0].decode("utf-8", "surrogateescape")
         url = _REFERENCE.sub(lambda found: unescape(found[0]), text)
         new = self._rewrite(url)
@@ -156,7 +156,7 @@ class Links:
 
 
 def _end(pattern: re.Pattern[bytes], page: bytes, at: int) -> int:
-    """Return where a pattern ends that begins at a place; the place if it does not."""
+    """Return the end of the pattern's match at `at`, or `at` if it does not match."""
     found = pattern.match(page, at)
     return at if found is None else found.end()
 

@@ -1,6 +1,6 @@
 """Rewrites HTML responses of the proxy subresource, compressed or not.
 
-Pure. Links are changed as the pages go by, and whatever came compressed goes on so.
+Pure. Links are rewritten while streaming, and compressed responses are compressed again.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (rewriteResponse).
 """
 
@@ -11,7 +11,7 @@ from typing import Final, Protocol
 from .links import Links
 
 PIECE_BYTES: Final = 256 << 10
-"""Of what a compressed piece becomes, at once: little may stand for much."""
+"""Maximum output per decompression step, since a small input can expand hugely."""
 
 _GZIP, _ZLIB, _DEFLATE = 31, 15, -15
 _GZIP_MAGIC: Final = b"\x1f\x8b"
@@ -20,23 +20,26 @@ _PARTIAL: Final = 206
 
 
 class Page(Protocol):
-    """A page that comes piece by piece."""
+    """A streaming rewriter for one response body."""
 
     def feed(self, data: bytes) -> Iterable[bytes]:
-        """Take what came next; return what can go on. Raises ValueError for no compressed text."""
+        """Consume a chunk and return the output that is ready.
+
+        Raises ValueError if it is malformed.
+        """
         ...
 
     def finish(self) -> bytes:
-        """Return what is left at the end. Raises ValueError when it came too soon."""
+        """Return the remaining output. Raises ValueError if the body is truncated."""
         ...
 
 
 def page_of(
     status: int, received: Iterable[tuple[str, str]], rewrite: Callable[[str], str]
 ) -> Page | None:
-    """Return the page that an answer brings; None if its body is to stay as it is.
+    """Return a rewriter for an HTML response, or None to pass the body through.
 
-    Parts of a page, and encodings that we do not know, are left alone; redirections, too.
+    Partial content, unknown encodings and redirects are passed through.
     """
     headers = {name.lower(): value for name, value in received}
     kind = headers.get("content-type", "").partition(";")[0].strip().lower()
@@ -64,7 +67,7 @@ class _Plain:
 
 
 class _Compressed:
-    """`window` is what zlib calls `wbits`; None: what `deflate` means shows in the first byte."""
+    """`window` is zlib's `wbits`; None detects the `deflate` variant from the first byte."""
 
     def __init__(self, links: Links, window: int | None) -> None:
         self._links = links
@@ -95,14 +98,14 @@ class _Compressed:
         return self._deflate.compress(self._links.finish()) + self._deflate.flush()
 
     def _begin(self, data: bytes) -> None:
-        """Tell zlib's own format from bare deflate, which some servers send instead."""
+        """Distinguish the zlib format from raw deflate, which some servers send instead."""
         self._is_begun = True
         if self._window is None and data[0] & 0x0F != zlib.DEFLATED:
             self._inflate = zlib.decompressobj(_DEFLATE)
             self._deflate = zlib.compressobj(wbits=_DEFLATE)
 
     def _next_member(self) -> bytes:
-        """Return what comes after the end: another member, of gzip; else nothing counts there."""
+        """Return the next gzip member, if any; other trailing data is ignored."""
         rest = self._inflate.unused_data
         if self._window != _GZIP or not rest.startswith(_GZIP_MAGIC):
             return b""

@@ -30,17 +30,17 @@ HOP_BY_HOP = frozenset(
         "upgrade",
     }
 )
-"""What is between two neighbours only. Source: RFC 9110, section 7.6.1."""
+"""Hop-by-hop headers, which are not forwarded. Source: RFC 9110, section 7.6.1."""
 
 _OURS = frozenset({"authorization", "content-length", "expect", "x-forwarded-for"})
-"""What is for us, and what we write ourselves."""
+"""Headers that are meant for the API server, or that the proxy sets itself."""
 _CROSS_ORIGIN = frozenset(
     f"access-control-allow-{what}" for what in ("credentials", "headers", "methods", "origin")
 )
-"""No program behind us says which pages may ask the API."""
+"""CORS headers are dropped: a backend must not set the API server's CORS policy."""
 _OURS_PREFIXES = ("impersonate-", "x-remote-")
 _PROTOCOLS = "sec-websocket-protocol"
-"""Among the subprotocols may be the token that a browser shows us."""
+"""The subprotocols may include a browser's bearer token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class Named:
 
 
 def parse_name(text: str, what: str) -> Named:
-    """Return what a name in a URL means. Raises BadRequest."""
+    """Parse the `[scheme:]name[:port]` of a proxy URL. Raises BadRequest."""
     match text.split(":"):
         case [name] if name:
             return Named(name)
@@ -65,7 +65,7 @@ def parse_name(text: str, what: str) -> Named:
 
 
 def parse_port(text: str) -> int:
-    """Return a port's number. Raises BadRequest."""
+    """Parse a port number. Raises BadRequest."""
     number = int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0
     if not 0 < number < 1 << 16:
         raise BadRequest(f'invalid port "{text}"')
@@ -73,9 +73,9 @@ def parse_port(text: str) -> int:
 
 
 def split_target(target: str) -> tuple[str, str, str]:
-    """Cut a request's target into our part, the path behind it, and the query with its `?`.
+    """Split a request target into the proxy prefix, the backend path, and the query with its `?`.
 
-    The path is as it came, escapes and all; empty without even a slash.
+    The path keeps its escapes, and is empty if not even a slash follows the prefix.
     """
     path, mark, query = target.partition("?")
     parts = path.split("/")
@@ -87,7 +87,7 @@ def split_target(target: str) -> tuple[str, str, str]:
 def request_fields(
     received: Mapping[str, str], *, peer: str, uri: str, scheme: str, is_upgrade: bool
 ) -> Fields:
-    """Return the headers to send on. `peer` is the client's address, `uri` what it asked us for."""
+    """Return the headers to forward. `peer` is the client's address, `uri` its request URI."""
     listed = _listed(received.get("connection", ""))
     fields = [
         (name, value)
@@ -120,7 +120,7 @@ def request_fields(
 
 
 def answer_fields(received: Iterable[tuple[str, str]], ours: str, hosts: Iterable[str]) -> Fields:
-    """Return the headers of an answer; locations on one of `hosts` lead through us (`ours`)."""
+    """Return the response headers, with locations on `hosts` rewritten to go through `prefix`."""
     pairs = list(received)
     listed: set[str] = set()
     for name, value in pairs:
@@ -140,7 +140,7 @@ def answer_fields(received: Iterable[tuple[str, str]], ours: str, hosts: Iterabl
 
 
 def location(value: str, ours: str, hosts: Iterable[str]) -> str:
-    """Return where a link leads from our side: to `ours` if it leads to one of `hosts`."""
+    """Rewrite a URL to go through the proxy's `prefix` if it points to one of `hosts`."""
     try:
         found = urlsplit(value)
     except ValueError:
@@ -160,7 +160,7 @@ def location(value: str, ours: str, hosts: Iterable[str]) -> str:
 
 
 def _without_dots(path: str) -> str:
-    """Return what a path means: `..` leads no higher than to the program's own root."""
+    """Resolve dot segments, so that `..` cannot climb above the backend's root."""
     is_folder = path.endswith(("/", "/.", "/.."))
     clean = normpath(path)
     return f"{clean}/" if is_folder and not clean.endswith("/") else clean

@@ -20,7 +20,7 @@ UNKNOWN = "<unknown>"
 
 Cell = str | int | float | bool | None
 Value = Callable[[Json, datetime], Cell]
-"""From an object and the present to what its row shows."""
+"""Computes a cell from an object and the current time."""
 
 _LISTED_MAX = 3
 _MINUTE_S, _HOUR_S, _DAY_S = 60, 3600, 86400
@@ -43,7 +43,7 @@ class Column:
 def at(
     name: str, path: str, default: Cell = "", *, type: str = "string", wide: bool = False
 ) -> Column:
-    """Return the column that shows what is at a path, `default` if that is missing or empty."""
+    """Return a column with the value at a path, or `default` if it is missing or empty."""
     return Column(
         name,
         lambda obj, now: trees.at(obj, path) or default,
@@ -82,7 +82,7 @@ def counted(name: str, path: str, description: str) -> Column:
 
 
 def aged(name: str, path: str, default: str = UNKNOWN) -> Column:
-    """Return the column that shows how long ago the moment at a path was."""
+    """Return a column with the age of the timestamp at a path."""
     return Column(
         name,
         lambda obj, now: age(trees.text(obj, path), now) if trees.text(obj, path) else default,

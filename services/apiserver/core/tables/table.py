@@ -1,4 +1,4 @@
-"""Tables: objects as rows, as kubectl asks for them.
+"""Builds the Table responses that kubectl requests: one row per object.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/types.go, Table.
 """
@@ -39,7 +39,7 @@ def of(
 
 
 def check_include(include: str) -> None:
-    """Raise BadRequest for an includeObject that there is not; empty: it was not given."""
+    """Raise BadRequest for an invalid includeObject; empty means unset."""
     if include and include not in INCLUDE_POLICIES:
         raise BadRequest(f'invalid includeObject value: "{include}"')
 

@@ -30,7 +30,7 @@ Rule = Callable[[Json], Warnings]
 
 
 def of_new(resource: Resource, obj: Json) -> list[str]:
-    """Return the warnings that the creation of an object is answered with."""
+    """Return the warnings for a create."""
     key = resource.group, resource.plural
     named, rule = _OF_NAMES.get(key), _RULES.get(key)
     found = list(_name(trees.name_of(obj), named)) if named else []
@@ -38,10 +38,9 @@ def of_new(resource: Resource, obj: Json) -> list[str]:
 
 
 def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
-    """Return the warnings that a change of an object is answered with, its status aside.
+    """Return the warnings for an update of the main resource, or for a create if `old` is None.
 
-    Whoever changes nothing about the pods of a workload need not hear of them again. `old`: None,
-    if the object is new after all.
+    A workload's warnings are repeated only if its generation changes.
     """
     if old is None:
         return of_new(resource, new)
@@ -65,7 +64,7 @@ def _pod(obj: Json) -> Warnings:
 
 
 def _template_at(path: str) -> Rule:
-    """Return the rule of a kind whose pods are made from a template."""
+    """Return the warning rule for a kind with a pod template at `path`."""
 
     def rule(obj: Json) -> Warnings:
         yield from pod_warnings.of_template(trees.members(obj, path), path)
@@ -74,7 +73,7 @@ def _template_at(path: str) -> Rule:
 
 
 def _job_at(path: str) -> Rule:
-    """Return the rule of a kind that says what a job is to do."""
+    """Return the warning rule for a kind with a Job spec at `path`."""
 
     def rule(obj: Json) -> Warnings:
         spec = trees.members(obj, path)
@@ -255,13 +254,13 @@ _ON_CREATION: Final = (
     ("apiextensions.k8s.io", "customresourcedefinitions"),
     ("networking.k8s.io", "ingresses"),
 )
-"""Whoever changes these is not warned."""
+"""Kinds that only get warnings on create."""
 _GENERATIONS: Final = tuple(
     (group, plural)
     for group, plural in _RULES
     if group in ("apps", "batch") or plural in ("podtemplates", "replicationcontrollers")
 )
-"""What is said about these is said of each generation once."""
+"""Kinds that get warnings once per generation."""
 _OF_PODS: Final = "Pod names and hostnames"
 _OF_NAMES: Final[Mapping[tuple[str, str], str]] = {
     ("", "pods"): "the Pod's hostname",
@@ -271,4 +270,4 @@ _OF_NAMES: Final[Mapping[tuple[str, str], str]] = {
     ("batch", "cronjobs"): _OF_PODS,
     ("batch", "jobs"): _OF_PODS,
 }
-"""What the names of these are used in."""
+"""Where the names of these kinds are used as DNS labels."""

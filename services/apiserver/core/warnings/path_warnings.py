@@ -13,11 +13,11 @@ from .. import trees
 _NAMED: Final = {"configMap": ("ConfigMap", "name"), "secret": ("Secret", "secretName")}
 
 _Path = tuple[str, str]
-"""A path, and what it is a part of; "" if there is no doubt."""
+"""A path and a description of its source; "" if there is only one source."""
 
 
 def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
-    """Yield which files of a volume lie where another file lies, or below one."""
+    """Warn about file paths in a volume that are equal or nested."""
     for volume in volumes:
         name = volume.get("name") or ""
         for kind in ("configMap", "secret", "downwardAPI"):

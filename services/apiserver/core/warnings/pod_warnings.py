@@ -65,19 +65,19 @@ VOLUMES: Final = {
     "cephfs": "deprecated in v1.28, non-functional in v1.31+",
     "rbd": "deprecated in v1.28, non-functional in v1.31+",
 }
-"""Sources of volumes that nobody should use any more."""
+"""Deprecated volume sources."""
 SPELLED: Final = {"storageos": "storageOS"}
-"""Sources whose paths Kubernetes spells differently here."""
+"""Volume sources whose field name Kubernetes spells differently in warnings."""
 
 _MATCHES_NONE: Final = "a null labelSelector results in matching no pod"
-_BYTES_MAX: Final = 64 << 10  # what is larger is not remembered
+_BYTES_MAX: Final = 64 << 10  # larger templates are not cached
 _IN_BYTES: Final = ("memory", "ephemeral-storage")
 
 
 def of_template(template: Json, field: str) -> tuple[str, ...]:
-    """Return the warnings about the template for pods at `field`; "" for a pod itself.
+    """Return the warnings for the pod template at `field`, or for a pod if `field` is "".
 
-    They are remembered: a workload's pods are as unwise as one another.
+    Results are cached, since all pods of a workload get the same warnings.
     """
     raw = orjson.dumps([trees.annotations_of(template), trees.members(template, "spec")])
     return _remembered(trimmed(raw), field) if len(raw) <= _BYTES_MAX else tuple(_about(raw, field))
@@ -122,7 +122,7 @@ def _about(raw: bytes, field: str) -> Warnings:
 
 
 def of_node_term(term: Json, field: str, *, looks_at_values: bool = False) -> Warnings:
-    """Yield the warnings about one term of a selector for nodes."""
+    """Yield the warnings for one NodeSelectorTerm."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         key = expression.get("key") or ""
         if key in NODE_LABELS:
@@ -133,14 +133,14 @@ def of_node_term(term: Json, field: str, *, looks_at_values: bool = False) -> Wa
 
 
 def of_claim(spec: Json, field: str) -> Warnings:
-    """Yield the warnings about what a claim on storage asks for."""
+    """Yield the warnings for a PVC's storage requests and limits."""
     for kind in ("requests", "limits"):
         path = f"{field}.resources.{kind}"
         yield from fractions(trees.members(spec, f"resources.{kind}"), path, "storage")
 
 
 def fractions(resources: Json, field: str, *keys: str) -> Warnings:
-    """Yield which amounts are no whole number of bytes."""
+    """Warn about fractional byte quantities."""
     for key in keys if resources else ():
         amount = resources.get(key)
         if amount is not None and quantity.parse(amount) % 1:
@@ -186,7 +186,7 @@ def _repeated(spec: Json, listed: str, key: str, path: str) -> Warnings:
 
 
 def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings:
-    """Annotations that have become fields, without the field."""
+    """Warn about deprecated seccomp and AppArmor annotations whose fields are unset."""
     path, seccomp = f"{base}metadata.annotations", "securityContext.seccompProfile"
     in_vain = 'non-functional in v1.27+; use the "seccompProfile" field instead'
     if SECCOMP_OF_POD in annotations and trees.at(spec, seccomp) is None:
@@ -219,7 +219,7 @@ def _container(container: Json, path: str) -> Warnings:
 
 
 def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) -> Warnings:
-    """Ports of all containers are on one network."""
+    """Warn about port conflicts across containers, which share one network namespace."""
     ports = [
         found
         for path, container in containers

@@ -1,8 +1,7 @@
 """Builds a gzip stream from pieces that were compressed separately in advance.
 
-A piece is a run of deflate blocks that ends at a byte (Z_SYNC_FLUSH) and looks back at nothing
-before it, so that pieces may follow each other in any order.
-
+A piece is a run of deflate blocks that ends on a byte boundary (Z_SYNC_FLUSH) and has no
+back-references outside itself, so pieces can be concatenated in any order.
 Source: RFC 1951, RFC 1952.
 """
 
@@ -15,7 +14,7 @@ from isal import isal_zlib
 from pybernetes.machinery.dataclass import dataclass
 
 LEVEL: Final = 1
-"""Higher ones take several times as long for some percent."""
+"""Higher levels take several times as long to save a few percent."""
 
 _RAW: Final = -15
 _HEAD: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
@@ -25,24 +24,24 @@ _LAST: Final = b"\x03\x00"
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """Some bytes, deflated."""
+    """An independently deflated chunk."""
 
     deflated: bytes
     crc: int
-    """CRC-32 of the bytes."""
+    """CRC-32 of the uncompressed bytes."""
     size: int
-    """How many bytes there were."""
+    """The uncompressed size."""
 
 
 def piece(data: bytes | memoryview) -> Piece:
-    """Deflate some bytes; this releases the interpreter, so that a thread may do it."""
+    """Deflate a chunk. This releases the GIL, so it can run in a thread."""
     compressor = isal_zlib.compressobj(LEVEL, isal_zlib.DEFLATED, _RAW)
     deflated = compressor.compress(data) + compressor.flush(isal_zlib.Z_SYNC_FLUSH)
     return Piece(deflated, isal_zlib.crc32(data), len(data))
 
 
 def joined(pieces: Iterable[Piece]) -> list[bytes]:
-    """Return the parts of a gzip file that holds all pieces, one after the other."""
+    """Return the parts of a gzip file that concatenates the pieces."""
     parts, crc, size = [_HEAD], 0, 0
     for each in pieces:
         parts.append(each.deflated)
@@ -53,5 +52,5 @@ def joined(pieces: Iterable[Piece]) -> list[bytes]:
 
 
 def compress(data: bytes) -> bytes:
-    """Return some bytes as gzip."""
+    """Compress bytes to gzip."""
     return b"".join(joined([piece(data)]))
