@@ -86,10 +86,10 @@ class Proxying:
     ) -> None:
         hosts = (*self._upstream.authorities, opening.request.header("host"))
         page = page_of(
-            head.status, head.fields, partial(proxying.location, ours=prefix, hosts=hosts)
+            head.status, head.fields, partial(proxying.location, prefix=prefix, hosts=hosts)
         )
         reply = opening.reply
-        fields = proxying.answer_fields(head.fields, prefix, hosts)
+        fields = proxying.response_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
         try:
             async with aclosing(exchange.body(head)) as pieces:

@@ -25,7 +25,7 @@ from pybernetes.transport.http.query import Query
 from ..auth.authn import User
 from ..core import trees
 from ..core.streams.containers import choose, spec_of
-from ..core.streams.proxying import Named, parse_name, split_target
+from ..core.streams.proxying import ProxyName, parse_name, split_target
 from ..nodes.agents import Nodes
 from ..operations import Operations, Target
 from . import logs
@@ -102,7 +102,7 @@ class Streams:
         upstream = await Upstreams(self._operations, self._rng).find(target)
         return Upgrade(Proxying(upstream, self._nodes).run)
 
-    def _kubelet(self, node: Json, named: Named) -> Answer:
+    def _kubelet(self, node: Json, named: ProxyName) -> Answer:
         from .kubelet import KubeletProxying
         from .upstreams import of_node
 

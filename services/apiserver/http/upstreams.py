@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
-from ..core.streams.proxying import DEFAULT_PORTS, HTTP, Named, parse_name, parse_port
+from ..core.streams.proxying import DEFAULT_PORTS, HTTP, ProxyName, parse_name, parse_port
 from ..nodes.backends import Upstream, port_named, ready_endpoints
 from ..operations import Operations, Selectors, Target
 from ..reading.reader import ListOptions
@@ -40,7 +40,7 @@ class Upstreams:
             return of_node(tree, named)
         return await self._of_service(tree, named)
 
-    async def _of_service(self, service: Json, named: Named) -> Upstream:
+    async def _of_service(self, service: Json, named: ProxyName) -> Upstream:
         port_name = _port_name(service, named)
         namespace = trees.namespace_of(service)
         served = self._operations.resources.find("discovery.k8s.io", "v1", "endpointslices")
@@ -56,7 +56,7 @@ class Upstreams:
         return self._rng.choice(found)
 
 
-def of_pod(pod: Json, named: Named) -> Upstream:
+def of_pod(pod: Json, named: ProxyName) -> Upstream:
     """Return a pod backend: the requested port, or else its first declared port."""
     host = trees.text(pod, "status.podIP")
     if not host:
@@ -78,7 +78,7 @@ def of_pod(pod: Json, named: Named) -> Upstream:
     )
 
 
-def of_node(node: Json, named: Named) -> Upstream:
+def of_node(node: Json, named: ProxyName) -> Upstream:
     """Return a node backend at the requested port."""
     addresses = {each["type"]: each["address"] for each in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
@@ -89,7 +89,7 @@ def of_node(node: Json, named: Named) -> Upstream:
     return Upstream(scheme=scheme, host=host, port=parse_port(named.port), node=named.name)
 
 
-def _port_name(service: Json, named: Named) -> str:
+def _port_name(service: Json, named: ProxyName) -> str:
     """Return the name of the requested Service port."""
     if not named.port.isdigit():
         return named.port

@@ -43,7 +43,7 @@ class ValidatingPolicies(Strategy):
     columns = (
         cols.NAME,
         cols.counted("Validations", "spec.validations", "Number of validations."),
-        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
+        cols.computed("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
         cols.AGE,
     )
 
@@ -91,7 +91,7 @@ class MutatingPolicies(Strategy):
     columns = (
         cols.NAME,
         cols.counted("Mutations", "spec.mutations", "Number of mutations."),
-        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
+        cols.computed("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
         cols.AGE,
     )
 
@@ -105,7 +105,7 @@ class MutatingPolicies(Strategy):
             yield from _mutation(path, mutation, compiler)
         policy = trees.text(obj, "spec.reinvocationPolicy")
         supported = admission_rules.REINVOCATION_POLICIES
-        yield from checks.chosen("spec.reinvocationPolicy", policy, supported)
+        yield from checks.required_one_of("spec.reinvocationPolicy", policy, supported)
 
 
 class MutatingBindings(Strategy):
@@ -117,7 +117,7 @@ class MutatingBindings(Strategy):
     columns = (
         cols.NAME,
         cols.at("PolicyName", "spec.policyName"),
-        cols.made("ParamRef", lambda obj: _param_ref(obj), "The objects used as parameters."),
+        cols.computed("ParamRef", lambda obj: _param_ref(obj), "The objects used as parameters."),
         cols.AGE,
     )
 
@@ -159,7 +159,7 @@ def _compiler(spec: Json, *, composes: bool) -> "Compiler":
 def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
     spec = trees.members(obj, "spec")
     policies = admission_rules.FAILURE_POLICIES
-    yield from checks.chosen("spec.failurePolicy", spec.get("failurePolicy"), policies)
+    yield from checks.required_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
     if spec.get("paramKind") is not None:
         yield from _kind("spec.paramKind", spec["paramKind"])
     field, constraints = "spec.matchConstraints", spec.get("matchConstraints")
@@ -258,7 +258,7 @@ def _audit(path: str, found: Json, policy: str, compiler: "Compiler") -> Causes:
 
 def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
     kind = mutation.get("patchType")
-    yield from checks.chosen(f"{path}.patchType", kind, _PATCHES)
+    yield from checks.required_one_of(f"{path}.patchType", kind, _PATCHES)
     for patch_type, member in _PATCHES.items() if kind in _PATCHES else ():
         value, field = mutation.get(member), f"{path}.{member}"
         if kind != patch_type:
@@ -276,7 +276,7 @@ def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
 
 def _binding(obj: Json) -> Causes:
     name, reference = trees.text(obj, "spec.policyName"), trees.at(obj, "spec.paramRef")
-    yield from checks.unless_empty("spec.policyName", name, names.dns1123_subdomain)
+    yield from checks.required_name("spec.policyName", name, names.dns1123_subdomain)
     if reference is not None:
         yield from _reference("spec.paramRef", reference)
     resources = trees.at(obj, "spec.matchResources")
@@ -298,7 +298,7 @@ def _reference(path: str, reference: Json) -> Causes:
     if not name and selector is None:
         yield checks.required(path, "one of name or selector must be specified")
     action = reference.get("parameterNotFoundAction")
-    yield from checks.chosen(f"{path}.parameterNotFoundAction", action, ("Deny", "Allow"))
+    yield from checks.required_one_of(f"{path}.parameterNotFoundAction", action, ("Deny", "Allow"))
 
 
 def _param_kind(obj: Json) -> str:

@@ -102,7 +102,9 @@ class CustomResourceDefinitions(Strategy):
         """Validate the group, scope, versions, names and conversion."""
         spec = trees.members(obj, "spec")
         yield from _group(spec.get("group") or "")
-        yield from checks.chosen("spec.scope", spec.get("scope"), ("Cluster", "Namespaced"))
+        yield from checks.required_one_of(
+            "spec.scope", spec.get("scope"), ("Cluster", "Namespaced")
+        )
         versions = trees.items(spec, "versions")
         shared = _shared(versions)
         if "schema" not in shared:
@@ -316,7 +318,7 @@ def _label(field: str, value: str | None) -> Causes:
 
 def _conversion(path: str, conversion: Json) -> Causes:
     strategy, webhook = conversion.get("strategy"), conversion.get("webhook")
-    yield from checks.chosen(f"{path}.strategy", strategy, ("None", "Webhook"))
+    yield from checks.required_one_of(f"{path}.strategy", strategy, ("None", "Webhook"))
     config = trees.at(webhook, "clientConfig")
     versions = trees.items(webhook, "conversionReviewVersions")
     if strategy != "Webhook":

@@ -29,10 +29,10 @@ class ApiServices(Strategy):
     name_rule = staticmethod(names.path_segment)
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Service", lambda obj: _service(obj), "The Service that serves the API, or Local."
         ),
-        cols.made("Available", lambda obj: _available(obj), "Whether the API is available."),
+        cols.computed("Available", lambda obj: _available(obj), "Whether the API is available."),
         cols.AGE,
     )
 

@@ -56,15 +56,15 @@ def _known(found: Json, key: str) -> Any:
 
 COLUMNS = (
     cols.NAME,
-    cols.made(
+    cols.computed(
         "Reference",
         lambda obj: "/".join(
             trees.text(obj, f"spec.scaleTargetRef.{key}") for key in ("kind", "name")
         ),
         "The workload that the HPA scales.",
     ),
-    cols.made("Targets", _targets, "Current and target values of the metrics."),
-    cols.made(
+    cols.computed("Targets", _targets, "Current and target values of the metrics."),
+    cols.computed(
         "MinPods",
         lambda obj: str(trees.members(obj, "spec").get("minReplicas", cols.UNSET)),
         "Minimum number of replicas.",

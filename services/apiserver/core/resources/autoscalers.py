@@ -104,7 +104,7 @@ def _validate_target_group(autoscaler: Json) -> Causes:
 
 def _validate_reference(reference: Json, field: str) -> Causes:
     for key in ("kind", "name"):
-        yield from checks.unless_empty(f"{field}.{key}", reference.get(key), names.path_segment)
+        yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
     version = reference.get("apiVersion") or ""
     if version.count("/") > 1:
         text = f"unexpected GroupVersion string: {version}"

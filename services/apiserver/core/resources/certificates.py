@@ -69,12 +69,12 @@ class CertificateSigningRequests(Strategy):
         cols.AGE,
         cols.at("SignerName", "spec.signerName", cols.NONE),
         cols.at("Requestor", "spec.username"),
-        cols.made(
+        cols.computed(
             "RequestedDuration",
             lambda obj: _duration(obj),
             "Requested lifetime of the certificate.",
         ),
-        cols.made(
+        cols.computed(
             "Condition",
             lambda obj: _state(obj),
             "Whether the CSR is pending, approved, denied, failed or issued.",
@@ -124,7 +124,7 @@ class CertificateSigningRequests(Strategy):
         for index, usage in enumerate(usages):
             if usage not in _USAGES:
                 yield checks.not_supported(f"spec.usages[{index}]", usage, _USAGES)
-        yield from checks.once("spec.usages", usages)
+        yield from checks.unique("spec.usages", usages)
         yield from _signer("spec.signerName", spec.get("signerName") or "")
         expiration_s = spec.get("expirationSeconds")
         if expiration_s is not None and expiration_s < EXPIRATION_S_MIN:
@@ -195,7 +195,7 @@ def _status(status: Json) -> Causes:
         if not kind:
             yield checks.required(f"{path}.type")
         allowed = ("True",) if kind in _FINAL else STATUSES
-        yield from checks.chosen(f"{path}.status", value, allowed)
+        yield from checks.required_one_of(f"{path}.status", value, allowed)
         if kind in _DECISIONS and seen & set(_DECISIONS) - {kind}:
             detail = "Approved and Denied conditions are mutually exclusive"
             yield checks.invalid(field, kind, detail)

@@ -41,7 +41,7 @@ class ConfigMaps(Strategy):
     update_errors_first = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Data",
             lambda obj: len(trees.members(obj, "data")) + len(trees.members(obj, "binaryData")),
             "Number of keys.",
@@ -76,7 +76,7 @@ class Secrets(Strategy):
     columns = (
         cols.NAME,
         cols.at("Type", "type"),
-        cols.made(
+        cols.computed(
             "Data",
             lambda obj: len(trees.members(obj, "data")),
             "Number of keys.",

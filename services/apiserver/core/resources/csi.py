@@ -103,7 +103,7 @@ class CsiDrivers(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "AttachRequired",
             lambda obj: trees.at(obj, "spec.attachRequired") is not False,
             "Whether volumes must be attached before mounting.",
@@ -111,13 +111,13 @@ class CsiDrivers(Strategy):
         ),
         cols.at("PodInfoOnMount", "spec.podInfoOnMount", False, type="boolean"),
         cols.at("StorageCapacity", "spec.storageCapacity", False, type="boolean"),
-        cols.made(
+        cols.computed(
             "TokenRequests",
             lambda obj: _audiences(obj),
             "Audiences of the tokens passed to the driver.",
         ),
         cols.at("RequiresRepublish", "spec.requiresRepublish", False, type="boolean"),
-        cols.made(
+        cols.computed(
             "Modes",
             lambda obj: ",".join(trees.items(obj, "spec.volumeLifecycleModes")) or cols.NONE,
             "Supported volume lifecycle modes.",

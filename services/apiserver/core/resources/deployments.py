@@ -23,7 +23,7 @@ class Deployments(Strategy):
     status_preserves = (*Strategy.status_preserves, "labels")
     columns = (
         cols.NAME,
-        cols.made("Ready", workloads.ready, "Ready replicas out of desired replicas."),
+        cols.computed("Ready", workloads.ready, "Ready replicas out of desired replicas."),
         cols.number("Up-to-date", "status.updatedReplicas", type="string"),
         cols.number("Available", "status.availableReplicas", type="string"),
         cols.AGE,

@@ -42,7 +42,7 @@ class ResourceClaims(Strategy):
     status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
-        cols.made("State", lambda obj: _state(obj), "Allocation state of the ResourceClaim."),
+        cols.computed("State", lambda obj: _state(obj), "Allocation state of the ResourceClaim."),
         cols.AGE,
     )
 

@@ -27,12 +27,12 @@ class PodDisruptionBudgets(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Min Available",
             lambda obj: _budget_cell(obj, "minAvailable"),
             "Pods that must remain available.",
         ),
-        cols.made(
+        cols.computed(
             "Max Unavailable",
             lambda obj: _budget_cell(obj, "maxUnavailable"),
             "Pods that may be unavailable.",

@@ -54,8 +54,8 @@ class EndpointSlices(Strategy):
     columns = (
         cols.NAME,
         cols.at("AddressType", "addressType"),
-        cols.made("Ports", _ports, "Ports of every endpoint."),
-        cols.made("Endpoints", _addresses, "Addresses of the endpoints."),
+        cols.computed("Ports", _ports, "Ports of every endpoint."),
+        cols.computed("Endpoints", _addresses, "Addresses of the endpoints."),
         cols.AGE,
     )
 
@@ -83,7 +83,7 @@ class EndpointSlices(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the addressType, ports and endpoints."""
         type_ = trees.text(obj, "addressType")
-        yield from checks.chosen("addressType", type_, _ADDRESS_TYPES)
+        yield from checks.required_one_of("addressType", type_, _ADDRESS_TYPES)
         yield from _slice_ports(obj)
         count = len(trees.items(obj, "endpoints"))
         if count > ENDPOINTS_MAX:
@@ -119,7 +119,7 @@ def _slice_ports(endpoint_slice: Json) -> Causes:
 
 
 def _protocols(path: str, port: Json) -> Causes:
-    yield from checks.chosen(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+    yield from checks.required_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
     if port.get("appProtocol") is not None:
         yield from checks.named(f"{path}.appProtocol", port["appProtocol"], names.qualified_name)
 
@@ -203,7 +203,7 @@ class Endpoints(Strategy):
     creates_on_update = True
     columns = (
         cols.NAME,
-        cols.made("Endpoints", _endpoints, "Addresses and ports that are ready."),
+        cols.computed("Endpoints", _endpoints, "Addresses and ports that are ready."),
         cols.AGE,
     )
 
@@ -225,7 +225,7 @@ class Endpoints(Strategy):
             for item_path, port in trees.indexed(subset, "ports", f"{path}."):
                 if port.get("name") or not is_single_port:
                     name = port.get("name")
-                    yield from checks.unless_empty(f"{item_path}.name", name, names.dns1123_label)
+                    yield from checks.required_name(f"{item_path}.name", name, names.dns1123_label)
                 yield from checks.port(f"{item_path}.port", port.get("port") or 0)
                 yield from _protocols(item_path, port)
 

@@ -90,16 +90,16 @@ class Events(Strategy):
         Column("Last Seen", _last_seen, description="Time since the last occurrence."),
         cols.at("Type", "type"),
         cols.at("Reason", "reason"),
-        cols.made("Object", _object, "The object that the event is about."),
+        cols.computed("Object", _object, "The object that the event is about."),
         cols.at("Subobject", "involvedObject.fieldPath", wide=True),
-        cols.made("Source", _source, "The component that reported the event.", wide=True),
-        cols.made(
+        cols.computed("Source", _source, "The component that reported the event.", wide=True),
+        cols.computed(
             "Message", lambda obj: trees.text(obj, "message").strip(), "Description of the event."
         ),
         Column(
             "First Seen", _first_seen, priority=1, description="Time since the first occurrence."
         ),
-        cols.made("Count", _count, "Number of occurrences.", wide=True),
+        cols.computed("Count", _count, "Number of occurrences.", wide=True),
         Column("Name", cols.NAME.value, format="name", priority=1, description="The event's name."),
     )
 

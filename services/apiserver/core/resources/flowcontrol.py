@@ -47,14 +47,14 @@ class FlowSchemas(Strategy):
     columns = (
         cols.NAME,
         cols.at("PriorityLevel", "spec.priorityLevelConfiguration.name", cols.NONE),
-        cols.made(
+        cols.computed(
             "MatchingPrecedence",
             lambda obj: trees.count(obj, "spec.matchingPrecedence"),
             "Among matching FlowSchemas, the lowest value wins.",
         ),
         cols.at("DistinguisherMethod", "spec.distinguisherMethod.type", cols.NONE),
         cols.AGE,
-        cols.made(
+        cols.computed(
             "MissingPL", lambda obj: _dangling(obj), "Whether the priority level is missing."
         ),
     )
@@ -99,18 +99,20 @@ class PriorityLevels(Strategy):
     columns = (
         cols.NAME,
         cols.at("Type", "spec.type"),
-        cols.made(
+        cols.computed(
             "NominalConcurrencyShares",
             lambda obj: _number(obj, "spec.limited.nominalConcurrencyShares"),
             "Share of the API server's concurrency limit.",
         ),
-        cols.made("Queues", lambda obj: _number(obj, f"{_QUEUING}.queues"), "Number of queues."),
-        cols.made(
+        cols.computed(
+            "Queues", lambda obj: _number(obj, f"{_QUEUING}.queues"), "Number of queues."
+        ),
+        cols.computed(
             "HandSize",
             lambda obj: _number(obj, f"{_QUEUING}.handSize"),
             "Number of queues assigned to each flow.",
         ),
-        cols.made(
+        cols.computed(
             "QueueLengthLimit",
             lambda obj: _number(obj, f"{_QUEUING}.queueLengthLimit"),
             "Maximum number of waiting requests per queue.",
@@ -125,7 +127,7 @@ class PriorityLevels(Strategy):
         if (trees.name_of(obj) == _EXEMPT) != (type_ == "Exempt"):
             detail = "must be 'Exempt' if and only if `name` is 'exempt'"
             yield checks.invalid("spec.type", type_ or "", detail)
-        yield from checks.chosen("spec.type", type_, ("Exempt", "Limited"))
+        yield from checks.required_one_of("spec.type", type_, ("Exempt", "Limited"))
         if type_ == "Exempt":
             if limited is not None:
                 yield checks.forbidden("spec.limited", "must be nil if the type is not Limited")
@@ -253,7 +255,7 @@ def _limited(limited: Json) -> Causes:
     yield from _non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
     queuing, type_ = response.get("queuing"), response.get("type")
-    yield from checks.chosen(f"{path}.limitResponse.type", type_, ("Queue", "Reject"))
+    yield from checks.required_one_of(f"{path}.limitResponse.type", type_, ("Queue", "Reject"))
     if type_ == "Reject" and queuing is not None:
         detail = "must be nil if limited.limitResponse.type is not Limited"
         yield checks.forbidden(_QUEUING, detail)

@@ -45,9 +45,9 @@ class Ingresses(Strategy):
     columns = (
         cols.NAME,
         cols.at("Class", "spec.ingressClassName", cols.NONE),
-        cols.made("Hosts", _hosts, "Hosts that the rules match."),
-        cols.made("Address", _addresses, "Addresses of the load balancer."),
-        cols.made(
+        cols.computed("Hosts", _hosts, "Hosts that the rules match."),
+        cols.computed("Address", _addresses, "Addresses of the load balancer."),
+        cols.computed(
             "Ports",
             lambda obj: "80, 443" if trees.items(obj, "spec.tls") else "80",
             "Ports that the Ingress serves.",
@@ -145,7 +145,7 @@ def _backend(field: str, backend: Json) -> Causes:
 
 
 def _service(field: str, service: Json) -> Causes:
-    yield from checks.unless_empty(
+    yield from checks.required_name(
         f"{field}.service.name", service.get("name"), names.dns1123_label
     )
     name, number = trees.text(service, "port.name"), trees.count(service, "port.number")
@@ -164,7 +164,7 @@ def _reference(field: str, reference: Mapping[str, Any]) -> Causes:
     if group is not None:
         yield from checks.named(f"{field}.apiGroup", group, names.dns1123_subdomain)
     for key in ("kind", "name"):
-        yield from checks.unless_empty(f"{field}.{key}", reference.get(key), names.path_segment)
+        yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
 
 
 class IngressClasses(Strategy):
@@ -184,7 +184,7 @@ class IngressClasses(Strategy):
             description="Name, and whether this is the default IngressClass.",
         ),
         cols.at("Controller", "spec.controller"),
-        cols.made(
+        cols.computed(
             "Parameters", lambda obj: _parameters(obj), "The object that holds the parameters."
         ),
         cols.AGE,

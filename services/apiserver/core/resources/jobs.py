@@ -69,8 +69,8 @@ class Jobs(Strategy):
     field_paths = selectable("status.successful")
     columns = (
         cols.NAME,
-        cols.made("Status", _status, "Status of the Job."),
-        cols.made("Completions", _completions, "Succeeded pods out of desired completions."),
+        cols.computed("Status", _status, "Status of the Job."),
+        cols.computed("Completions", _completions, "Succeeded pods out of desired completions."),
         Column("Duration", _duration, description="How long the Job ran, or has been running."),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
@@ -216,8 +216,8 @@ class CronJobs(Strategy):
         cols.NAME,
         cols.at("Schedule", "spec.schedule"),
         cols.at("Timezone", "spec.timeZone", cols.NONE),
-        cols.made("Suspend", _suspended, "Whether the CronJob is suspended.", type="boolean"),
-        cols.made(
+        cols.computed("Suspend", _suspended, "Whether the CronJob is suspended.", type="boolean"),
+        cols.computed(
             "Active",
             lambda obj: len(trees.items(obj, "status.active")),
             "Number of running Jobs.",
@@ -246,7 +246,7 @@ class CronJobs(Strategy):
                 yield checks.invalid("spec.schedule", schedule, problem)
         yield from workloads.validate_counts(obj, "startingDeadlineSeconds")
         yield from _validate_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
-        yield from checks.chosen("spec.concurrencyPolicy", policy, _CONCURRENCY)
+        yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY)
         spec, field = trees.members(obj, "spec.jobTemplate.spec"), "spec.jobTemplate.spec"
         yield from validate_job_spec(spec, field)
         if (selector := spec.get("selector")) is not None:

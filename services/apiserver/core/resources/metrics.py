@@ -49,10 +49,10 @@ class PodMetrics(Strategy):
 
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "cpu", lambda obj: _sum(obj, "cpu"), "Average CPU usage of all containers, in cores."
         ),
-        cols.made(
+        cols.computed(
             "memory", lambda obj: _sum(obj, "memory"), "Memory usage of all containers, in bytes."
         ),
         cols.at("Window", "window"),

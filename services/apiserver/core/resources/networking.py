@@ -27,7 +27,7 @@ class NetworkPolicies(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Pod-Selector",
             lambda obj: cols.selector_text(trees.members(obj, "spec.podSelector")),
             "The pods that the policy applies to.",
@@ -139,7 +139,7 @@ class IpAddresses(Strategy):
     name_rule = staticmethod(_address_name)
     columns = (
         cols.NAME,
-        cols.made("ParentRef", _parent, "The object that the address is allocated to."),
+        cols.computed("ParentRef", _parent, "The object that the address is allocated to."),
     )
 
     def validate(self, obj: Json) -> Causes:
@@ -152,7 +152,7 @@ class IpAddresses(Strategy):
             yield from checks.named(f"{field}.group", group, names.dns1123_subdomain)
         for key in ("resource", "name", "namespace"):
             if parent.get(key) or key != "namespace":
-                yield from checks.unless_empty(
+                yield from checks.required_name(
                     f"{field}.{key}", parent.get(key), names.path_segment
                 )
 
@@ -174,7 +174,7 @@ class ServiceCidrs(Strategy):
     status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "CIDRs",
             lambda obj: ",".join(trees.items(obj, "spec.cidrs")),
             "IP address ranges for Services.",

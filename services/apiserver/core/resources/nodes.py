@@ -46,7 +46,7 @@ def _address(type_: str) -> cols.Column:
                 return str(address.get("address"))
         return cols.NONE
 
-    return cols.made(
+    return cols.computed(
         type_.replace("IP", "-IP"), find, f"First {type_} address of the node.", wide=True
     )
 
@@ -65,14 +65,14 @@ class Nodes(Strategy):
     field_paths: ClassVar[Mapping[str, str]] = {"metadata.name": "metadata.name"}
     columns = (
         cols.NAME,
-        cols.made("Status", status, "Whether the node is ready and schedulable."),
-        cols.made("Roles", roles, "Roles from the node-role.kubernetes.io/ labels."),
+        cols.computed("Status", status, "Whether the node is ready and schedulable."),
+        cols.computed("Roles", roles, "Roles from the node-role.kubernetes.io/ labels."),
         cols.AGE,
         cols.at("Version", "status.nodeInfo.kubeletVersion"),
         _address("InternalIP"),
         _address("ExternalIP"),
         cols.at("OS-Image", "status.nodeInfo.osImage", cols.UNKNOWN, wide=True),
-        cols.made("Kernel-Version", _kernel, "Kernel version and CPU architecture.", wide=True),
+        cols.computed("Kernel-Version", _kernel, "Kernel version and CPU architecture.", wide=True),
         cols.at(
             "Container-Runtime",
             "status.nodeInfo.containerRuntimeVersion",
@@ -104,7 +104,7 @@ class Nodes(Strategy):
             yield from checks.named(f"{path}.key", key, names.qualified_name)
             if problems := names.label_value(value):
                 yield checks.invalid(f"{path}.value", value, ";".join(problems))
-            yield from checks.chosen(f"{path}.effect", effect, TAINT_EFFECTS)
+            yield from checks.required_one_of(f"{path}.effect", effect, TAINT_EFFECTS)
             if (key, effect) in seen:
                 details = {"Key": key, "Value": value, "Effect": effect}
                 details["TimeAdded"] = taint.get("timeAdded")

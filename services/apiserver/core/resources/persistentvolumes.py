@@ -178,8 +178,8 @@ def _validate_csi(source: Json, field: str) -> Causes:
         secret, path = source.get(key), f"{field}.{key}"
         if secret is not None:
             name, namespace = secret.get("name"), secret.get("namespace")
-            yield from checks.unless_empty(f"{path}.name", name, names.dns1123_subdomain)
-            yield from checks.unless_empty(f"{path}.namespace", namespace, names.dns1123_label)
+            yield from checks.required_name(f"{path}.name", name, names.dns1123_subdomain)
+            yield from checks.required_name(f"{path}.namespace", namespace, names.dns1123_label)
 
 
 def _validate_local(spec: Json, path: str) -> Causes:

@@ -160,12 +160,14 @@ def _gates(pod: Json) -> str:
 
 COLUMNS = (
     cols.NAME,
-    cols.made("Ready", ready, "Ready containers out of all containers."),
-    cols.made("Status", status, "The pod's phase, or the reason why it is not running."),
+    cols.computed("Ready", ready, "Ready containers out of all containers."),
+    cols.computed("Status", status, "The pod's phase, or the reason why it is not running."),
     Column("Restarts", restarts, description="Container restarts, and time since the last one."),
     cols.AGE,
-    cols.made("IP", _ip, "IP address of the pod.", wide=True),
+    cols.computed("IP", _ip, "IP address of the pod.", wide=True),
     cols.at("Node", "spec.nodeName", cols.NONE, wide=True),
     cols.at("Nominated Node", "status.nominatedNodeName", cols.NONE, wide=True),
-    cols.made("Readiness Gates", _gates, "Satisfied readiness gates out of all gates.", wide=True),
+    cols.computed(
+        "Readiness Gates", _gates, "Satisfied readiness gates out of all gates.", wide=True
+    ),
 )

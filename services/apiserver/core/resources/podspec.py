@@ -90,8 +90,10 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     yield from validate_containers(spec, field, volumes)
     yield from validate_pod_resources(spec, field)
     yield from _validate_host_ports(spec, field, is_pod=is_pod)
-    yield from checks.chosen(f"{field}.restartPolicy", spec.get("restartPolicy"), _RESTARTS)
-    yield from checks.chosen(f"{field}.dnsPolicy", spec.get("dnsPolicy"), dns.POLICIES)
+    yield from checks.required_one_of(
+        f"{field}.restartPolicy", spec.get("restartPolicy"), _RESTARTS
+    )
+    yield from checks.required_one_of(f"{field}.dnsPolicy", spec.get("dnsPolicy"), dns.POLICIES)
     yield from checks.labels(f"{field}.nodeSelector", trees.members(spec, "nodeSelector"))
     yield from security.validate_pod_security(spec, field)
     yield from scheduling.validate_affinity(spec.get("affinity"), f"{field}.affinity")
@@ -112,7 +114,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     yield from dns.validate_aliases(spec, field)
     yield from _validate_names(spec, field, _CLASSES)
     if (policy := spec.get("preemptionPolicy")) is not None:
-        yield from checks.chosen(f"{field}.preemptionPolicy", policy, _PREEMPTIONS)
+        yield from checks.required_one_of(f"{field}.preemptionPolicy", policy, _PREEMPTIONS)
     if overhead := spec.get("overhead"):
         yield from validate_resources({"limits": overhead}, f"{field}.overhead", ())
     yield from security.validate_os(spec, field)
@@ -157,7 +159,7 @@ def _validate_claims(spec: Json, field: str) -> Causes:
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         else:
-            yield from checks.unless_empty(f"{path}.name", name, names.dns1123_label)
+            yield from checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name:
             seen.add(name)
         sources = [key for key in _CLAIM_SOURCES if claim.get(key) is not None]

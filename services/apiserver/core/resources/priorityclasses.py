@@ -56,7 +56,7 @@ class PriorityClasses(Strategy):
             yield checks.forbidden("value", detail)
         if obj.get("preemptionPolicy") is not None:
             policy = obj["preemptionPolicy"]
-            yield from checks.chosen("preemptionPolicy", policy, _PREEMPTION_POLICIES)
+            yield from checks.required_one_of("preemptionPolicy", policy, _PREEMPTION_POLICIES)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The value and preemptionPolicy are immutable."""

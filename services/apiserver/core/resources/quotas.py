@@ -183,12 +183,12 @@ class ResourceQuotas(Strategy):
     has_status = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Request",
             lambda obj: _usage(obj, is_limits=False),
             "Usage and hard limit of each request quota.",
         ),
-        cols.made(
+        cols.computed(
             "Limit",
             lambda obj: _usage(obj, is_limits=True),
             "Usage and hard limit of each limit quota.",

@@ -80,7 +80,7 @@ def _subjects(kind: str) -> cols.Column:
             return ", ".join(f"{one.get('namespace', '')}/{one.get('name', '')}" for one in found)
         return ", ".join(one.get("name", "") for one in found)
 
-    return cols.made(f"{kind}s", listed, f"{kind}s that get the role.", wide=True)
+    return cols.computed(f"{kind}s", listed, f"{kind}s that get the role.", wide=True)
 
 
 class Bindings(Strategy):
@@ -91,7 +91,7 @@ class Bindings(Strategy):
     name_rule = staticmethod(names.path_segment)
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Role",
             lambda obj: f"{trees.text(obj, 'roleRef.kind')}/{trees.text(obj, 'roleRef.name')}",
             "The role that the binding grants.",
@@ -121,7 +121,7 @@ class Bindings(Strategy):
             )
         if reference.get("kind") not in kinds:
             yield checks.not_supported("roleRef.kind", reference.get("kind") or "", kinds)
-        yield from checks.unless_empty("roleRef.name", reference.get("name"), names.path_segment)
+        yield from checks.required_name("roleRef.name", reference.get("name"), names.path_segment)
         for path, subject in trees.indexed(obj, "subjects"):
             yield from _subject(path, subject, is_namespaced=is_namespaced)
 

@@ -60,7 +60,7 @@ class ReplicationControllers(Strategy):
     field_paths = selectable("status.replicas")
     columns = (
         *ReplicaSets.columns[:-1],
-        cols.made(
+        cols.computed(
             "Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
             "Label selector for the managed pods.",

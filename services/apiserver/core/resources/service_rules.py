@@ -180,7 +180,7 @@ def _validate_external_name(spec: Json) -> Causes:
         if spec.get(key):
             yield checks.forbidden(f"spec.{key}", "may not be set for ExternalName services")
     name = (spec.get("externalName") or "").removesuffix(".")
-    yield from checks.unless_empty("spec.externalName", name, names.dns1123_subdomain)
+    yield from checks.required_name("spec.externalName", name, names.dns1123_subdomain)
 
 
 def _validate_ports(spec: Json) -> Causes:
@@ -189,12 +189,12 @@ def _validate_ports(spec: Json) -> Causes:
     for path, port in trees.indexed(spec, "ports", "spec."):
         name, number = port.get("name") or "", port.get("port") or 0
         if name or has_multiple_ports:
-            yield from checks.unless_empty(f"{path}.name", name, names.dns1123_label)
+            yield from checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         seen |= {name} - {""}
         yield from checks.port(f"{path}.port", number)
-        yield from checks.chosen(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+        yield from checks.required_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
         yield from validate_port_reference(port.get("targetPort"), f"{path}.targetPort")
         if (protocol := port.get("appProtocol")) is not None:
             yield from checks.named(f"{path}.appProtocol", protocol, names.qualified_name)
@@ -203,7 +203,7 @@ def _validate_ports(spec: Json) -> Causes:
 def _validate_affinity(spec: Json) -> Causes:
     affinity, config = spec.get("sessionAffinity"), spec.get("sessionAffinityConfig")
     field = "spec.sessionAffinityConfig"
-    yield from checks.chosen("spec.sessionAffinity", affinity, _AFFINITIES)
+    yield from checks.required_one_of("spec.sessionAffinity", affinity, _AFFINITIES)
     if affinity == "None" and config is not None:
         yield checks.forbidden(field, "must not be set when session affinity is None")
     seconds = trees.at(config, "clientIP.timeoutSeconds")
@@ -301,7 +301,7 @@ def _validate_traffic(service: Json) -> Causes:
     spec = trees.members(service, "spec")
     policy, port = spec.get("externalTrafficPolicy"), spec.get("healthCheckNodePort")
     if is_externally_accessible(service):
-        yield from checks.chosen("spec.externalTrafficPolicy", policy, _POLICIES)
+        yield from checks.required_one_of("spec.externalTrafficPolicy", policy, _POLICIES)
     elif policy:
         text = "may only be set for externally-accessible services"
         yield checks.invalid("spec.externalTrafficPolicy", policy, text)
@@ -313,7 +313,7 @@ def _validate_traffic(service: Json) -> Causes:
     elif port:  # if unset, it is allocated later
         yield from checks.port("spec.healthCheckNodePort", port)
     if (internal_policy := spec.get("internalTrafficPolicy")) is not None:
-        yield from checks.chosen("spec.internalTrafficPolicy", internal_policy, _POLICIES)
+        yield from checks.required_one_of("spec.internalTrafficPolicy", internal_policy, _POLICIES)
     distribution = spec.get("trafficDistribution")
     if distribution is not None and distribution not in _DISTRIBUTIONS:
         yield checks.not_supported("spec.trafficDistribution", distribution, _DISTRIBUTIONS)

@@ -102,11 +102,11 @@ class Services(Strategy):
     columns = (
         cols.NAME,
         cols.at("Type", "spec.type"),
-        cols.made("Cluster-IP", _cluster_ip, "Cluster IP of the Service."),
-        cols.made("External-IP", external_ip, "External addresses of the Service."),
-        cols.made("Port(s)", ports_text, "Ports, with their node ports."),
+        cols.computed("Cluster-IP", _cluster_ip, "Cluster IP of the Service."),
+        cols.computed("External-IP", external_ip, "External addresses of the Service."),
+        cols.computed("Port(s)", ports_text, "Ports, with their node ports."),
         cols.AGE,
-        cols.made(
+        cols.computed(
             "Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
             "Label selector for the Service's pods.",

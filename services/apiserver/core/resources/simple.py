@@ -30,9 +30,9 @@ class ComponentStatuses(Strategy):
 
     columns = (
         cols.NAME,
-        cols.made("Status", _is_healthy, "Whether the component is healthy."),
-        cols.made("Message", _health("message"), "Message from the health check."),
-        cols.made("Error", _health("error"), "Error from the health check."),
+        cols.computed("Status", _is_healthy, "Whether the component is healthy."),
+        cols.computed("Message", _health("message"), "Message from the health check."),
+        cols.computed("Error", _health("error"), "Error from the health check."),
     )
 
 
@@ -62,7 +62,7 @@ class PodTemplates(Strategy):
             cols.Column(column.name, column.value, description=column.description)
             for column in cols.of_template("template.spec")
         ),
-        cols.made(
+        cols.computed(
             "Pod Labels",
             lambda obj: cols.label_text(trees.members(obj, "template.metadata.labels")),
             "Labels of the pods.",

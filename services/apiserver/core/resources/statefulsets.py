@@ -51,7 +51,7 @@ class StatefulSets(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.made("Ready", workloads.ready, "Ready replicas out of desired replicas."),
+        cols.computed("Ready", workloads.ready, "Ready replicas out of desired replicas."),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
     )
@@ -169,7 +169,7 @@ class DaemonSets(Strategy):
         cols.number("Ready", "status.numberReady"),
         cols.number("Up-to-date", "status.updatedNumberScheduled"),
         cols.number("Available", "status.numberAvailable"),
-        cols.made(
+        cols.computed(
             "Node Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.template.spec.nodeSelector")),
             "Labels of the nodes that run the pods.",
@@ -263,7 +263,7 @@ class ControllerRevisions(Strategy):
     skips_schema_validation = True
     columns = (
         cols.NAME,
-        cols.made("Controller", _controller, "The object that owns the revision."),
+        cols.computed("Controller", _controller, "The object that owns the revision."),
         cols.number("Revision", "revision", type="string"),
         cols.AGE,
     )

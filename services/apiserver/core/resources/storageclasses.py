@@ -123,7 +123,7 @@ def _topology(field: str, term: Json) -> Causes:
         key, values = expression.get("key") or "", expression.get("values") or []
         if not values:
             yield checks.required(f"{path}.values")
-        yield from checks.once(f"{path}.values", values)
+        yield from checks.unique(f"{path}.values", values)
         yield from checks.named(f"{path}.key", key, names.qualified_name)
         if key in seen:
             yield checks.duplicate(f"{path}.key", key)

@@ -27,14 +27,14 @@ class VerticalPodAutoscalers(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.made(
+        cols.computed(
             "Mode",
             lambda obj: trees.text(obj, "spec.updatePolicy.updateMode"),
             "Update mode of the VPA.",
         ),
-        cols.made("CPU", lambda obj: _target(obj, "cpu"), "Recommended CPU request."),
-        cols.made("Mem", lambda obj: _target(obj, "memory"), "Recommended memory request."),
-        cols.made("Provided", lambda obj: _provided(obj), "Whether there is a recommendation."),
+        cols.computed("CPU", lambda obj: _target(obj, "cpu"), "Recommended CPU request."),
+        cols.computed("Mem", lambda obj: _target(obj, "memory"), "Recommended memory request."),
+        cols.computed("Provided", lambda obj: _provided(obj), "Whether there is a recommendation."),
         cols.AGE,
     )
 

@@ -48,15 +48,15 @@ def _if_bound(claim: Json, value: str) -> str:
 VOLUMES = (
     cols.NAME,
     cols.at("Capacity", "spec.capacity.storage", "0"),
-    cols.made(
+    cols.computed(
         "Access Modes",
         lambda obj: access_modes(trees.items(obj, "spec.accessModes")),
         "Access modes of the volume.",
     ),
     cols.at("Reclaim Policy", "spec.persistentVolumeReclaimPolicy"),
-    cols.made("Status", _phase, "Phase of the PersistentVolume."),
-    cols.made("Claim", _claim, "The PVC that the volume is bound to."),
-    cols.made("StorageClass", _class, "Name of the StorageClass."),
+    cols.computed("Status", _phase, "Phase of the PersistentVolume."),
+    cols.computed("Claim", _claim, "The PVC that the volume is bound to."),
+    cols.computed("StorageClass", _class, "Name of the StorageClass."),
     cols.at("VolumeAttributesClass", "spec.volumeAttributesClassName", cols.UNSET),
     cols.at("Reason", "status.reason"),
     cols.AGE,
@@ -65,19 +65,19 @@ VOLUMES = (
 
 CLAIMS = (
     cols.NAME,
-    cols.made("Status", _phase, "Phase of the PVC."),
+    cols.computed("Status", _phase, "Phase of the PVC."),
     cols.at("Volume", "spec.volumeName"),
-    cols.made(
+    cols.computed(
         "Capacity",
         lambda obj: _if_bound(obj, trees.text(obj, "status.capacity.storage")),
         "Capacity of the bound volume.",
     ),
-    cols.made(
+    cols.computed(
         "Access Modes",
         lambda obj: _if_bound(obj, access_modes(trees.items(obj, "status.accessModes"))),
         "Access modes of the volume.",
     ),
-    cols.made("StorageClass", _class, "Name of the StorageClass."),
+    cols.computed("StorageClass", _class, "Name of the StorageClass."),
     cols.at("VolumeAttributesClass", "spec.volumeAttributesClassName", cols.UNSET),
     cols.AGE,
     cols.at("VolumeMode", "spec.volumeMode", cols.UNSET, wide=True),

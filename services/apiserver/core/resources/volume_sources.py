@@ -203,7 +203,7 @@ def _azure_disk(source: Json, field: str) -> Causes:
 
 
 def _storage_os(source: Json, field: str) -> Causes:
-    yield from checks.unless_empty(
+    yield from checks.required_name(
         f"{field}.volumeName", source.get("volumeName"), names.dns1123_label
     )
     if found := source.get("volumeNamespace"):

@@ -49,7 +49,7 @@ def validate_volumes(
     for path, volume in trees.indexed(spec, "volumes", f"{field}."):
         name = volume.get("name") or ""
         found = list(_validate_source(volume, path, is_pod=is_pod))
-        found += checks.unless_empty(f"{path}.name", name, names.dns1123_label)
+        found += checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name in valid:
             found.append(checks.duplicate(f"{path}.name", name))
         if found:
@@ -265,7 +265,9 @@ def _storage_os(source: Json, field: str) -> Causes:
 
 
 def _image(source: Json, field: str) -> Causes:
-    yield from checks.chosen(f"{field}.pullPolicy", source.get("pullPolicy"), _PULL_POLICIES)
+    yield from checks.required_one_of(
+        f"{field}.pullPolicy", source.get("pullPolicy"), _PULL_POLICIES
+    )
 
 
 _RULES: Final[Mapping[str, Callable[[Json, str], Causes]]] = {

@@ -44,7 +44,9 @@ def rule(path: str, found: Json) -> Causes:
 
 def match_resources(path: str, found: Json) -> Causes:
     """Validate a policy's matchResources: selectors, resourceRules and excludeResourceRules."""
-    yield from checks.chosen(f"{path}.matchPolicy", found.get("matchPolicy"), MATCH_POLICIES)
+    yield from checks.required_one_of(
+        f"{path}.matchPolicy", found.get("matchPolicy"), MATCH_POLICIES
+    )
     for key in ("namespaceSelector", "objectSelector"):
         if found.get(key) is None:
             yield checks.required(f"{path}.{key}")
@@ -74,7 +76,7 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
             yield from _condition(f"{item_path}.expression", text, params=params)
         else:
             yield checks.required(f"{item_path}.expression")
-        yield from checks.unless_empty(f"{item_path}.name", name, names.qualified_name)
+        yield from checks.required_name(f"{item_path}.name", name, names.qualified_name)
         if name and name in seen:
             yield checks.duplicate(f"{item_path}.name", name)
         seen.add(name)

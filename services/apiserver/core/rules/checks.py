@@ -28,7 +28,7 @@ NameRule = Callable[[str], names.Messages]
 
 def invalid(field: str, value: Any, detail: str) -> Cause:
     """Return `Invalid value: -1: <detail>`."""
-    return Cause(field, "FieldValueInvalid", f"Invalid value: {_shown(value)}: {detail}")
+    return Cause(field, "FieldValueInvalid", f"Invalid value: {_format_value(value)}: {detail}")
 
 
 def required(field: str, detail: str = "") -> Cause:
@@ -43,18 +43,18 @@ def forbidden(field: str, detail: str) -> Cause:
 
 def duplicate(field: str, value: Any) -> Cause:
     """Return `Duplicate value: "a"`."""
-    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {_shown(value)}")
+    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {_format_value(value)}")
 
 
 def not_found(field: str, value: Any, detail: str = "") -> Cause:
     """Return `Not found: "a"`: a reference to something that the object does not have."""
-    return Cause(field, "FieldValueNotFound", _joined(f"Not found: {_shown(value)}", detail))
+    return Cause(field, "FieldValueNotFound", _joined(f"Not found: {_format_value(value)}", detail))
 
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Cause:
     """Return `Unsupported value: "x": supported values: "a", "b"`."""
-    listed = ", ".join(f'"{found}"' for found in supported)
-    message = f"Unsupported value: {_shown(value)}: supported values: {listed}"
+    items = ", ".join(f'"{found}"' for found in supported)
+    message = f"Unsupported value: {_format_value(value)}: supported values: {items}"
     return Cause(field, "FieldValueNotSupported", message)
 
 
@@ -110,7 +110,7 @@ def one_of(field: str, value: Any, supported: Iterable[str]) -> Causes:
         yield not_supported(field, value, allowed)
 
 
-def chosen(field: str, value: Any, supported: Iterable[str]) -> Causes:
+def required_one_of(field: str, value: Any, supported: Iterable[str]) -> Causes:
     """Require a string to be set to one of the supported values."""
     if not value:
         yield required(field)
@@ -118,7 +118,7 @@ def chosen(field: str, value: Any, supported: Iterable[str]) -> Causes:
         yield from one_of(field, value, supported)
 
 
-def unless_empty(field: str, value: Any, rule: NameRule) -> Causes:
+def required_name(field: str, value: Any, rule: NameRule) -> Causes:
     """Require a string to be set and to satisfy a name rule."""
     if not value:
         yield required(field)
@@ -126,21 +126,21 @@ def unless_empty(field: str, value: Any, rule: NameRule) -> Causes:
         yield from named(field, value, rule)
 
 
-def all_or_some(field: str, listed: Sequence[str], others: str, empty: str = "") -> Causes:
+def all_or_some(field: str, items: Sequence[str], others: str, empty: str = "") -> Causes:
     """Require a non-empty list that is either just `*` or has no `*`.
 
     `others` names the items in error messages; `empty` is the detail for an empty list.
     """
-    if not listed:
+    if not items:
         yield required(field, empty)
-    elif len(listed) > 1 and "*" in listed:
-        yield invalid(field, listed, f"if '*' is present, must not specify other {others}")
+    elif len(items) > 1 and "*" in items:
+        yield invalid(field, items, f"if '*' is present, must not specify other {others}")
 
 
-def once(field: str, listed: Sequence[Any]) -> Causes:
+def unique(field: str, items: Sequence[Any]) -> Causes:
     """Forbid duplicate items."""
-    for index, item in enumerate(listed):
-        if item in listed[:index]:
+    for index, item in enumerate(items):
+        if item in items[:index]:
             yield duplicate(f"{field}[{index}]", item)
 
 
@@ -275,14 +275,14 @@ def label_requirement(
 
 def internal(found: Mapping[str, Any], **keys: str) -> dict[str, str]:
     """Return string fields under their Go names, as Kubernetes' error messages show them."""
-    return {shown: found.get(key) or "" for shown, key in keys.items()}
+    return {go_name: found.get(key) or "" for go_name, key in keys.items()}
 
 
 def _joined(kind: str, detail: str) -> str:
     return f"{kind}: {detail}" if detail else kind
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, bool | int | float):
         return json.dumps(value)
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))

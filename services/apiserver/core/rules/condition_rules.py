@@ -15,10 +15,10 @@ MESSAGE_BYTES_MAX: Final = 32 * 1024
 STATUSES: Final = ("False", "True", "Unknown")
 
 
-def conditions(field: str, listed: list[Any] | None) -> Causes:
+def conditions(field: str, items: list[Any] | None) -> Causes:
     """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason."""
     seen: set[str] = set()
-    for index, found in enumerate(listed or ()):
+    for index, found in enumerate(items or ()):
         path, type_ = f"{field}[{index}]", found.get("type") or ""
         if type_ in seen:
             yield checks.duplicate(f"{path}.type", type_)

@@ -22,17 +22,17 @@ CONSUMPTIONS_MAX: Final = 2
 VALUES_MAX: Final = 10
 
 
-def counter_sets(field: str, listed: list[Any]) -> Causes:
+def counter_sets(field: str, items: list[Any]) -> Causes:
     """Validate sharedCounters."""
     yield from device_rules.each(
-        field, listed, partial(_counters, key="name"), key="name", items_max=SETS_MAX
+        field, items, partial(_counters, key="name"), key="name", items_max=SETS_MAX
     )
 
 
-def consumptions(field: str, listed: list[Any]) -> Causes:
+def consumptions(field: str, items: list[Any]) -> Causes:
     """Validate a device's consumesCounters."""
     rule = partial(_counters, key="counterSet")
-    yield from device_rules.each(field, listed, rule, key="counterSet", items_max=CONSUMPTIONS_MAX)
+    yield from device_rules.each(field, items, rule, key="counterSet", items_max=CONSUMPTIONS_MAX)
 
 
 def _counters(path: str, found: Json, *, key: str) -> Causes:
@@ -76,7 +76,7 @@ def capacity(field: str, found: Json, *, is_shared: bool) -> Causes:
         yield from _range(f"{path}.{kind}", allowed, str(policy["default"]), str(found["value"]))
 
 
-def _values(field: str, values: list[Any], default: str, most: str) -> Causes:
+def _values(field: str, values: list[Any], default: str, total: str) -> Causes:
     amounts = [quantity.parse(str(each)) for each in values]
     for index, amount in enumerate(amounts[1:], 1):
         if amounts[index - 1] > amount:
@@ -85,8 +85,8 @@ def _values(field: str, values: list[Any], default: str, most: str) -> Causes:
     if len(values) > VALUES_MAX:
         yield checks.too_many(field, len(values), VALUES_MAX)
     for index, amount in enumerate(amounts):
-        if amount > quantity.parse(most):
-            detail = f"option is larger than capacity value: {most}"
+        if amount > quantity.parse(total):
+            detail = f"option is larger than capacity value: {total}"
             yield checks.invalid(f"{field}[{index}]", str(values[index]), detail)
         if amount in amounts[:index]:
             yield checks.duplicate(f"{field}[{index}]", str(values[index]))
@@ -95,36 +95,38 @@ def _values(field: str, values: list[Any], default: str, most: str) -> Causes:
         yield checks.invalid(field, default, detail)
 
 
-def _range(field: str, allowed: Json, default: str, most: str) -> Causes:
-    said = {key: str(value) for key, value in allowed.items() if value is not None}
-    least, largest, step = said.get("min"), said.get("max"), said.get("step")
-    if least is None:
+def _range(field: str, allowed: Json, default: str, total: str) -> Causes:
+    bounds = {key: str(value) for key, value in allowed.items() if value is not None}
+    minimum, maximum, step = bounds.get("min"), bounds.get("max"), bounds.get("step")
+    if minimum is None:
         yield checks.required(f"{field}.min", "required when validRange is defined")
         return
     rules = [
-        ("min", least, most, least, f"min is larger than capacity value: {most}"),
-        ("min", least, default, default, f"default is less than min: {least}"),
+        ("min", minimum, total, minimum, f"min is larger than capacity value: {total}"),
+        ("min", minimum, default, default, f"default is less than min: {minimum}"),
     ]
-    if largest is not None:
+    if maximum is not None:
         rules += [
-            ("max", least, largest, least, f"min is larger than max: {largest}"),
-            ("max", largest, most, largest, f"max is larger than capacity value: {most}"),
-            ("max", default, largest, default, f"default is more than max: {largest}"),
+            ("max", minimum, maximum, minimum, f"min is larger than max: {maximum}"),
+            ("max", maximum, total, maximum, f"max is larger than capacity value: {total}"),
+            ("max", default, maximum, default, f"default is more than max: {maximum}"),
         ]
-    for key, smaller, larger, shown, detail in rules:
+    for key, smaller, larger, text, detail in rules:
         if quantity.parse(smaller) > quantity.parse(larger):
-            yield checks.invalid(f"{field}.{key}", shown, detail)
+            yield checks.invalid(f"{field}.{key}", text, detail)
     if step is not None:
-        yield from _steps(f"{field}.step", least, step, [default, *filter(None, [largest])], most)
+        yield from _steps(
+            f"{field}.step", minimum, step, [default, *filter(None, [maximum])], total
+        )
 
 
-def _steps(field: str, least: str, step: str, values: list[str], most: str) -> Causes:
-    one = quantity.parse(least) + quantity.parse(step)
-    if one > quantity.parse(most):
-        shown = quantity.format_like(one, least)
-        yield checks.invalid(field, step, f"one step {shown} is larger than capacity value: {most}")
+def _steps(field: str, minimum: str, step: str, values: list[str], total: str) -> Causes:
+    first_step = quantity.parse(minimum) + quantity.parse(step)
+    if first_step > quantity.parse(total):
+        text = quantity.format_like(first_step, minimum)
+        yield checks.invalid(field, step, f"one step {text} is larger than capacity value: {total}")
     for each in values:
-        added = quantity.value(each) - quantity.value(least)
+        added = quantity.value(each) - quantity.value(minimum)
         if quantity.value(step) and added % quantity.value(step):
-            detail = f"value is not a multiple of a given step ({step}) from ({least})"
+            detail = f"value is not a multiple of a given step ({step}) from ({minimum})"
             yield checks.invalid(field, each, detail)

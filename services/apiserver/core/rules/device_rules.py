@@ -36,15 +36,17 @@ def claim(path: str, spec: Json) -> Causes:
     """Validate the spec of a ResourceClaim or ResourceClaimTemplate."""
     devices = trees.members(spec, "devices")
     requests = trees.items(devices, "requests")
-    known = names_of(requests)
+    request_names = names_of(requests)
     yield from each(f"{path}.devices.requests", requests, _request, key="name")
     constraints = trees.items(devices, "constraints")
     yield from each(
         f"{path}.devices.constraints",
         constraints,
-        lambda place, found: _constraint(place, found, known),
+        lambda item_path, found: _constraint(item_path, found, request_names),
     )
-    yield from configurations(f"{path}.devices.config", trees.items(devices, "config"), known)
+    yield from configurations(
+        f"{path}.devices.config", trees.items(devices, "config"), request_names
+    )
 
 
 def names_of(requests: list[Any]) -> Names:
@@ -59,34 +61,34 @@ def names_of(requests: list[Any]) -> Names:
 
 def each(
     field: str,
-    listed: list[Any],
+    items: list[Any],
     rule: Callable[[str, Any], Causes],
     *,
     key: str = "",
     items_max: int = REQUESTS_MAX,
 ) -> Causes:
     """Validate a list's length and each item, and require unique values of `key`."""
-    if len(listed) > items_max:
-        yield checks.too_many(field, len(listed), items_max)
+    if len(items) > items_max:
+        yield checks.too_many(field, len(items), items_max)
         return
-    for index, found in enumerate(listed):
+    for index, found in enumerate(items):
         yield from rule(f"{field}[{index}]", found)
     seen: set[str] = set()
-    for index, found in enumerate(listed if key else ()):
+    for index, found in enumerate(items if key else ()):
         name = found.get(key) or ""
         if name in seen:
             yield checks.duplicate(f"{field}[{index}]", name)
         seen.add(name)
 
 
-def selectors(field: str, listed: list[Any]) -> Causes:
+def selectors(field: str, items: list[Any]) -> Causes:
     """Validate CEL device selectors: their length, compilation and cost."""
 
-    def rule(place: str, selector: Json) -> Causes:
+    def rule(item_path: str, selector: Json) -> Causes:
         if selector.get("cel") is None:
-            yield checks.required(f"{place}.cel")
+            yield checks.required(f"{item_path}.cel")
             return
-        field, expression = f"{place}.cel.expression", trees.text(selector, "cel.expression")
+        field, expression = f"{item_path}.cel.expression", trees.text(selector, "cel.expression")
         if len(expression.encode()) > EXPRESSION_BYTES_MAX:
             yield checks.too_long(field, EXPRESSION_BYTES_MAX)
             return
@@ -100,28 +102,30 @@ def selectors(field: str, listed: list[Any]) -> Causes:
             case detail:
                 yield checks.invalid(field, expression, detail)
 
-    yield from each(field, listed, rule)
+    yield from each(field, items, rule)
 
 
-def configurations(field: str, listed: list[Any], known: Names | None = None) -> Causes:
+def configurations(field: str, items: list[Any], request_names: Names | None = None) -> Causes:
     """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
-    def rule(place: str, found: Json) -> Causes:
-        for index, name in enumerate(trees.items(found, "requests") if known is not None else ()):
-            yield from _reference(f"{place}.requests[{index}]", name, known or {})
+    def rule(item_path: str, found: Json) -> Causes:
+        for index, name in enumerate(
+            trees.items(found, "requests") if request_names is not None else ()
+        ):
+            yield from _reference(f"{item_path}.requests[{index}]", name, request_names or {})
         opaque = found.get("opaque")
         if opaque is None:
-            yield checks.required(f"{place}.opaque")
+            yield checks.required(f"{item_path}.opaque")
             return
-        yield from checks.driver(f"{place}.opaque.driver", opaque.get("driver") or "")
+        yield from checks.driver(f"{item_path}.opaque.driver", opaque.get("driver") or "")
         parameters = opaque.get("parameters")
         if parameters is None:
-            yield checks.required(f"{place}.opaque.parameters")
+            yield checks.required(f"{item_path}.opaque.parameters")
         elif not isinstance(parameters, dict):
             detail = "must be a valid JSON object"
-            yield checks.invalid(f"{place}.opaque.parameters", "<value omitted>", detail)
+            yield checks.invalid(f"{item_path}.opaque.parameters", "<value omitted>", detail)
 
-    yield from each(field, listed, rule)
+    yield from each(field, items, rule)
 
 
 def pool(field: str, name: str) -> Causes:
@@ -160,35 +164,35 @@ def taint(path: str, found: Json) -> Causes:
     """Validate a device taint's key, value and effect."""
     yield from checks.named(f"{path}.key", found.get("key"), names.qualified_name)
     yield from checks.named(f"{path}.value", found.get("value"), names.label_value)
-    yield from checks.chosen(f"{path}.effect", found.get("effect"), _EFFECTS)
+    yield from checks.required_one_of(f"{path}.effect", found.get("effect"), _EFFECTS)
 
 
 def bindings(path: str, found: Json) -> Causes:
     """Validate bindingConditions and bindingFailureConditions."""
-    wanted, failures = (
+    conditions, failures = (
         trees.items(found, key) for key in ("bindingConditions", "bindingFailureConditions")
     )
-    for key, listed in (("bindingConditions", wanted), ("bindingFailureConditions", failures)):
-        if len(listed) > CONDITIONS_MAX:
-            yield checks.too_many(f"{path}.{key}", len(listed), CONDITIONS_MAX)
-        for index, name in enumerate(listed):
+    for key, items in (("bindingConditions", conditions), ("bindingFailureConditions", failures)):
+        if len(items) > CONDITIONS_MAX:
+            yield checks.too_many(f"{path}.{key}", len(items), CONDITIONS_MAX)
+        for index, name in enumerate(items):
             yield from checks.named(f"{path}.{key}[{index}]", name, names.qualified_name)
-        yield from checks.once(f"{path}.{key}", listed)
+        yield from checks.unique(f"{path}.{key}", items)
     for index, name in enumerate(failures):
-        if name in wanted:
+        if name in conditions:
             detail = "bindingFailureConditions must not overlap with bindingConditions"
             yield checks.invalid(f"{path}.bindingFailureConditions[{index}]", name, detail)
-    if failures and not wanted:
+    if failures and not conditions:
         detail = "bindingConditions are required to use bindingFailureConditions"
         yield checks.invalid(f"{path}.bindingConditions", None, detail)
-    if wanted and not failures:
+    if conditions and not failures:
         detail = "bindingFailureConditions are required to use bindingConditions"
         yield checks.invalid(f"{path}.bindingFailureConditions", None, detail)
 
 
-def result(path: str, found: Json, known: Names) -> Causes:
+def result(path: str, found: Json, request_names: Names) -> Causes:
     """Validate a device allocation result."""
-    yield from _reference(f"{path}.request", found.get("request") or "", known)
+    yield from _reference(f"{path}.request", found.get("request") or "", request_names)
     yield from checks.driver(f"{path}.driver", found.get("driver") or "")
     yield from pool(f"{path}.pool", found.get("pool") or "")
     yield from checks.named(f"{path}.device", found.get("device"), names.dns1123_label)
@@ -204,7 +208,7 @@ def _request(path: str, request: Json) -> Causes:
     elif exactly is not None and alternatives:
         yield checks.invalid(path, None, f"{detail}, but multiple fields are set")
     elif exactly is not None:
-        yield from _wanted(f"{path}.exactly", exactly)
+        yield from _request_fields(f"{path}.exactly", exactly)
     else:
         field = f"{path}.firstAvailable"
         yield from each(field, alternatives, _alternative, key="name", items_max=ALTERNATIVES_MAX)
@@ -212,12 +216,12 @@ def _request(path: str, request: Json) -> Causes:
 
 def _alternative(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
-    yield from _wanted(path, request)
+    yield from _request_fields(path, request)
 
 
-def _wanted(path: str, request: Json) -> Causes:
+def _request_fields(path: str, request: Json) -> Causes:
     name = request.get("deviceClassName")
-    yield from checks.unless_empty(f"{path}.deviceClassName", name, names.dns1123_subdomain)
+    yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
     yield from selectors(f"{path}.selectors", trees.items(request, "selectors"))
     mode, count = request.get("allocationMode"), request.get("count") or 0
     if mode == "All" and count:
@@ -227,15 +231,15 @@ def _wanted(path: str, request: Json) -> Causes:
         yield checks.invalid(f"{path}.count", count, "must be greater than zero")
     elif mode not in _MODES:
         yield checks.not_supported(f"{path}.allocationMode", mode or "", _MODES)
-    for place, toleration in trees.indexed(request, "tolerations", f"{path}."):
-        yield from _toleration(place, toleration)
+    for item_path, toleration in trees.indexed(request, "tolerations", f"{path}."):
+        yield from _toleration(item_path, toleration)
 
 
 def _toleration(path: str, toleration: Json) -> Causes:
     operator, value = toleration.get("operator"), toleration.get("value") or ""
     if toleration.get("key"):
         yield from checks.named(f"{path}.key", toleration["key"], names.qualified_name)
-    yield from checks.chosen(f"{path}.operator", operator, ("Equal", "Exists"))
+    yield from checks.required_one_of(f"{path}.operator", operator, ("Equal", "Exists"))
     if operator == "Exists" and value:
         yield checks.invalid(f"{path}.value", value, "must be empty for operator `Exists`")
     elif operator == "Equal":
@@ -243,11 +247,11 @@ def _toleration(path: str, toleration: Json) -> Causes:
     yield from checks.one_of(f"{path}.effect", toleration.get("effect"), _EFFECTS)
 
 
-def _constraint(path: str, constraint: Json, known: Names) -> Causes:
-    listed = trees.items(constraint, "requests")
-    for index, name in enumerate(listed):
-        yield from _reference(f"{path}.requests[{index}]", name, known)
-    yield from checks.once(f"{path}.requests", listed)
+def _constraint(path: str, constraint: Json, request_names: Names) -> Causes:
+    items = trees.items(constraint, "requests")
+    for index, name in enumerate(items):
+        yield from _reference(f"{path}.requests[{index}]", name, request_names)
+    yield from checks.unique(f"{path}.requests", items)
     for key in ("matchAttribute", "distinctAttribute"):
         if constraint.get(key) is not None:
             yield from qualified(f"{path}.{key}", constraint[key], needs_domain=True)
@@ -259,12 +263,12 @@ def _constraint(path: str, constraint: Json, known: Names) -> Causes:
     )
 
 
-def _reference(field: str, name: str, known: Names) -> Causes:
+def _reference(field: str, name: str, request_names: Names) -> Causes:
     request, _, alternative = name.partition("/")
     if name.count("/") > 1:
         yield checks.invalid(field, name, _REFERENCE)
         return
     for part in name.split("/"):
         yield from checks.named(field, part, names.dns1123_label)
-    if request not in known or (alternative and alternative not in known[request]):
+    if request not in request_names or (alternative and alternative not in request_names[request]):
         yield checks.invalid(field, name, _REFERENCE)

@@ -17,13 +17,13 @@ from .checks import Causes
 
 Address = IPv4Address | IPv6Address
 
-KNOWN_MAX: Final = 8_192
+CACHE_ENTRIES_MAX: Final = 8_192
 """Cache size: the addresses of large Services are validated again on every change."""
 
 _LEADING_ZEROS: Final = re.compile(r"(^|\.)0+(?=\d)")
 _NOT_AN_IP: Final = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 _NOT_A_RANGE: Final = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
-_NEIGHBOURS: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16")))
+_LINK_LOCAL_MULTICAST: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16")))
 
 
 def parse(text: str) -> Address | None:
@@ -32,7 +32,7 @@ def parse(text: str) -> Address | None:
     return getattr(found, "ipv4_mapped", None) or found
 
 
-@lru_cache(maxsize=KNOWN_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def family(text: str) -> str:
     """Return `IPv4`, `IPv6`, or "" for an invalid address."""
     found = parse(text)
@@ -47,16 +47,16 @@ def are_dual(texts: Iterable[str]) -> bool:
 
 def address(field: str, text: str, *, canonical: bool = False) -> Causes:
     """Require an unambiguous IP address: no leading zeros, and not IPv4-mapped."""
-    for why in _misspelled(text, canonical):
-        yield checks.invalid(field, text, why)
+    for detail in _address_errors(text, canonical):
+        yield checks.invalid(field, text, detail)
 
 
-@lru_cache(maxsize=KNOWN_MAX)
-def _misspelled(text: str, canonical: bool) -> tuple[str, ...]:
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+def _address_errors(text: str, canonical: bool) -> tuple[str, ...]:
     found = _read(text)
     if found is None:
         return (_NOT_AN_IP,)
-    if _plain(text) != text:
+    if _strip_leading_zeros(text) != text:
         return ("must not have leading 0s",)
     if found != parse(text):
         return ("must not be an IPv4-mapped IPv6 address",)
@@ -73,7 +73,7 @@ def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
         yield checks.invalid(field, text, _NOT_A_RANGE)
         return
     found = ip_network((first, int(length)), strict=False)
-    if _plain(start) != start or str(int(length)) != length:
+    if _strip_leading_zeros(start) != start or str(int(length)) != length:
         yield checks.invalid(field, text, "must not have leading 0s in IP or prefix length")
     elif first != parse(start):
         yield checks.invalid(field, text, "must not have an IPv4-mapped IPv6 address")
@@ -89,7 +89,7 @@ def not_an_address(field: str, host: str) -> Causes:
         yield checks.invalid(field, host, "must be a DNS name, not an IP address")
 
 
-@lru_cache(maxsize=KNOWN_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def is_loopback(text: str) -> bool:
     """Return whether a string is a loopback address."""
     found = parse(text)
@@ -101,25 +101,25 @@ def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
 
     `loopback` allows 127.0.0.0/8, for clusters whose nodes all run on one machine.
     """
-    for why in _unreachable(text, loopback):
-        yield checks.invalid(field, text, why)
+    for detail in _unreachable(text, loopback):
+        yield checks.invalid(field, text, detail)
 
 
-@lru_cache(maxsize=KNOWN_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
     found = parse(text)
     if found is None:
         return ("must be a valid IP address",)
-    why = []
+    details = []
     if found.is_unspecified:
-        why.append(f"may not be unspecified ({text})")
+        details.append(f"may not be unspecified ({text})")
     if found.is_loopback and not (loopback and found.version == 4):
-        why.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
+        details.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
     if found.is_link_local:
-        why.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
-    if any(found in each for each in _NEIGHBOURS):
-        why.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
-    return tuple(why)
+        details.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
+    if any(found in each for each in _LINK_LOCAL_MULTICAST):
+        details.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
+    return tuple(details)
 
 
 def warnings(field: str, text: str) -> Iterator[str]:
@@ -163,7 +163,7 @@ def _read(text: str) -> Address | None:
     if "%" in text:
         return None  # zone IDs are local to one machine
     try:
-        return ip_address(_plain(text))
+        return ip_address(_strip_leading_zeros(text))
     except ValueError:
         return None
 
@@ -173,5 +173,5 @@ def _is_length(text: str, first: Address) -> bool:
     return re.fullmatch("[0-9]{1,3}", text) is not None and int(text) <= first.max_prefixlen
 
 
-def _plain(text: str) -> str:
+def _strip_leading_zeros(text: str) -> str:
     return text if ":" in text else _LEADING_ZEROS.sub(r"\1", text)

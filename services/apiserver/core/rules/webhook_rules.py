@@ -66,9 +66,9 @@ def _url(field: str, url: str) -> Causes:
 
 def _service(field: str, service: Json) -> Causes:
     # Kubernetes swaps the two: it reports the namespace if the name is missing, and vice versa.
-    for missing, named in (("namespace", "name"), ("name", "namespace")):
+    for missing, reported in (("namespace", "name"), ("name", "namespace")):
         if not service.get(missing):
-            yield checks.required(f"{field}.{named}")
+            yield checks.required(f"{field}.{reported}")
     port: Any = service.get("port", 443)
     for message in names.port_number(port):
         yield checks.invalid(f"{field}.port", port, f"port is not valid: {message}")
@@ -80,9 +80,9 @@ def _service(field: str, service: Json) -> Causes:
         return
     if not path.startswith("/"):
         yield checks.invalid(f"{field}.path", path, "must start with a '/'")
-    for index, step in enumerate(path[1:].removesuffix("/").split("/")):
-        if not step:
+    for index, segment in enumerate(path[1:].removesuffix("/").split("/")):
+        if not segment:
             yield checks.invalid(f"{field}.path", path, f"segment[{index}] may not be empty")
         else:
-            for message in names.dns1123_subdomain(step):
+            for message in names.dns1123_subdomain(segment):
                 yield checks.invalid(f"{field}.path", path, f"segment[{index}]: {message}")

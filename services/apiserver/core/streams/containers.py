@@ -12,41 +12,41 @@ DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 
-def choose(pod: Json, wanted: str) -> str:
+def choose(pod: Json, requested: str) -> str:
     """Return the requested or default container's name.
 
     Raises BadRequest if invalid or ambiguous.
     """
     name = trees.name_of(pod)
-    ordinary, initial, ephemeral = (names(pod, each) for each in LISTS)
-    if not wanted:
-        wanted = trees.annotations_of(pod).get(DEFAULT_CONTAINER, "")
-        if wanted not in ordinary:
-            wanted = ""
-    if not wanted:
-        if len(ordinary) == 1:
-            return ordinary[0]
+    regular, init, ephemeral = (names(pod, each) for each in LISTS)
+    if not requested:
+        requested = trees.annotations_of(pod).get(DEFAULT_CONTAINER, "")
+        if requested not in regular:
+            requested = ""
+    if not requested:
+        if len(regular) == 1:
+            return regular[0]
         text = f"a container name must be specified for pod {name}, choose one of: "
-        text += f"[{' '.join(ordinary)}]"
-        if initial:
-            text += f" or one of the init containers: [{' '.join(initial)}]"
+        text += f"[{' '.join(regular)}]"
+        if init:
+            text += f" or one of the init containers: [{' '.join(init)}]"
         if ephemeral:
             text += f" or one of the ephemeral containers: [{' '.join(ephemeral)}]"
         raise BadRequest(text)
-    if wanted not in (*ordinary, *initial, *ephemeral):
-        raise BadRequest(f"container {wanted} is not valid for pod {name}")
-    return wanted
+    if requested not in (*regular, *init, *ephemeral):
+        raise BadRequest(f"container {requested} is not valid for pod {name}")
+    return requested
 
 
-def names(pod: Json, listed: str) -> list[str]:
+def names(pod: Json, list_name: str) -> list[str]:
     """Return the names of a pod's containers of one kind."""
-    return [container["name"] for container in trees.items(pod, f"spec.{listed}")]
+    return [container["name"] for container in trees.items(pod, f"spec.{list_name}")]
 
 
 def spec_of(pod: Json, name: str) -> Json:
     """Return the spec of an existing container."""
-    for listed in LISTS:
-        for container in trees.items(pod, f"spec.{listed}"):
+    for list_name in LISTS:
+        for container in trees.items(pod, f"spec.{list_name}"):
             if container["name"] == name:
                 found: Json = container
                 return found

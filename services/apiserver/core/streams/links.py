@@ -11,7 +11,7 @@ from collections.abc import Callable
 from html import escape, unescape
 from typing import Final
 
-KEPT_BYTES_MAX: Final = 64 << 10
+BUFFER_BYTES_MAX: Final = 64 << 10
 """Buffer limit. A longer attribute, such as an inline image, passes through unchanged."""
 
 URLS: Final = {
@@ -79,17 +79,17 @@ class Links:
     def feed(self, data: bytes) -> bytes:
         """Consume a chunk and return the output that is ready."""
         page, at = self._rest + data, 0
-        done: list[bytes] = []
+        output: list[bytes] = []
         while at < len(page):
             step = self._state(page, at)
             if step is None:
-                if len(page) - at < KEPT_BYTES_MAX:
+                if len(page) - at < BUFFER_BYTES_MAX:
                     break
                 step = len(page), page[at:]
             at, new = step
-            done.append(new)
+            output.append(new)
         self._rest = page[at:]
-        return b"".join(done)
+        return b"".join(output)
 
     def finish(self) -> bytes:
         """Return the buffered bytes at the end of the page."""

@@ -74,10 +74,10 @@ class _Compressed:
         self._window = window
         self._inflate = zlib.decompressobj(window or _ZLIB)
         self._deflate = zlib.compressobj(wbits=window or _ZLIB)
-        self._is_begun = False
+        self._is_started = False
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        if data and not self._is_begun:
+        if data and not self._is_started:
             self._begin(data)
         try:
             while data:
@@ -91,7 +91,7 @@ class _Compressed:
             raise ValueError(f"malformed compressed page: {error}") from None
 
     def finish(self) -> bytes:
-        if not self._is_begun:
+        if not self._is_started:
             return b""
         if not self._inflate.eof:
             raise ValueError("malformed compressed page: truncated")
@@ -99,7 +99,7 @@ class _Compressed:
 
     def _begin(self, data: bytes) -> None:
         """Distinguish the zlib format from raw deflate, which some servers send instead."""
-        self._is_begun = True
+        self._is_started = True
         if self._window is None and data[0] & 0x0F != zlib.DEFLATED:
             self._inflate = zlib.decompressobj(_DEFLATE)
             self._deflate = zlib.compressobj(wbits=_DEFLATE)

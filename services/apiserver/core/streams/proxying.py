@@ -32,19 +32,19 @@ HOP_BY_HOP = frozenset(
 )
 """Hop-by-hop headers, which are not forwarded. Source: RFC 9110, section 7.6.1."""
 
-_OURS = frozenset({"authorization", "content-length", "expect", "x-forwarded-for"})
+_NOT_FORWARDED = frozenset({"authorization", "content-length", "expect", "x-forwarded-for"})
 """Headers that are meant for the API server, or that the proxy sets itself."""
 _CROSS_ORIGIN = frozenset(
     f"access-control-allow-{what}" for what in ("credentials", "headers", "methods", "origin")
 )
 """CORS headers are dropped: a backend must not set the API server's CORS policy."""
-_OURS_PREFIXES = ("impersonate-", "x-remote-")
+_NOT_FORWARDED_PREFIXES = ("impersonate-", "x-remote-")
 _PROTOCOLS = "sec-websocket-protocol"
 """The subprotocols may include a browser's bearer token."""
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class ProxyName:
     """`[scheme:]name[:port]`."""
 
     name: str
@@ -52,16 +52,16 @@ class Named:
     port: str = ""
 
 
-def parse_name(text: str, what: str) -> Named:
+def parse_name(text: str, label: str) -> ProxyName:
     """Parse the `[scheme:]name[:port]` of a proxy URL. Raises BadRequest."""
     match text.split(":"):
         case [name] if name:
-            return Named(name)
+            return ProxyName(name)
         case [name, port] if name:
-            return Named(name, "", port)
+            return ProxyName(name, "", port)
         case [scheme, name, port] if name and scheme in ("", HTTP, HTTPS):
-            return Named(name, scheme, port)
-    raise BadRequest(f'invalid {what} request "{text}"')
+            return ProxyName(name, scheme, port)
+    raise BadRequest(f'invalid {label} request "{text}"')
 
 
 def parse_port(text: str) -> int:
@@ -80,22 +80,22 @@ def split_target(target: str) -> tuple[str, str, str]:
     path, mark, query = target.partition("?")
     parts = path.split("/")
     depth = 8 if parts[3:4] == ["namespaces"] else 6
-    ours = "/".join(parts[:depth])
-    return ours, path[len(ours) :], mark + query
+    prefix = "/".join(parts[:depth])
+    return prefix, path[len(prefix) :], mark + query
 
 
 def request_fields(
     received: Mapping[str, str], *, peer: str, uri: str, scheme: str, is_upgrade: bool
 ) -> Fields:
     """Return the headers to forward. `peer` is the client's address, `uri` its request URI."""
-    listed = _listed(received.get("connection", ""))
+    connection_headers = _connection_headers(received.get("connection", ""))
     fields = [
         (name, value)
         for name, value in received.items()
         if (lower := name.lower()) not in HOP_BY_HOP
-        and lower not in _OURS
-        and lower not in listed
-        and not lower.startswith(_OURS_PREFIXES)
+        and lower not in _NOT_FORWARDED
+        and lower not in connection_headers
+        and not lower.startswith(_NOT_FORWARDED_PREFIXES)
         and lower != _PROTOCOLS
     ]
     offered = [each.strip() for each in received.get(_PROTOCOLS, "").split(",")]
@@ -108,38 +108,44 @@ def request_fields(
     before = received.get("x-forwarded-for", "")
     if peer:
         fields.append(("X-Forwarded-For", f"{before}, {peer}" if before else peer))
-    written = {name.lower() for name, _ in fields}
+    present = {name.lower() for name, _ in fields}
     for name, value in (
         ("X-Forwarded-Uri", uri),
         ("X-Forwarded-Host", received.get("host", "")),
         ("X-Forwarded-Proto", scheme),
     ):
-        if name.lower() not in written:
+        if name.lower() not in present:
             fields.append((name, value))
     return fields
 
 
-def answer_fields(received: Iterable[tuple[str, str]], ours: str, hosts: Iterable[str]) -> Fields:
+def response_fields(
+    received: Iterable[tuple[str, str]], prefix: str, hosts: Iterable[str]
+) -> Fields:
     """Return the response headers, with locations on `hosts` rewritten to go through `prefix`."""
     pairs = list(received)
-    listed: set[str] = set()
+    connection_headers: set[str] = set()
     for name, value in pairs:
         if name.lower() == "connection":
-            listed |= _listed(value)
+            connection_headers |= _connection_headers(value)
     fields = []
     for name, value in pairs:
         lower = name.lower()
-        if lower in HOP_BY_HOP or lower in listed or lower in ("content-length", "date"):
+        if (
+            lower in HOP_BY_HOP
+            or lower in connection_headers
+            or lower in ("content-length", "date")
+        ):
             continue
         if lower in _CROSS_ORIGIN:
             continue
         if lower in ("location", "content-location"):
-            value = location(value, ours, hosts)
+            value = location(value, prefix, hosts)
         fields.append((name, value))
     return fields
 
 
-def location(value: str, ours: str, hosts: Iterable[str]) -> str:
+def location(value: str, prefix: str, hosts: Iterable[str]) -> str:
     """Rewrite a URL to go through the proxy's `prefix` if it points to one of `hosts`."""
     try:
         found = urlsplit(value)
@@ -152,8 +158,8 @@ def location(value: str, ours: str, hosts: Iterable[str]) -> str:
         return value
     if "/." in path:
         path = _without_dots(path)
-    if path != ours and not path.startswith(f"{ours}/"):
-        path = ours + path
+    if path != prefix and not path.startswith(f"{prefix}/"):
+        path = prefix + path
     query = f"?{found.query}" if found.query else ""
     fragment = f"#{found.fragment}" if found.fragment else ""
     return f"{path}{query}{fragment}"
@@ -161,11 +167,11 @@ def location(value: str, ours: str, hosts: Iterable[str]) -> str:
 
 def _without_dots(path: str) -> str:
     """Resolve dot segments, so that `..` cannot climb above the backend's root."""
-    is_folder = path.endswith(("/", "/.", "/.."))
+    is_directory = path.endswith(("/", "/.", "/.."))
     clean = normpath(path)
-    return f"{clean}/" if is_folder and not clean.endswith("/") else clean
+    return f"{clean}/" if is_directory and not clean.endswith("/") else clean
 
 
-def _listed(connection: str) -> set[str]:
+def _connection_headers(connection: str) -> set[str]:
     """Return the headers that `Connection` names."""
     return {each.strip().lower() for each in connection.split(",")} - {""}

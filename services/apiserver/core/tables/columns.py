@@ -58,7 +58,7 @@ def number(name: str, path: str, *, type: str = "integer") -> Column:
     return at(name, path, 0, type=type)
 
 
-def made(
+def computed(
     name: str,
     value: Callable[[Json], Cell],
     description: str,
@@ -78,7 +78,7 @@ def made(
 
 def counted(name: str, path: str, description: str) -> Column:
     """Return the column that shows how many items the list at a path has."""
-    return made(name, lambda obj: len(trees.items(obj, path)), description, type="integer")
+    return computed(name, lambda obj: len(trees.items(obj, path)), description, type="integer")
 
 
 def aged(name: str, path: str, default: str = UNKNOWN) -> Column:
@@ -141,12 +141,12 @@ def selector_text(selector: Any) -> str:
 
 def first_few(found: Iterable[str], default: str) -> str:
     """Return the first three, comma-joined, and how many more there are."""
-    listed = list(found)
-    if not listed:
+    items = list(found)
+    if not items:
         return default
-    shown = ",".join(listed[:_LISTED_MAX])
-    rest = len(listed) - _LISTED_MAX
-    return f"{shown} + {rest} more..." if rest > 0 else shown
+    text = ",".join(items[:_LISTED_MAX])
+    rest = len(items) - _LISTED_MAX
+    return f"{text} + {rest} more..." if rest > 0 else text
 
 
 NAME = Column(
@@ -177,14 +177,14 @@ def of_template(path: str) -> tuple[Column, Column]:
         )
 
     return (
-        made("Containers", joined("name"), "Names of the containers.", wide=True),
-        made("Images", joined("image"), "Images of the containers.", wide=True),
+        computed("Containers", joined("name"), "Names of the containers.", wide=True),
+        computed("Images", joined("image"), "Images of the containers.", wide=True),
     )
 
 
 def of_selector(path: str) -> Column:
     """Return the wide column Selector of the LabelSelector at `path`."""
-    return made(
+    return computed(
         "Selector",
         lambda obj: selector_text(trees.at(obj, path)),
         "Label selector for the managed pods.",

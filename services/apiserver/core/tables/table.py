@@ -60,15 +60,15 @@ def definitions(strategy: Strategy) -> list[Json]:
 
 def row(obj: Json, strategy: Strategy, now: datetime, *, include: str) -> Json:
     """Return one object's row."""
-    made: Json = {"cells": [column.value(obj, now) for column in strategy.columns]}
-    if said := strategy.row_conditions(obj):
-        made["conditions"] = said
+    result: Json = {"cells": [column.value(obj, now) for column in strategy.columns]}
+    if conditions := strategy.row_conditions(obj):
+        result["conditions"] = conditions
     if include == "Object":
-        made["object"] = obj
+        result["object"] = obj
     elif include == "Metadata":
-        made["object"] = {
+        result["object"] = {
             "kind": "PartialObjectMetadata",
             "apiVersion": _API_VERSION,
             "metadata": trees.members(obj, "metadata"),
         }
-    return made
+    return result

@@ -21,9 +21,16 @@ from . import pod_warnings
 _MOUNT_OPTIONS: Final = "volume.beta.kubernetes.io/mount-options"
 _MOUNTABLE_SECRETS: Final = "kubernetes.io/enforce-mountable-secrets"
 _SURPRISING: Final = "which can result in surprising behavior; a DNS label is recommended"
-_MANY_COMPLETIONS: Final = 100_000
-_MUCH_AT_ONCE: Final = 10_000
-_OF_VOLUMES: Final = ("cephfs", "photonPersistentDisk", "scaleIO", "storageos", "glusterfs", "rbd")
+_HIGH_COMPLETIONS: Final = 100_000
+_HIGH_PARALLELISM: Final = 10_000
+_DEPRECATED_PV_SOURCES: Final = (
+    "cephfs",
+    "photonPersistentDisk",
+    "scaleIO",
+    "storageos",
+    "glusterfs",
+    "rbd",
+)
 
 Warnings = Iterator[str]
 Rule = Callable[[Json], Warnings]
@@ -32,8 +39,8 @@ Rule = Callable[[Json], Warnings]
 def of_new(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings for a create."""
     key = resource.group, resource.plural
-    named, rule = _OF_NAMES.get(key), _RULES.get(key)
-    found = list(_name(trees.name_of(obj), named)) if named else []
+    name_usage, rule = _NAME_USAGES.get(key), _RULES.get(key)
+    found = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
     return found + list(rule(obj)) if rule is not None else found
 
 
@@ -55,8 +62,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
 
 
 def _name(name: str, where: str) -> Warnings:
-    if wrong := names.dns1123_label(name):
-        yield f"metadata.name: this is used in {where}, {_SURPRISING}: [{' '.join(wrong)}]"
+    if errors := names.dns1123_label(name):
+        yield f"metadata.name: this is used in {where}, {_SURPRISING}: [{' '.join(errors)}]"
 
 
 def _pod(obj: Json) -> Warnings:
@@ -81,7 +88,7 @@ def _job_at(path: str) -> Rule:
             trees.count(spec, key) for key in ("completions", "parallelism")
         )
         is_indexed = spec.get("completionMode") == "Indexed"
-        if is_indexed and completions > _MANY_COMPLETIONS and parallelism > _MUCH_AT_ONCE:
+        if is_indexed and completions > _HIGH_COMPLETIONS and parallelism > _HIGH_PARALLELISM:
             yield (
                 f"{path}: In Indexed Jobs with a number of completions higher than 10^5 and a "
                 "parallelism higher than 10^4, Kubernetes might not be able to track "
@@ -124,13 +131,13 @@ def _volume(obj: Json) -> Warnings:
         )
     for path, term in trees.indexed(obj, "spec.nodeAffinity.required.nodeSelectorTerms"):
         yield from pod_warnings.of_node_term(term, path)
-    for kind in _OF_VOLUMES:
+    for kind in _DEPRECATED_PV_SOURCES:
         if trees.at(obj, f"spec.{kind}") is not None:
-            shown = pod_warnings.SPELLED.get(kind, kind)
-            yield f"spec.{shown}: {pod_warnings.VOLUMES[kind]}"
+            field_name = pod_warnings.FIELD_NAMES.get(kind, kind)
+            yield f"spec.{field_name}: {pod_warnings.VOLUMES[kind]}"
 
 
-def _claim(obj: Json) -> Warnings:
+def _pvc(obj: Json) -> Warnings:
     yield from _storage_class(obj)
     yield from pod_warnings.of_claim(trees.members(obj, "spec"), "spec")
 
@@ -190,9 +197,9 @@ def _secret(obj: Json) -> Warnings:
     """Differs: only the presence of PEM is checked, not whether the key fits the certificate."""
     if obj.get("type") != "kubernetes.io/tls":
         return
-    for key, what in (("tls.crt", "certificate"), ("tls.key", "key")):
+    for key, label in (("tls.crt", "certificate"), ("tls.key", "key")):
         if b"-----BEGIN " not in base64.b64decode(trees.members(obj, "data").get(key) or ""):
-            yield f"tls: failed to find any PEM data in {what} input"
+            yield f"tls: failed to find any PEM data in {label} input"
             return
 
 
@@ -230,7 +237,7 @@ def _crd(obj: Json) -> Warnings:
 _TEMPLATE: Final = _template_at("spec.template")
 _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "nodes"): _node,
-    ("", "persistentvolumeclaims"): _claim,
+    ("", "persistentvolumeclaims"): _pvc,
     ("", "persistentvolumes"): _volume,
     ("", "pods"): _pod,
     ("", "podtemplates"): _template_at("template"),
@@ -262,7 +269,7 @@ _GENERATIONS: Final = tuple(
 )
 """Kinds that get warnings once per generation."""
 _OF_PODS: Final = "Pod names and hostnames"
-_OF_NAMES: Final[Mapping[tuple[str, str], str]] = {
+_NAME_USAGES: Final[Mapping[tuple[str, str], str]] = {
     ("", "pods"): "the Pod's hostname",
     ("", "replicationcontrollers"): _OF_PODS,
     ("apps", "deployments"): _OF_PODS,

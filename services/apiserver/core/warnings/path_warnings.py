@@ -22,8 +22,8 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
         name = volume.get("name") or ""
         for kind in ("configMap", "secret", "downwardAPI"):
             if found := trees.items(volume, f"{kind}.items"):
-                described = _described(kind, volume[kind], of_volume=True)
-                yield from _overlaps(name, described, ((_path(item), "") for item in found))
+                description = _describe(kind, volume[kind], of_volume=True)
+                yield from _overlaps(name, description, ((_path(item), "") for item in found))
         sources = trees.items(volume, "projected.sources")
         if any(not source for source in sources):
             yield f'volume "{name}" (Projected) has no sources provided'
@@ -34,17 +34,17 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
 
 def _parts(source: Json) -> Iterator[_Path]:
     for kind, part in source.items():
-        described = _described(kind, part)
+        description = _describe(kind, part)
         if kind in ("serviceAccountToken", "clusterTrustBundle"):
-            yield _path(part), described
+            yield _path(part), description
         else:
-            yield from ((_path(item), described) for item in trees.items(part, "items"))
+            yield from ((_path(item), description) for item in trees.items(part, "items"))
 
 
-def _described(kind: str, part: Json, *, of_volume: bool = False) -> str:
+def _describe(kind: str, part: Json, *, of_volume: bool = False) -> str:
     if kind in _NAMED:
-        shown, key = _NAMED[kind]
-        return f'{shown} "{part.get(key if of_volume else "name") or ""}"'
+        label, key = _NAMED[kind]
+        return f'{label} "{part.get(key if of_volume else "name") or ""}"'
     if kind == "clusterTrustBundle":
         return f'ClusterTrustBundle "{part.get("name") or part.get("signerName") or ""}"'
     return kind[0].upper() + kind[1:]
@@ -54,18 +54,18 @@ def _path(item: Json) -> str:
     return (item.get("path") or "").rstrip("/")
 
 
-def _overlaps(volume: str, described: str, paths: Iterable[_Path]) -> Iterator[str]:
+def _overlaps(volume: str, description: str, paths: Iterable[_Path]) -> Iterator[str]:
     seen: list[_Path] = []
     for found in paths:
         for other in seen:
             long, short = f"{found[0]}/", f"{other[0]}/"
             if long.startswith(short) or short.startswith(long):
-                text = f"{_shown(found)} with {_shown(other)}"
-                yield f'volume "{volume}" ({described}): overlapping paths: {text}'
+                text = f"{_format_path(found)} with {_format_path(other)}"
+                yield f'volume "{volume}" ({description}): overlapping paths: {text}'
         if found[0]:
             seen.append(found)
 
 
-def _shown(found: _Path) -> str:
+def _format_path(found: _Path) -> str:
     path, source = found
     return f'"{path}" ({source})' if source else f'"{path}"'

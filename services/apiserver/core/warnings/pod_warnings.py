@@ -66,7 +66,7 @@ VOLUMES: Final = {
     "rbd": "deprecated in v1.28, non-functional in v1.31+",
 }
 """Deprecated volume sources."""
-SPELLED: Final = {"storageos": "storageOS"}
+FIELD_NAMES: Final = {"storageos": "storageOS"}
 """Volume sources whose field name Kubernetes spells differently in warnings."""
 
 _MATCHES_NONE: Final = "a null labelSelector results in matching no pod"
@@ -80,56 +80,62 @@ def of_template(template: Json, field: str) -> tuple[str, ...]:
     Results are cached, since all pods of a workload get the same warnings.
     """
     raw = orjson.dumps([trees.annotations_of(template), trees.members(template, "spec")])
-    return _remembered(trimmed(raw), field) if len(raw) <= _BYTES_MAX else tuple(_about(raw, field))
+    return (
+        _cached_warnings(trimmed(raw), field)
+        if len(raw) <= _BYTES_MAX
+        else tuple(_warnings(raw, field))
+    )
 
 
 @lru_cache(maxsize=512)
-def _remembered(raw: bytes, field: str) -> tuple[str, ...]:
-    return tuple(_about(raw, field))
+def _cached_warnings(raw: bytes, field: str) -> tuple[str, ...]:
+    return tuple(_warnings(raw, field))
 
 
-def _about(raw: bytes, field: str) -> Warnings:
+def _warnings(raw: bytes, field: str) -> Warnings:
     annotations, spec = orjson.loads(raw)
     base = f"{field}." if field else ""
     path = f"{base}spec"
-    yield from _places(spec, path)
+    yield from _node_selection(spec, path)
     for key, text in _ANNOTATIONS.items() if annotations else ():
         if key in annotations:
             yield f"{base}metadata.annotations[{key}]: {text}"
     yield from _volumes(spec, path)
-    yield from _repeated(spec, "hostAliases", "ip", path)
-    yield from _repeated(spec, "imagePullSecrets", "name", path)
-    for place, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
+    yield from _duplicates(spec, "hostAliases", "ip", path)
+    yield from _duplicates(spec, "imagePullSecrets", "name", path)
+    for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
         if not secret.get("name"):
-            yield f'{place}.name: invalid empty name ""'
+            yield f'{item_path}.name: invalid empty name ""'
     yield from fractions(trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES)
     if annotations:
         yield from _profiles(annotations, spec, base)
     containers = [
-        found for listed in CONTAINER_LISTS for found in trees.indexed(spec, listed, f"{path}.")
+        found
+        for list_name in CONTAINER_LISTS
+        for found in trees.indexed(spec, list_name, f"{path}.")
     ]
-    for place, container in containers:
-        yield from _container(container, place)
+    for item_path, container in containers:
+        yield from _container(container, item_path)
     yield from _ports(containers, has_host_network=bool(spec.get("hostNetwork")))
     if trees.count(spec, "terminationGracePeriodSeconds") < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{path}.terminationGracePeriodSeconds: {text}"
-    yield from _neighbours(spec, path)
-    for place, server in trees.indexed(spec, "dnsConfig.nameservers", f"{path}."):
-        yield from ips.warnings(place, server)
-    for place, alias in trees.indexed(spec, "hostAliases", f"{path}."):
-        yield from ips.warnings(f"{place}.ip", alias.get("ip") or "")
+    yield from _pod_affinity(spec, path)
+    for item_path, server in trees.indexed(spec, "dnsConfig.nameservers", f"{path}."):
+        yield from ips.warnings(item_path, server)
+    for item_path, alias in trees.indexed(spec, "hostAliases", f"{path}."):
+        yield from ips.warnings(f"{item_path}.ip", alias.get("ip") or "")
 
 
-def of_node_term(term: Json, field: str, *, looks_at_values: bool = False) -> Warnings:
+def of_node_term(term: Json, field: str, *, checks_values: bool = False) -> Warnings:
     """Yield the warnings for one NodeSelectorTerm."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         key = expression.get("key") or ""
         if key in NODE_LABELS:
             yield f"{path}.key: {key} is {NODE_LABELS[key]}"
-        for place, value in trees.indexed(expression, "values", f"{path}."):
-            for message in names.label_value(value) if looks_at_values else ():
-                yield f"{place}: {value} is invalid, {message}"
+        for item_path, value in trees.indexed(expression, "values", f"{path}."):
+            for message in names.label_value(value) if checks_values else ():
+                yield f"{item_path}: {value} is invalid, {message}"
 
 
 def of_claim(spec: Json, field: str) -> Warnings:
@@ -148,55 +154,59 @@ def fractions(resources: Json, field: str, *keys: str) -> Warnings:
             yield f"{field}[{key}]: {text}, must be an integer"
 
 
-def _places(spec: Json, path: str) -> Warnings:
+def _node_selection(spec: Json, path: str) -> Warnings:
     for label in sorted(trees.members(spec, "nodeSelector")):
         if label in NODE_LABELS:
             yield f"{path}.nodeSelector[{label}]: {NODE_LABELS[label]}"
-    if to_nodes := trees.members(spec, "affinity.nodeAffinity"):
+    if node_affinity := trees.members(spec, "affinity.nodeAffinity"):
         field = f"{path}.affinity.nodeAffinity."
-        for place, term in trees.indexed(to_nodes, f"{REQUIRED}.nodeSelectorTerms", field):
-            yield from of_node_term(term, place)
-        for place, term in trees.indexed(to_nodes, PREFERRED, field):
+        for item_path, term in trees.indexed(node_affinity, f"{REQUIRED}.nodeSelectorTerms", field):
+            yield from of_node_term(term, item_path)
+        for item_path, term in trees.indexed(node_affinity, PREFERRED, field):
             preference = trees.members(term, "preference")
-            yield from of_node_term(preference, f"{place}.preference", looks_at_values=True)
-    for place, constraint in trees.indexed(spec, "topologySpreadConstraints", f"{path}."):
+            yield from of_node_term(preference, f"{item_path}.preference", checks_values=True)
+    for item_path, constraint in trees.indexed(spec, "topologySpreadConstraints", f"{path}."):
         key = constraint.get("topologyKey") or ""
         if key in NODE_LABELS:
-            yield f"{place}.topologyKey: {key} is {NODE_LABELS[key]}"
+            yield f"{item_path}.topologyKey: {key} is {NODE_LABELS[key]}"
         if constraint.get("labelSelector") is None:
-            yield f"{place}.labelSelector: {_MATCHES_NONE}"
+            yield f"{item_path}.labelSelector: {_MATCHES_NONE}"
 
 
 def _volumes(spec: Json, path: str) -> Warnings:
-    for place, volume in trees.indexed(spec, "volumes", f"{path}."):
+    for item_path, volume in trees.indexed(spec, "volumes", f"{path}."):
         for kind in volume.keys() & VOLUMES.keys():
-            yield f"{place}.{SPELLED.get(kind, kind)}: {VOLUMES[kind]}"
+            yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {VOLUMES[kind]}"
         if (claim := trees.at(volume, "ephemeral.volumeClaimTemplate.spec")) is not None:
-            yield from of_claim(claim, f"{place}.ephemeral.volumeClaimTemplate.spec")
+            yield from of_claim(claim, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
     yield from of_paths(trees.items(spec, "volumes"))
 
 
-def _repeated(spec: Json, listed: str, key: str, path: str) -> Warnings:
+def _duplicates(spec: Json, list_name: str, key: str, path: str) -> Warnings:
     seen: set[str] = set()
-    for place, item in trees.indexed(spec, listed, f"{path}."):
+    for item_path, item in trees.indexed(spec, list_name, f"{path}."):
         value = item.get(key) or ""
         if value in seen:
-            yield f'{place}.{key}: duplicate {key} "{value}"'
+            yield f'{item_path}.{key}: duplicate {key} "{value}"'
         seen.add(value)
 
 
 def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings:
     """Warn about deprecated seccomp and AppArmor annotations whose fields are unset."""
     path, seccomp = f"{base}metadata.annotations", "securityContext.seccompProfile"
-    in_vain = 'non-functional in v1.27+; use the "seccompProfile" field instead'
+    non_functional = 'non-functional in v1.27+; use the "seccompProfile" field instead'
     if SECCOMP_OF_POD in annotations and trees.at(spec, seccomp) is None:
-        yield f"{path}[{SECCOMP_OF_POD}]: {in_vain}"
-    for container in (each for listed in CONTAINER_LISTS for each in trees.items(spec, listed)):
+        yield f"{path}[{SECCOMP_OF_POD}]: {non_functional}"
+    for container in (
+        each for list_name in CONTAINER_LISTS for each in trees.items(spec, list_name)
+    ):
         name = container.get("name") or ""
         if SECCOMP + name in annotations and trees.at(container, seccomp) is None:
-            yield f"{path}[{SECCOMP}{name}]: {in_vain}"
-        armed = any(trees.at(at, "securityContext.appArmorProfile") for at in (spec, container))
-        if base and APP_ARMOR + name in annotations and not armed:
+            yield f"{path}[{SECCOMP}{name}]: {non_functional}"
+        has_profile = any(
+            trees.at(at, "securityContext.appArmorProfile") for at in (spec, container)
+        )
+        if base and APP_ARMOR + name in annotations and not has_profile:
             text = 'deprecated since v1.30; use the "appArmorProfile" field instead'
             yield f"{path}[{APP_ARMOR}{name}]: {text}"
 
@@ -207,12 +217,12 @@ def _container(container: Json, path: str) -> Warnings:
             amounts = trees.members(container, f"resources.{kind}")
             yield from fractions(amounts, f"{path}.resources.{kind}", key)
     seen: set[str] = set()
-    for place, variable in trees.indexed(container, "env", f"{path}."):
+    for item_path, variable in trees.indexed(container, "env", f"{path}."):
         name, value = variable.get("name") or "", variable.get("value") or ""
         before = f"$({name})"
         if name in seen and (variable.get("valueFrom") or value == before or before not in value):
             yield (
-                f'{place}: hides previous definition of "{name}", '
+                f'{item_path}: hides previous definition of "{name}", '
                 "which may be dropped when using apply"
             )
         seen.add(name)
@@ -229,23 +239,23 @@ def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) ->
     for path, port in ports:
         host, address = port.get("hostPort") or 0, port.get("hostIP") or ""
         if address and not host:
-            yield f"{path}: hostIP set without hostPort: {_shown(port)}"
+            yield f"{path}: hostIP set without hostPort: {_format_port(port)}"
         if host and port.get("protocol") == "SCTP" and not has_host_network:
             yield f"{path}.hostPort: {NO_SCTP}"
         others = seen.setdefault((port.get("containerPort"), port.get("protocol")), [])
-        for place, other in others:
-            host_of_other, address_of_other = other.get("hostPort") or 0, other.get("hostIP") or ""
-            if (host, address) == (host_of_other, address_of_other):
-                yield f"{path}: duplicate port definition with {place}"
-            elif not host or not host_of_other:
-                yield f"{path}: overlapping port definition with {place}"
-            elif host == host_of_other and not (address and address_of_other):
-                yield f"{path}: dangerously ambiguous port definition with {place}"
+        for other_path, other in others:
+            other_host, other_address = other.get("hostPort") or 0, other.get("hostIP") or ""
+            if (host, address) == (other_host, other_address):
+                yield f"{path}: duplicate port definition with {other_path}"
+            elif not host or not other_host:
+                yield f"{path}: overlapping port definition with {other_path}"
+            elif host == other_host and not (address and other_address):
+                yield f"{path}: dangerously ambiguous port definition with {other_path}"
         others.append((path, port))
-    named: dict[str, str] = {}
+    paths_by_name: dict[str, str] = {}
     for path, port in ports:
         name = port.get("name") or ""
-        first = named.setdefault(name, path)
+        first = paths_by_name.setdefault(name, path)
         if name and first != path:
             yield (
                 f'{path}: duplicate port name "{name}" with {first}, '
@@ -253,7 +263,7 @@ def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) ->
             )
 
 
-def _shown(port: Json) -> str:
+def _format_port(port: Json) -> str:
     """Return a port as Kubernetes prints it."""
     members = ("name", "hostPort", "containerPort", "protocol", "hostIP")
     found = (
@@ -262,12 +272,12 @@ def _shown(port: Json) -> str:
     return f"{{{' '.join(found)}}}"
 
 
-def _neighbours(spec: Json, path: str) -> Warnings:
+def _pod_affinity(spec: Json, path: str) -> Warnings:
     for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
-        to_pods, field = trees.members(spec, f"affinity.{kind}"), f"{path}.affinity.{kind}."
-        for place, term in trees.indexed(to_pods, REQUIRED, field):
+        pod_affinity, field = trees.members(spec, f"affinity.{kind}"), f"{path}.affinity.{kind}."
+        for item_path, term in trees.indexed(pod_affinity, REQUIRED, field):
             if term.get("labelSelector") is None:
-                yield f"{place}.labelSelector: {_MATCHES_NONE}"
-        for place, term in trees.indexed(to_pods, PREFERRED, field):
+                yield f"{item_path}.labelSelector: {_MATCHES_NONE}"
+        for item_path, term in trees.indexed(pod_affinity, PREFERRED, field):
             if trees.at(term, "podAffinityTerm.labelSelector") is None:
-                yield f"{place}.podAffinityTerm.labelSelector: {_MATCHES_NONE}"
+                yield f"{item_path}.podAffinityTerm.labelSelector: {_MATCHES_NONE}"

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pybernetes.services.apiserver.core.streams.links import KEPT_BYTES_MAX, URLS, Links
+from pybernetes.services.apiserver.core.streams.links import BUFFER_BYTES_MAX, URLS, Links
 
 
 def add_prefix(url: str) -> str:
@@ -108,7 +108,7 @@ def test_html_parser_finds_the_rewritten_urls(urls: list[str]) -> None:
 
 def test_oversized_attribute_is_not_buffered() -> None:
     links = Links(add_prefix)
-    start = b'<img src="data:' + b"A" * KEPT_BYTES_MAX
+    start = b'<img src="data:' + b"A" * BUFFER_BYTES_MAX
     assert links.feed(start) == start
     assert links.feed(b'A=="><a href="/x">') == b'A=="><a href="/ours/x">'
 

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.services.apiserver.core.streams import proxying
-from pybernetes.services.apiserver.core.streams.proxying import Named
+from pybernetes.services.apiserver.core.streams.proxying import ProxyName
 
 PROXY_PATH = "/api/v1/namespaces/d/pods/web/proxy"
 
@@ -12,15 +12,15 @@ PROXY_PATH = "/api/v1/namespaces/d/pods/web/proxy"
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("web", Named("web")),
-        ("web:80", Named("web", "", "80")),
-        ("web:http-alt", Named("web", "", "http-alt")),
-        ("https:web:443", Named("web", "https", "443")),
-        ("http:web:", Named("web", "http", "")),
-        (":web:80", Named("web", "", "80")),
+        ("web", ProxyName("web")),
+        ("web:80", ProxyName("web", "", "80")),
+        ("web:http-alt", ProxyName("web", "", "http-alt")),
+        ("https:web:443", ProxyName("web", "https", "443")),
+        ("http:web:", ProxyName("web", "http", "")),
+        (":web:80", ProxyName("web", "", "80")),
     ],
 )
-def test_a_name_may_have_scheme_and_port(text: str, expected: Named) -> None:
+def test_a_name_may_have_scheme_and_port(text: str, expected: ProxyName) -> None:
     assert proxying.parse_name(text, "pod") == expected
 
 
@@ -121,7 +121,7 @@ def test_response_framing_and_hop_by_hop_headers_are_dropped() -> None:
         ("Set-Cookie", "a"),
         ("Set-Cookie", "b"),
     ]
-    found = proxying.answer_fields(received, PROXY_PATH, ())
+    found = proxying.response_fields(received, PROXY_PATH, ())
     assert found == [("Set-Cookie", "a"), ("Set-Cookie", "b")]
 
 
@@ -134,4 +134,4 @@ def test_bearer_token_subprotocol_is_not_forwarded() -> None:
 
 def test_backend_cors_allow_origin_is_dropped() -> None:
     received = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Max-Age", "5")]
-    assert proxying.answer_fields(received, PROXY_PATH, ()) == [("Access-Control-Max-Age", "5")]
+    assert proxying.response_fields(received, PROXY_PATH, ()) == [("Access-Control-Max-Age", "5")]
