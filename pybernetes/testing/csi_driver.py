@@ -21,7 +21,7 @@ Feature = v1_pb2.NodeServiceCapability.RPC
 
 
 class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
-    """Stages a folder by mounting it, and publishes it by mounting it again."""
+    """Stages and publishes directories with bind mounts."""
 
     type = "CSIPlugin"
     versions = ("1.0.0",)
@@ -38,7 +38,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeGetInfo(
         self, request: v1_pb2.NodeGetInfoRequest, context: Context
     ) -> v1_pb2.NodeGetInfoResponse:
-        """Call the node by the name of its folder."""
+        """Return a fixed node ID and topology, and the volume limit."""
         topology = v1_pb2.Topology(segments={f"{self.name}/node": "here"})
         return v1_pb2.NodeGetInfoResponse(
             node_id="here", max_volumes_per_node=self.volumes_max, accessible_topology=topology
@@ -47,7 +47,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeGetCapabilities(
         self, request: v1_pb2.NodeGetCapabilitiesRequest, context: Context
     ) -> v1_pb2.NodeGetCapabilitiesResponse:
-        """Say what it can do."""
+        """Return the configured capabilities."""
         return v1_pb2.NodeGetCapabilitiesResponse(
             capabilities=[
                 v1_pb2.NodeServiceCapability(rpc=Feature(type=each)) for each in self._features
@@ -57,7 +57,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeStageVolume(
         self, request: v1_pb2.NodeStageVolumeRequest, context: Context
     ) -> v1_pb2.NodeStageVolumeResponse:
-        """Mount a folder for the node."""
+        """Bind-mount the volume's directory at the staging path."""
         _bind(self._disk(request.volume_id), request.staging_target_path)
         self.staged.add(request.volume_id)
         return v1_pb2.NodeStageVolumeResponse()
@@ -65,7 +65,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeUnstageVolume(
         self, request: v1_pb2.NodeUnstageVolumeRequest, context: Context
     ) -> v1_pb2.NodeUnstageVolumeResponse:
-        """Undo that."""
+        """Unmount the staging path."""
         _unbind(request.staging_target_path)
         self.staged.discard(request.volume_id)
         return v1_pb2.NodeUnstageVolumeResponse()
@@ -73,7 +73,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodePublishVolume(
         self, request: v1_pb2.NodePublishVolumeRequest, context: Context
     ) -> v1_pb2.NodePublishVolumeResponse:
-        """Mount a folder for a pod; one without a handle of ours is made for it."""
+        """Bind-mount the volume for a pod; an inline ephemeral volume is created on demand."""
         source = request.staging_target_path or str(self._disk(request.volume_id))
         os.makedirs(request.target_path, exist_ok=True)
         _bind(source, request.target_path)
@@ -83,7 +83,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeUnpublishVolume(
         self, request: v1_pb2.NodeUnpublishVolumeRequest, context: Context
     ) -> v1_pb2.NodeUnpublishVolumeResponse:
-        """Undo that."""
+        """Unmount and remove the target path."""
         _unbind(request.target_path)
         with suppress(FileNotFoundError):
             os.rmdir(request.target_path)
@@ -92,7 +92,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     async def NodeExpandVolume(
         self, request: v1_pb2.NodeExpandVolumeRequest, context: Context
     ) -> v1_pb2.NodeExpandVolumeResponse:
-        """Note the new size: a folder has the room that its disk has."""
+        """Record the new size; a directory has no size limit of its own."""
         size = request.capacity_range.required_bytes
         self.sizes[request.volume_id] = size
         return v1_pb2.NodeExpandVolumeResponse(capacity_bytes=size)
@@ -121,12 +121,12 @@ def _mounts() -> set[str]:
 
 
 def running(driver: FolderDriver, socket: Path) -> AbstractAsyncContextManager[None]:
-    """Let a driver listen at a socket for as long as the context lasts."""
+    """Serve a driver on a socket for the duration of the context."""
     return listening(driver, socket, v1_pb2_grpc.add_NodeServicer_to_server)
 
 
 async def main(name: str, socket: str, folder: str) -> None:
-    """Serve the folders in a folder as volumes, for ever."""
+    """Serve the subdirectories of `folder` as volumes until cancelled."""
     features = [Feature.STAGE_UNSTAGE_VOLUME, Feature.EXPAND_VOLUME]
     driver = FolderDriver(name, Path(folder), features)
     async with running(driver, Path(socket)):

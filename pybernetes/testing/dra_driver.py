@@ -1,8 +1,8 @@
 """A DRA driver for fake devices that are only names, for tests and as an example.
 
-A container with a claim to them finds `CLAIM`, the claim's name, in its environment.
+A container that uses a ResourceClaim of this driver has the claim's name in `$CLAIM`.
 
-python -m pybernetes.testing.dra_driver NAME SOCKET
+Run: python -m pybernetes.testing.dra_driver NAME SOCKET
 """
 
 import asyncio
@@ -25,7 +25,7 @@ CDI = Path("/var/run/cdi")
 class NameDriver(
     v1_pb2_grpc.DRAPluginServicer, health_pb2_grpc.DRAResourceHealthServicer, NodePlugin
 ):
-    """Describes a device of CDI for each claim, for as long as it is prepared."""
+    """Keeps a CDI spec file for each ResourceClaim while it is prepared."""
 
     type = "DRAPlugin"
     versions = ("v1.DRAPlugin",)
@@ -35,7 +35,7 @@ class NameDriver(
         self._folder = folder
         self.prepared: dict[str, v1_pb2.Claim] = {}
         self.health: asyncio.Queue[health_pb2.DeviceHealth] = asyncio.Queue(maxsize=100)
-        """What is put here is reported to the node."""
+        """Health updates put into this queue are reported to the node."""
 
     async def NodeWatchResources(
         self, request: health_pb2.NodeWatchResourcesRequest, context: Context
@@ -47,7 +47,7 @@ class NameDriver(
     async def NodePrepareResources(
         self, request: v1_pb2.NodePrepareResourcesRequest, context: Context
     ) -> v1_pb2.NodePrepareResourcesResponse:
-        """Write what runtimes are to know of the devices."""
+        """Write a CDI spec for each claim."""
         answer = v1_pb2.NodePrepareResourcesResponse()
         os.makedirs(self._folder, exist_ok=True)
         for claim in request.claims:
@@ -63,7 +63,7 @@ class NameDriver(
     async def NodeUnprepareResources(
         self, request: v1_pb2.NodeUnprepareResourcesRequest, context: Context
     ) -> v1_pb2.NodeUnprepareResourcesResponse:
-        """Remove that."""
+        """Remove the CDI spec of each claim."""
         answer = v1_pb2.NodeUnprepareResourcesResponse()
         for claim in request.claims:
             self._file(claim).unlink(missing_ok=True)
@@ -72,10 +72,10 @@ class NameDriver(
         return answer
 
     def forget(self) -> None:
-        """Leave nothing behind."""
+        """Remove all CDI specs of this driver."""
         for claim in self.prepared.values():
             self._file(claim).unlink(missing_ok=True)
-        with suppress(OSError):  # others have devices, too
+        with suppress(OSError):  # other drivers may have specs there
             self._folder.rmdir()
 
     def _file(self, claim: v1_pb2.Claim) -> Path:
@@ -89,7 +89,7 @@ def _add_services(driver: NameDriver, server: Any) -> None:
 
 @asynccontextmanager
 async def running(driver: NameDriver, socket: Path) -> AsyncIterator[None]:
-    """Let a driver listen at a socket for as long as the context lasts."""
+    """Serve a driver on a socket for the duration of the context."""
     try:
         async with listening(driver, socket, _add_services):
             yield
@@ -98,7 +98,7 @@ async def running(driver: NameDriver, socket: Path) -> AsyncIterator[None]:
 
 
 async def main(name: str, socket: str) -> None:
-    """Serve until told to end."""
+    """Serve until SIGINT or SIGTERM."""
     ends = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, ends.set)

@@ -1,9 +1,8 @@
 """Simulated TCP between simulated processes: data arrives in order, late, in pieces, or never.
 
-A packet between two hosts that are cut off is sent again until it comes through: the connection
-stands still, and nobody is told. A reset connection loses what was under way. A process that is
-killed closes its connections; a host without power answers nothing, and knows no connection
-when it is back.
+Packets between partitioned hosts are retransmitted until the partition heals, so the connection
+stalls silently. A reset connection loses its in-flight data. A killed process closes its
+connections; a host without power does not respond, and has no connection state when it returns.
 """
 
 import asyncio
@@ -15,14 +14,13 @@ from typing import Any
 from .processes import Process, ProcessLoop, current_process
 
 DELAY_S = 0.000_3
-"""What a packet takes on average one way."""
+"""The mean one-way latency."""
 
 HIGH_WATER_BYTES = 64 << 10
-"""A sender is asked to pause when so much is under way, as by asyncio's transports."""
+"""The in-flight bytes at which `pause_writing` is called, as in asyncio's transports."""
 
 RETRANSMIT_SHARE = 0.2
-"""After a cut, packets come through only when they are next sent again: by then such a share of
-the time that the cut took has passed once more."""
+"""After a partition heals, retransmission takes up to this fraction of the partition's duration."""
 
 _EOF = object()
 _RESET = object()
@@ -43,11 +41,11 @@ class Tcp:
     # Faults.
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing through from one host to another; the other way is another matter."""
+        """Block traffic from one host to another, in that direction only."""
         self._cut_since_s.setdefault((source, target), self.loop.now_s())
 
     def heal(self) -> None:
-        """Let everything through everywhere, at its usual pace."""
+        """Remove all partitions and slowdowns."""
         cut, self._cut_since_s = self._cut_since_s, {}
         self._slowness.clear()
         for way, since_s in cut.items():
@@ -56,27 +54,27 @@ class Tcp:
             )
 
     def slow(self, source: str, target: str, factor: float) -> None:
-        """Let packets take longer."""
+        """Multiply the latency from one host to another."""
         self._slowness[source, target] = factor
 
     def reset(self, one: str, other: str) -> None:
-        """Break all connections of two hosts; what is under way is lost."""
+        """Reset all connections between two hosts, dropping in-flight data."""
         for pipe in list(self._pipes):
             if {pipe.source, pipe.target} == {one, other}:
                 pipe.receiver.break_off(ConnectionResetError())
 
     def power_off(self, host: str) -> None:
-        """Let a host fall silent."""
+        """Make a host stop responding."""
         self._off_since_s[host] = self.loop.now_s()
         self._forget(host)
 
     def power_on(self, host: str) -> None:
-        """Let it answer again; of its old connections it knows nothing."""
+        """Make a host respond again, without its old connections."""
         since_s = self._off_since_s.pop(host)
         self._go_on([pipe for pipe in self._pipes if host in (pipe.source, pipe.target)], since_s)
 
     def close_all(self, host: str) -> None:
-        """A host's process was killed: its kernel closes its connections."""
+        """Close a host's connections, as the kernel does when its process is killed."""
         for end in self._forget(host):
             end.outgoing.put(_EOF)
 
@@ -101,7 +99,10 @@ class Tcp:
         port: int,
         process: Process | None,
     ) -> tuple["SimTransport", asyncio.BaseProtocol]:
-        """Connect a process; OSError if nobody listens, silence if nobody is there."""
+        """Connect a process.
+
+        Raises OSError without a listener; hangs if the host is unreachable.
+        """
         assert process is not None, "who connects?"
         await self._pass(process.host, host)
         listener = self._listeners.get((host, port))
@@ -132,36 +133,36 @@ class Tcp:
         return listener
 
     def close(self, at: tuple[str, int]) -> None:
-        """Accept no more."""
+        """Stop listening at an address."""
         self._listeners.pop(at, None)
 
     async def _pass(self, source: str, target: str) -> None:
         await asyncio.sleep(self.draw_delay_s(source, target))
         if not self.is_open(source, target):
-            await self.loop.create_future()  # until the caller's patience ends
+            await self.loop.create_future()  # until the caller times out
 
-    # For pipes.
+    # Used by pipes.
 
     def is_open(self, source: str, target: str) -> bool:
-        """Say whether packets come through now."""
+        """Return whether packets currently get through."""
         off = self._off_since_s
         return source not in off and target not in off and (source, target) not in self._cut_since_s
 
     def draw_delay_s(self, source: str, target: str) -> float:
-        """Say how long a packet takes."""
+        """Return a random packet latency."""
         return self.rng.expovariate(1 / DELAY_S) * self._slowness.get((source, target), 1.0)
 
     def add(self, pipe: "_Pipe") -> None:
-        """Know of a connection."""
+        """Register a pipe."""
         self._pipes[pipe] = None
 
     def remove(self, pipe: "_Pipe") -> None:
-        """Forget it."""
+        """Unregister a pipe."""
         self._pipes.pop(pipe, None)
 
 
 class Listener:
-    """What `create_server` returns."""
+    """The result of `create_server`."""
 
     def __init__(
         self,
@@ -176,13 +177,13 @@ class Listener:
         self._at = at
 
     def close(self) -> None:
-        """Accept no more."""
+        """Stop accepting connections."""
         if not self.process.is_over:
             self._tcp.close(self._at)
 
 
 class _Pipe:
-    """One direction of a connection: what is under way, in order."""
+    """One direction of a connection: an ordered queue of in-flight data."""
 
     def __init__(self, tcp: Tcp, sender: "SimTransport", receiver: "SimTransport") -> None:
         self.source, self.target = sender.process.host, receiver.process.host
@@ -195,7 +196,7 @@ class _Pipe:
         tcp.add(self)
 
     def put(self, item: Any) -> None:
-        """Send bytes, or an end."""
+        """Send bytes, an EOF or a reset."""
         if isinstance(item, bytes):
             self.bytes += len(item)
         due_s = self._tcp.loop.now_s() + self._tcp.draw_delay_s(self.source, self.target)
@@ -206,20 +207,20 @@ class _Pipe:
             self._arm(due_s)
 
     def drop(self) -> None:
-        """Lose what is under way."""
+        """Drop the in-flight data."""
         self._queue.clear()
         self.bytes = 0
 
     def pump_after(self, delay_s: float) -> None:
-        """Go on after a pause."""
+        """Resume delivery after a delay."""
         self._arm(self._tcp.loop.now_s() + delay_s)
 
     def pump(self) -> None:
-        """Deliver what is due, if it comes through."""
+        """Deliver the data that is due, if the link is open."""
         self._timer = None
         if not self._queue or not self._tcp.is_open(self.source, self.target):
             return
-        if self.receiver.is_dead:  # it knows of no such connection
+        if self.receiver.is_dead:  # the host has lost this connection's state
             self.drop()
             if not self._sender.is_dead:
                 self.receiver.outgoing.put(_RESET)
@@ -268,20 +269,20 @@ class SimTransport(asyncio.Transport):
         self._peer: SimTransport
 
     def join(self, peer: "SimTransport") -> None:
-        """Be the other end of a connection."""
+        """Pair this transport with its peer."""
         self._peer = peer
         self._names["peername"] = (peer.process.host, 0)
         self.outgoing = _Pipe(self._tcp, self, peer)
 
     def begin(self) -> None:
-        """Tell the protocol that there is a connection."""
+        """Call the protocol's `connection_made`."""
         if not self._is_lost:
             self._protocol.connection_made(self)
 
-    # What the process does.
+    # The asyncio.Transport interface.
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Send bytes; nothing after the end."""
+        """Send bytes; ignored after closing."""
         if self._is_closing or self.is_dead or not data:
             return
         self.outgoing.put(bytes(data))
@@ -290,19 +291,16 @@ class SimTransport(asyncio.Transport):
             self._protocol.pause_writing()
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
-        """Send several."""
         self.write(b"".join(list_of_data))
 
     def can_write_eof(self) -> bool:
-        """A connection may be half closed."""
         return True
 
     def write_eof(self) -> None:
-        """Send no more."""
         self.outgoing.put(_EOF)
 
     def close(self) -> None:
-        """Send what is left, then end."""
+        """Close after the in-flight data has been sent."""
         if not self._is_closing:
             self._is_closing = True
             if not self.is_dead:
@@ -310,7 +308,7 @@ class SimTransport(asyncio.Transport):
             self._lose(None)
 
     def abort(self) -> None:
-        """End at once."""
+        """Reset the connection, dropping in-flight data."""
         if not self._is_lost:
             self._is_closing = True
             if not self.is_dead:
@@ -319,58 +317,52 @@ class SimTransport(asyncio.Transport):
             self._lose(None)
 
     def is_closing(self) -> bool:
-        """Nothing more will be sent."""
         return self._is_closing or self.is_dead
 
     def get_write_buffer_size(self) -> int:
-        """Return how much is under way."""
+        """Return the number of in-flight bytes."""
         return self.outgoing.bytes
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Keep to our own."""
+        """Ignore the limits; HIGH_WATER_BYTES always applies."""
 
     def pause_reading(self) -> None:
-        """Take nothing in."""
         self.is_paused = True
 
     def resume_reading(self) -> None:
-        """Take it in again."""
         self.is_paused = False
         self._peer.outgoing.pump_after(0.0)
 
     def is_reading(self) -> bool:
-        """Something that comes is taken in."""
         return not self.is_paused
 
     def get_protocol(self) -> asyncio.BaseProtocol:
-        """Return who is told."""
         return self._protocol  # type: ignore[no-any-return]
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Tell another."""
         self._protocol = protocol
 
-    # What the network does.
+    # Called by the network.
 
     def take(self, data: bytes) -> None:
-        """Something arrived."""
+        """Pass received data to the protocol."""
         self.process.call_soon(self._hear, data)
 
     def take_end(self, end: object) -> None:
-        """The other end will send no more, or is gone."""
+        """Handle an EOF or a reset from the peer."""
         if end is _RESET:
             self.break_off(ConnectionResetError())
         else:
             self.process.call_soon(self._hear_eof)
 
     def break_off(self, error: OSError) -> None:
-        """The connection is no more."""
+        """Fail the connection with an error."""
         self._is_closing = True
         self.outgoing.drop()
         self._lose(error)
 
     def drained(self, left: int) -> None:
-        """There is room again."""
+        """Resume writing once the in-flight data is below the low-water mark."""
         if self._is_full and left <= HIGH_WATER_BYTES // 4:
             self._is_full = False
             self.process.call_soon(self._protocol.resume_writing)
@@ -393,7 +385,7 @@ class SimTransport(asyncio.Transport):
 
 
 class TcpLoop(ProcessLoop):
-    """The loop whose connections are simulated."""
+    """An event loop with simulated TCP connections."""
 
     tcp: Tcp
 

@@ -10,9 +10,9 @@ REQUEST_TIMEOUT_S = 10.0
 
 
 class Traffic:
-    """Asks one URL again and again, each time on a new connection, from several threads.
+    """Requests one URL repeatedly from several threads, with a new connection each time.
 
-    Use as a context manager; afterwards `answers` counts bodies and `failures` lists errors.
+    Use as a context manager; afterwards `responses` counts bodies and `failures` lists errors.
     """
 
     def __init__(
@@ -30,7 +30,7 @@ class Traffic:
         self.answers: Counter[str] = Counter()
         self.failures: list[str] = []
         self.first_seen_s: dict[str, float] = {}
-        """When each answer came first, on the monotonic clock."""
+        """The monotonic time at which each response body was first received."""
 
     def __enter__(self) -> "Traffic":
         for thread in self._threads:
@@ -43,7 +43,7 @@ class Traffic:
             thread.join()
 
     def wait_for(self, more: int, timeout_s: float = 30.0) -> None:
-        """Return after so many more requests have ended."""
+        """Wait until `more` further requests have completed."""
         with self._lock:
             goal = self._ended() + more
             enough = self._progress.wait_for(lambda: self._ended() >= goal, timeout_s)

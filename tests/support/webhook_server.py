@@ -11,14 +11,14 @@ from pybernetes.component.tls import server_ssl_context
 from .http_server import Handler, HttpServer
 
 Answer = Callable[[str, dict[str, Any]], object]
-"""From a path and what was sent there to JSON, to other text, or to a status and either."""
+"""Maps a path and a request body to a JSON or text response, optionally with a status code."""
 
 
 class WebhookServer(HttpServer):
-    """Runs while entered. Everything that it was asked is in `asked`."""
+    """Runs as a context manager, and records all requests in `requests`."""
 
     def __init__(self, directory: Path, answer: Answer, *names: str) -> None:
-        """Make a certificate for some hosts in a directory."""
+        """Issue a certificate for 127.0.0.1 and `names`, stored in `directory`."""
         authority = make_ca(directory)
         names = ("127.0.0.1", *names)
         self.files = issue(authority, "webhook", (), names, directory, file_name="webhook")
@@ -29,7 +29,7 @@ class WebhookServer(HttpServer):
 
     @property
     def url(self) -> str:
-        """Its address, without a path."""
+        """The base URL."""
         return f"https://127.0.0.1:{self.port}"
 
 
@@ -43,7 +43,7 @@ class _Handler(Handler):
         self.owner.connections += 1
 
     def do_POST(self) -> None:
-        """Answer."""
+        """Record the request and send the scripted response."""
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.owner.asked.append((self.path, sent))
         answer, status = self.owner.answer(self.path, sent), 200

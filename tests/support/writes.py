@@ -1,7 +1,7 @@
 """Runs the API server's write pipeline without a server: the stored object, or the error.
 
-obj = create("Deployment", "apps/v1", spec={...})
-assert refused("Pod", spec={"containers": []}) == ["spec.containers: Required value"]
+For example, `create_errors("Pod", spec={"containers": []})` returns `["spec.containers: Required
+value"]`.
 """
 
 import copy
@@ -23,7 +23,7 @@ CONTAINER = {"name": "c", "image": "nginx:1.25"}
 
 
 def create(kind: str, api_version: str = "v1", *, name: str = "web", **parts: Any) -> Json:
-    """Return the new object as it would be stored; raises Invalid if it would not."""
+    """Return the new object as it would be stored. Raises Invalid."""
     served = _served(kind, api_version)
     resource = served.resource
     metadata = {"name": name, **parts.pop("metadata", {})}
@@ -41,10 +41,10 @@ def create(kind: str, api_version: str = "v1", *, name: str = "web", **parts: An
 
 
 def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -> Json:
-    """Return what `old` would become if a caller sent it back changed; raises Invalid if not."""
+    """Return `old` as it would be stored after an update that applies `change`. Raises Invalid."""
     new = copy.deepcopy(old)
     change(new)
-    new = copy.deepcopy(new)  # what the caller put in stays the caller's
+    new = copy.deepcopy(new)  # do not alias values that `change` inserted
     served = _served(old["kind"], old["apiVersion"])
     resource = served.resource
     strategy = strategies.for_resource(resource.group, resource.plural)
@@ -69,17 +69,17 @@ def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -
 
 
 def refused(kind: str, api_version: str = "v1", **parts: Any) -> list[str]:
-    """Return all that is said against a new object, in order; empty: it would be stored."""
+    """Return the validation errors of a create, in order; empty if it is valid."""
     return said_of(lambda: create(kind, api_version, **parts))
 
 
 def refused_update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -> list[str]:
-    """Return all that is said against a change, in order; empty: it would be stored."""
+    """Return the validation errors of an update, in order; empty if it is valid."""
     return said_of(lambda: update(old, change, subresource=subresource))
 
 
 def said(causes: Iterable[Cause]) -> list[str]:
-    """Return causes as a client prints them, each behind its field."""
+    """Format causes as `field: message`, as a client prints them."""
     return [f"{cause.field}: {cause.message}" for cause in causes]
 
 
@@ -92,7 +92,7 @@ def pod_template(**spec: Any) -> Json:
 
 
 def said_of(write: Callable[[], Json]) -> list[str]:
-    """Return all that a write is refused for, in order; empty: it is not."""
+    """Return the validation errors of a write, in order; empty if it succeeds."""
     try:
         write()
     except Invalid as error:

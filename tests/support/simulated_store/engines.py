@@ -1,10 +1,10 @@
-"""Raft engines without network and disk: faults and changes of the members are drawn from a seed.
+"""Raft engines without network or disk, under seeded faults and membership changes.
 
-Messages are lost, late, and cut off with their connection; members freeze, crash and come back
-with what their disk had taken; members are added, promoted, removed, and leadership is moved.
-After every step: what is committed stays, everywhere the same; no term has two leaders; a
-confirmed read round is up to date; and whoever has a change in its log is at most that one
-behind.
+Messages are lost, delayed and dropped with their connection; members freeze, crash and restart from
+their durable log; members are added, promoted and removed, and leadership is transferred.
+Invariants after every step: committed entries never change and are the same everywhere; no term has
+two leaders; a confirmed read round is up to date; and a member whose log has a membership change
+has a configuration at most one change older.
 """
 
 import random
@@ -28,7 +28,7 @@ APPLIED_AT_ONCE = 4
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """What a change in these logs does."""
+    """A membership change in the simulated log."""
 
     kind: str
     id: int
@@ -36,7 +36,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass
 class Member:
-    """One member: its engine, its log, and whom it believes to be members."""
+    """One member: its engine, its log and its view of the membership."""
 
     id: int
     world: "World"
@@ -49,11 +49,11 @@ class Member:
 
     @property
     def name(self) -> str:
-        """What it is called in Raft."""
+        """The member's name in Raft."""
         return f"{self.id:x}"
 
     def start(self) -> None:
-        """Start with what the disk has; the state is applied anew."""
+        """Start from the durable log, replaying it into a fresh state."""
         self.state = Members(self.world.first)
         self.engine = Engine(
             self.name,
@@ -74,31 +74,31 @@ class Member:
         return self.world.carry(self.name, peer, message)
 
     def on_leader(self) -> None:
-        """No term has two leaders."""
+        """Check that no term has two leaders."""
         if self.engine.is_leader:
             known = self.world.leaders.setdefault(self.engine.term, self.name)
             assert known == self.name, f"term {self.engine.term}: {known} and {self.name} lead"
 
     def on_commit(self) -> None:
-        """As a node: a change is noted before anybody hears that it is committed."""
+        """Like the real node, persist a membership change's commit before announcing it."""
         change = self.membership.newest_up_to(self.engine.commit_index)
         if change > self.journal.committed_index:
             self.journal.persist_commit(change)
 
     def on_round(self, round: int) -> None:
-        """A majority has heard us."""
+        """Check a read round that a quorum has confirmed."""
         self.world.note_round(self, round)
 
     def on_stored(self, entries: list[Entry]) -> None:
-        """Perhaps there is a change among them."""
+        """Pass stored entries to the membership tracker."""
         self.membership.stored(entries)
 
     def on_snapshot_needed(self, peer: str) -> None:
-        """It never is."""
+        """Fail: the log is never compacted, so no snapshot is needed."""
         raise AssertionError("nothing is ever forgotten here")
 
     def apply(self, limit: int) -> None:
-        """Apply some of what is committed."""
+        """Apply up to `limit` committed entries."""
         for _ in range(limit):
             entry = self.engine.take_committed()
             if entry is None:
@@ -129,12 +129,12 @@ class Member:
                     self.state.remove(change.id)
 
     def propose(self, command: bytes) -> None:
-        """As the leader: replicate something, unless leadership is being moved."""
+        """As the leader, append a command unless a leadership transfer is in progress."""
         if self.engine.transferee is None:
             self.engine.append(command)
 
     def change(self, change: Change) -> None:
-        """As the leader: replicate a change, if it may be made now. It never removes itself."""
+        """As the leader, propose a membership change if allowed; self-removal transfers instead."""
         if self.engine.transferee is not None or not self.membership.may_change():
             return
         if change == Change("remove", self.id):
@@ -149,12 +149,12 @@ class Member:
 
 
 def url(id: int) -> tuple[str, ...]:
-    """Return where a member could be reached."""
+    """Return the peer URLs of a member."""
     return (f"http://10.0.0.{id}:2380",)
 
 
 class World:
-    """All members, what is between them, and what must stay true."""
+    """All members, the network between them, and the invariant checks."""
 
     def __init__(self, seed: int, members: int) -> None:
         self.rng = random.Random(seed)
@@ -174,12 +174,12 @@ class World:
 
     @property
     def names(self) -> list[str]:
-        """Those that do not know yet that they were removed, if they were."""
+        """The names of all members that have not learned of their own removal."""
         return [name for name, member in self.members.items() if not member.is_gone]
 
     @property
     def newest(self) -> list[Member]:
-        """The members after the newest change that anybody knows to be committed."""
+        """The members in the latest committed configuration."""
         return [self.members[f"{described.id:x}"] for described in self.in_effect[-1][1]]
 
     def join(self, id: int) -> None:
@@ -189,10 +189,10 @@ class World:
         member.start()
         self._reconnect(member.name)
 
-    # Between the members: one connection for each pair; in order, until it is cut.
+    # Network: one ordered connection per pair, until it is cut.
 
     def carry(self, sender: str, receiver: str, message: Message) -> bool:
-        """Take a message; say whether there is a connection."""
+        """Queue a message; return whether there is a connection."""
         if frozenset((sender, receiver)) in self.cut:
             return False
         if receiver not in self.members or not self.members[receiver].is_up:
@@ -201,25 +201,25 @@ class World:
         return True
 
     def deliver(self, sender: str, receiver: str) -> None:
-        """Hand over the oldest message."""
+        """Deliver the oldest message of a link."""
         waiting = self.links.get((sender, receiver))
         member = self.members[receiver]
         if waiting and member.is_up:
             member.engine.on_message(sender, waiting.pop(0))
 
     def deliver_all(self) -> None:
-        """Hand over everything, and what comes of it."""
+        """Deliver messages, including replies, until none are left."""
         while any(waiting for (_, to), waiting in self.links.items() if self.members[to].is_up):
             for sender, receiver in list(self.links):
                 self.deliver(sender, receiver)
 
     def disconnect(self, one: str, other: str) -> None:
-        """Lose what is under way."""
+        """Drop the in-flight messages between two members."""
         self.links.pop((one, other), None)
         self.links.pop((other, one), None)
 
     def connect(self, one: str, other: str) -> None:
-        """Tell both that they can reach each other, if they can."""
+        """Notify both members of a connection, if they can reach each other."""
         pair = (self.members[one], self.members[other])
         if frozenset((one, other)) not in self.cut and all(member.is_up for member in pair):
             pair[0].engine.on_connected(other)
@@ -230,15 +230,15 @@ class World:
             if other != name:
                 self.connect(name, other)
 
-    # What must stay true.
+    # Invariants.
 
     def persist_commit(self, name: str, entry: Entry) -> None:
-        """What is committed stays, and is the same everywhere."""
+        """Check that a committed entry never changes and is the same on all members."""
         known = self.committed.setdefault(entry[1], entry)
         assert known == entry, f"{name} commits {entry}, but {known} was committed"
 
     def note_members(self, index: int, members: tuple[Described, ...]) -> None:
-        """Remember who the members are after a change."""
+        """Record the configuration after a membership change."""
         if index > self.in_effect[-1][0]:
             self.in_effect.append((index, members))
             for described in members:
@@ -247,7 +247,7 @@ class World:
         assert (index, members) in self.in_effect
 
     def note_round(self, member: Member, round: int) -> None:
-        """A confirmed read round must cover all that was committed when it began."""
+        """Check that a confirmed read round covers all entries committed before it started."""
         for (name, number), highest in list(self.rounds.items()):
             if name == member.name and number <= round:
                 assert member.engine.commit_index >= highest, "a read would be stale"
@@ -255,7 +255,7 @@ class World:
                 self.rounds_done += 1
 
     def check(self, member: Member) -> None:
-        """Whoever has a committed change in its log is at most that one behind."""
+        """Check that a member is at most one configuration behind the changes in its log."""
         may_be = [members for _, members in self.in_effect]
         for at, (index, _) in enumerate(self.in_effect):
             if index == 1 or member.journal.term_at(index) == self.committed[index][2]:
@@ -263,26 +263,26 @@ class World:
         assert member.membership.in_effect in may_be, f"{member.name} is two changes behind"
 
     def leading(self) -> list[Member]:
-        """Return those that lead, as far as they know."""
+        """Return the running members that consider themselves leader."""
         up = [member for member in self.members.values() if member.is_up]
         return [member for member in up if member.engine.is_leader]
 
     def same_logs(self) -> None:
-        """Everybody has everything."""
+        """Assert that all current members have the same committed entries."""
         first, *others = (member.journal for member in self.newest)
         border = max(self.committed)
         for other in others:
             assert first.entries(2, border - 1) == other.entries(2, border - 1)
 
-    # What happens to a member.
+    # Member faults and recovery.
 
     def sync(self, member: Member, count: int | None = None) -> None:
-        """Let the disk take some writes, or all."""
+        """Make `count` pending writes durable, or all of them."""
         member.journal.sync(count if count is not None else 1 << 30)
         member.engine.on_synced()
 
     def crash(self, member: Member) -> None:
-        """Leave only what the disk took."""
+        """Crash a member, keeping a random prefix of its unsynced writes."""
         member.journal.crash(self.rng.randint(0, member.journal.unwritten))
         member.is_up = False
         self.rounds = {at: index for at, index in self.rounds.items() if at[0] != member.name}
@@ -297,13 +297,13 @@ class World:
             self._reconnect(name)
 
     def tell_removed(self, name: str) -> None:
-        """Let a member that was removed know it, if it was."""
+        """Shut a member down if it has been removed."""
         member = self.members[name]
         if member not in self.newest:
             member.is_gone, member.is_up = True, False
 
     def recover(self, within_s: float = 30) -> None:
-        """All are up and connected; within seconds everybody has everything."""
+        """Heal all faults, and assert that all members catch up within `within_s`."""
         for pair in list(self.cut):
             self.cut.discard(pair)
             self.connect(*sorted(pair))

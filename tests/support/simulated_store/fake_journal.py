@@ -1,4 +1,4 @@
-"""A log for engines without a disk: what is durable when, and what a crash leaves, is said."""
+"""An in-memory Raft log whose durability and crash behaviour the test controls."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from pybernetes.services.store.raft.journal import Entry
 
 
 class FakeJournal:
-    """The log of one member. Writes wait until the disk takes them, in order."""
+    """The log of one member. Writes are queued until they are synced, in order."""
 
     limits = LOG_LIMITS
 
@@ -25,17 +25,17 @@ class FakeJournal:
 
     @property
     def first_index(self) -> int:
-        """The mark."""
+        """The index of the sentinel entry."""
         return self._entries[0][1]
 
     @property
     def last_index(self) -> int:
-        """The newest entry."""
+        """The index of the last entry."""
         return self._entries[-1][1]
 
     @property
     def unwritten(self) -> int:
-        """How many writes the disk has not taken."""
+        """The number of unsynced writes."""
         return len(self._unwritten)
 
     def term_at(self, index: int) -> int | None:
@@ -44,7 +44,7 @@ class FakeJournal:
         return self._entries[at][2] if 0 <= at < len(self._entries) else None
 
     def span(self, first: int, last: int) -> list[Entry]:
-        """Return the entries from one index to another; the first may be the mark."""
+        """Return the entries from `first` to `last`, inclusive; `first` may be the sentinel."""
         assert self.first_index <= first <= last
         return self._entries[first - self.first_index : last - self.first_index + 1]
 
@@ -55,7 +55,7 @@ class FakeJournal:
         return self._entries[at : at + count]
 
     def first_of_term(self, index: int) -> int:
-        """Return the first entry that has the term of this one."""
+        """Return the index of the first entry with the same term as this one."""
         term = self.term_at(index)
         assert term is not None
         return self._entries[bisect_left(self._entries, term, key=lambda entry: entry[2])][1]
@@ -80,25 +80,25 @@ class FakeJournal:
         self._unwritten.append(cut)
 
     def getCurrentTerm(self) -> int:
-        """Return the newest term."""
+        """Return the current term."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:
-        """Return who has the vote in it."""
+        """Return the member voted for in the current term."""
         return self._vote or None
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:
-        """Note a term and a vote; durable on return."""
+        """Record a term and a vote; durable on return."""
         self._term, self._vote = term, vote or ""
         self.sync(self.unwritten)
 
     def persist_commit(self, index: int) -> None:
-        """Note what is committed; durable on return."""
+        """Record the commit index; durable on return."""
         self.committed_index = index
         self.sync(self.unwritten)
 
     def sync(self, count: int) -> None:
-        """The disk takes the oldest writes; all of them: they are known to be durable."""
+        """Make the oldest `count` writes durable; `synced_index` advances once none are pending."""
         for write in self._unwritten[:count]:
             write(self._durable)
         del self._unwritten[:count]
@@ -106,7 +106,7 @@ class FakeJournal:
             self.synced_index = self.last_index
 
     def crash(self, taken: int) -> None:
-        """Only what the disk took is left."""
+        """Crash, keeping only the first `surviving` unsynced writes."""
         for write in self._unwritten[:taken]:
             write(self._durable)
         self._unwritten.clear()

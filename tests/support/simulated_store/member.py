@@ -28,29 +28,29 @@ LOG_LIMITS = LogLimits(
     sync_bytes=2_000,
     chunk_bytes=900,
 )
-"""So small that segments, snapshots and transfers come all the time."""
+"""Small limits, so that segment rotation, snapshots and snapshot transfers are frequent."""
 
 PROGRESS_S = 0.5
 
 
 class Observer(Protocol):
-    """Who is told what a member does, as it does it. In Raft, members go by their IDs."""
+    """Receives the events of members, which are identified by their Raft IDs."""
 
     def on_leader(self, id: str, term: int) -> None:
-        """It leads a term."""
+        """A member became leader of a term."""
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
-        """It tells another something."""
+        """A member sent a message to a peer."""
 
     def on_applied(self, id: str, entries: list[Entry], state: State) -> None:
-        """It applied these entries, and has this state."""
+        """A member applied these entries and reached this state."""
 
     def on_installed(self, id: str, index: int, state: State) -> None:
-        """It went on from a snapshot."""
+        """A member installed a snapshot."""
 
 
 class Life:
-    """One life of a member, from its start until it is killed."""
+    """One incarnation of a member, from its start until it is killed."""
 
     def __init__(self, replica: Replica, observer: Observer) -> None:
         self.replica = replica
@@ -61,7 +61,7 @@ class Life:
         self._observe()
 
     def _observe(self) -> None:
-        """See leaders, entries and snapshots as they come."""
+        """Hook the node to report leadership, applied entries and snapshots."""
         node, observer = self.node, self._observer
         on_leader, apply, skip = node.on_leader, node._apply, node.on_snapshot_installed
 
@@ -88,7 +88,7 @@ class Life:
         node.on_snapshot_installed = observed_skip  # type: ignore[method-assign]
 
     async def run(self, on_up: Callable[[], None]) -> None:
-        """Be a member, until something goes wrong."""
+        """Run the member until it fails or is cancelled."""
         with ExitStack() as resources:
             async with asyncio.TaskGroup() as tasks:
                 resources.callback(await self.replica.start(tasks))
@@ -110,13 +110,12 @@ async def live(
     observer: Observer,
     on_up: Callable[[Life], None],
 ) -> None:
-    """Start a member and be it, until something goes wrong."""
+    """Open a replica and run it until it fails or is cancelled."""
 
     class Overheard(Peers):
-        """Its connections, overheard."""
+        """Peer connections that report each sent message to the observer."""
 
         def send(self, peer: str, message: Message) -> bool:
-            """Send if connected."""
             observer.on_send(self._id, peer, message)
             return super().send(peer, message)
 

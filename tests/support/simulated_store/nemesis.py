@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Callable
 from .world import Member, World
 
 PAUSES_S = (0.2, 0.5, 0.7, 1.5)
-"""Between two faults, on average; each seed has its own, and its own taste."""
+"""Mean pauses between faults; each seed picks one, and its own fault weights."""
 
 CLOCK_DRIFT = 0.1
-"""How much faster or slower a clock may be."""
+"""The maximum relative clock drift."""
 
 Action = Callable[[], Awaitable[None] | None]
 
 
 class Nemesis:
-    """Draws one fault after the other, and mends some of them."""
+    """Injects random faults one after another, and repairs some of them."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
@@ -24,7 +24,7 @@ class Nemesis:
         self.is_over = False
 
     async def run(self) -> None:
-        """Do harm, until `is_over` is set."""
+        """Inject faults until `is_over` is set."""
         actions: dict[Action, float] = {
             self._kill: 2,
             self._crash: 2,
@@ -159,13 +159,13 @@ class Nemesis:
         for member in self._world.members.values():
             member.medium.slowness, member.medium.capacity_bytes = 1.0, None
 
-    # Whom.
+    # Target selection.
 
     def _any(self) -> Member:
         return self._world.members[self._rng.choice(self._world.names)]
 
     def _up(self) -> Member | None:
-        """A member that is up: more often the leader."""
+        """Return a random running member, biased towards leaders."""
         members = self._world.members
         up = [name for name in self._world.names if members[name].life is not None]
         leaders = [name for name in self._leaders() if name in up]

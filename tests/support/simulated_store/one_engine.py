@@ -11,7 +11,7 @@ from .fake_journal import FakeJournal
 
 
 class One:
-    """The member a, and a record of what it sends."""
+    """The member `a`, with a record of the messages that it sends."""
 
     def __init__(self, *voters: str, learners: tuple[str, ...] = (), term: int = 0) -> None:
         self.now_s = 1_000.0
@@ -38,7 +38,7 @@ class One:
         self.engine.configure(self.voters, self.learners)
 
     def send(self, peer: str, message: Message) -> bool:
-        """Record it."""
+        """Record the message."""
         self.sent.append((peer, message))
         return True
 
@@ -49,30 +49,30 @@ class One:
         """Do nothing."""
 
     def on_round(self, round: int) -> None:
-        """Record it."""
+        """Record the confirmed read round."""
         self.rounds.append(round)
 
     def on_stored(self, entries: list[Entry]) -> None:
         """Do nothing."""
 
     def on_snapshot_needed(self, peer: str) -> None:
-        """Record it."""
+        """Record the peer that needs a snapshot."""
         self.snapshots_needed.append(peer)
 
     def hears(self, peer: str, message: Message) -> list[Message]:
-        """Give it a message; return what it answers to that peer."""
+        """Deliver a message from a peer; return the replies to that peer."""
         self.sent.clear()
         self.engine.on_message(peer, message)
         return [answer for to, answer in self.sent if to == peer]
 
     def have(self, *terms: int) -> None:
-        """Let its log be of these terms, from entry 2 on, and durable."""
+        """Append durable entries with these terms, starting at index 2."""
         for term in terms:
             self.journal.add(b"\0x", self.journal.last_index + 1, term)
         self.journal.sync(1_000)
 
     def times_out(self) -> None:
-        """Let an election timeout pass."""
+        """Advance the clock past the election timeout."""
         self.now_s += ELECTION_MAX_S + 0.01
         self.engine.tick()
 
@@ -83,13 +83,13 @@ class One:
         return [[index for _, index, _ in append.entries] for append in appends]
 
     def stand(self, *voters: str) -> None:
-        """Become a candidate by these PreVotes."""
+        """Become a candidate with PreVotes from these voters."""
         self.times_out()
         for voter in voters:
             self.engine.on_message(voter, Vote(self.engine.term + 1, is_pre_vote=True))
 
     def lead(self, *voters: str) -> None:
-        """Become leader by these votes."""
+        """Become leader with votes from these voters."""
         self.stand(*voters)
         for voter in voters:
             self.engine.on_message(voter, Vote(self.engine.term, is_pre_vote=False))
@@ -102,13 +102,13 @@ class One:
         self.engine.on_synced()
 
     def acked(self, peer: str, index: int, *, term: int | None = None, round: int = 0) -> None:
-        """A follower says that it has everything up to an index."""
+        """Deliver a follower's acknowledgement of all entries up to `index`."""
         at = self.engine.term if term is None else term
         self.engine.on_message(peer, Ack(at, index + 1, True, round))
 
 
 def following(*terms: int, term: int) -> One:
-    """A follower of b in a term, with a log of these terms."""
+    """Return a follower of `b` in `term`, whose log entries have the given terms."""
     one = One("b", "c")
     one.have(*terms)
     one.hears("b", Append(term, 1, 0, [], 1, 0))

@@ -16,13 +16,13 @@ from pybernetes.services.store.raft.membership import member_name
 from .world import Lost, Unreachable, World
 
 PAUSE_S = 2.5
-"""Between two changes, on average."""
+"""The mean pause between changes."""
 
 VOTERS_MAX = 5
 
 
 class Operator:
-    """Changes who belongs to a cluster, one thing after the other."""
+    """Makes random membership changes, one at a time."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
@@ -32,7 +32,7 @@ class Operator:
         self.changes = 0
 
     async def run(self) -> None:
-        """Change something, until `is_over` is set."""
+        """Make changes until `is_over` is set."""
         actions: dict[Callable[[], Awaitable[None]], float] = {
             self._add: 3,
             self._add_learner: 2,

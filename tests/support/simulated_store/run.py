@@ -16,7 +16,7 @@ from .world import World, leaves
 
 FAULTS_S = 25.0
 SETTLE_S = 8.0
-"""Longer than a request that was sent to a broken cluster waits."""
+"""Longer than the timeout of a request sent during the faults."""
 
 CALM_S = 3.0
 CLIENTS = 4
@@ -25,7 +25,7 @@ WATCHERS = 3
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a run: equal seeds have equal outcomes."""
+    """The result of a run; equal seeds have equal outcomes."""
 
     written: int
     read: int
@@ -40,7 +40,7 @@ class Outcome:
 
 
 class Failed(AssertionError):
-    """A run that went wrong, with its seed, how to repeat it, and its story."""
+    """A failed run, with its seed, the command to reproduce it, and its trace."""
 
     def __init__(self, seed: int, error: BaseException, story: list[str]) -> None:
         self.story = story
@@ -52,15 +52,15 @@ class Failed(AssertionError):
 
 
 def run(seed: int, *, faults_s: float = FAULTS_S, has_operator: bool = False) -> Outcome:
-    """Let a cluster live through what a seed brings; Failed when something was wrong.
+    """Simulate a cluster under the faults of a seed. Raises Failed on a violation.
 
-    With an operator, its members change meanwhile.
+    With `has_operator`, the membership also changes during the run.
     """
     return copy_context().run(_run_silently, seed, faults_s, has_operator)
 
 
 def _run_silently(seed: int, faults_s: float, has_operator: bool) -> Outcome:
-    write_to(Nowhere())  # the story tells what the logs of all members would
+    write_to(Nowhere())  # the trace replaces the members' logs
     story: list[str] = []
     with asyncio.Runner(loop_factory=TcpLoop) as runner:
         try:
@@ -120,7 +120,7 @@ async def _watch_over(world: World) -> None:
 
 
 async def _calm(world: World, traffic: Traffic) -> None:
-    """When nothing is broken any more, nothing is refused."""
+    """Check that requests succeed once all faults are repaired."""
     await world.settle(SETTLE_S)
     before = traffic.failed + traffic.unknown
     written = traffic.written

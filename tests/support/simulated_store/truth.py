@@ -1,8 +1,8 @@
-"""What a cluster did, put together from what its members do, and what must hold of it.
+"""The reference model of a simulated cluster, and its invariants.
 
-Each committed entry is taken from whichever member applies it first, and applied to a state of
-our own: that is what really happened, in order. Every other member must do the same, and clients
-must have seen nothing else.
+Each committed entry is taken from the first member that applies it and is applied to a reference
+state, which gives the authoritative history. All other members must apply the same entries, and
+clients must observe only that history.
 """
 
 import random
@@ -36,23 +36,23 @@ from tests.support.disk import Medium, SimDisk
 from .member import DATA, LOG_LIMITS
 
 DIGEST_SHARE = 0.05
-"""How often a member's whole state is compared."""
+"""The probability of comparing a member's whole state with the reference."""
 
 DISK_SHARE = 0.02
-"""How often the disks are looked at: what would be left of a log if the power went now."""
+"""The probability of checking that a log entry would survive a power loss."""
 
 
 REGULAR = b"\0"
-"""The mark of an entry with commands."""
+"""The type prefix of an entry with commands."""
 
 
 class Violation(AssertionError):
-    """Something was wrong that must never be."""
+    """An invariant was violated."""
 
 
 @dataclass(slots=True)
 class Truth:
-    """All that happened."""
+    """The authoritative history of a run."""
 
     rng: random.Random
     medium_of: Callable[[str], Medium]
@@ -60,19 +60,19 @@ class Truth:
     story: Callable[[str], None]
     now_s: Callable[[], float]
     state: State
-    """As it is after all of it, with its whole history."""
+    """The reference state after all entries, with its full history."""
 
     entries: list[tuple[int, int]] = field(default_factory=list)
     """Term and checksum of each committed entry, from the first one on."""
 
     writes: dict[int, list[KeyValue]] = field(default_factory=dict)
-    """What was written at each revision."""
+    """The records written at each revision."""
 
     revision_of: dict[bytes, int] = field(default_factory=dict)
-    """Where each value was put: the values of a run are all different."""
+    """The revision at which each value was put; values are unique within a run."""
 
     leased_until_s: dict[int, float] = field(default_factory=dict)
-    """Until when a client may rely on a lease."""
+    """The time until which each lease is guaranteed to exist."""
 
     traffic: int = 0
     """A checksum of every message."""
@@ -86,20 +86,20 @@ class Truth:
     )
 
     def fail(self, what: str) -> NoReturn:
-        """End the run."""
+        """Fail the run with a Violation."""
         self.story(f"VIOLATION: {what}")
         raise Violation(what)
 
     @property
     def index(self) -> int:
-        """The newest entry that some member applied."""
+        """The highest index that any member has applied."""
         return FIRST_INDEX + len(self.entries)
 
     def at(self, key: bytes, revision: int) -> KeyValue | None:
-        """Return what stood at a key at a revision."""
+        """Return the record of a key at a revision."""
         return self.state.mvcc.at(key, revision)
 
-    # What members tell.
+    # Observer callbacks.
 
     def on_leader(self, id: str, term: int) -> None:
         """I3: a term has one leader."""
@@ -109,7 +109,7 @@ class Truth:
             self.fail(f"I3: {self.name_of(known)} and {self.name_of(id)} lead term {term}")
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
-        """Terms only grow and a vote is given once, whatever crashes; acks tell of the durable."""
+        """Check monotonic terms, one vote per term and durable acks, also across crashes."""
         self.traffic = zlib.crc32(msgspec.msgpack.encode((id, peer, message)), self.traffic)
         if isinstance(message, RequestVote | Vote) and message.is_pre_vote:
             return
@@ -130,7 +130,7 @@ class Truth:
                 self.fail(f"{name} acknowledges entry {index}, which is not durable")
 
     def on_applied(self, id: str, entries: list[Entry], state: State) -> None:
-        """I10: all members apply the same entries, and come to the same state."""
+        """I10: all members apply the same entries and reach the same state."""
         name = self.name_of(id)
         for command, index, term in entries:
             entry = term, zlib.crc32(command)
@@ -149,7 +149,7 @@ class Truth:
             self.check_state(id, state)
 
     def on_installed(self, id: str, index: int, state: State) -> None:
-        """A snapshot is of entries that were committed."""
+        """Check that a snapshot covers only committed entries."""
         name = self.name_of(id)
         self.story(f"{name} installed a snapshot of entry {index}")
         if index > self.index:
@@ -158,7 +158,7 @@ class Truth:
             self.check_state(id, state)
 
     def check_state(self, id: str, state: State) -> None:
-        """I10: a member that is as far as any has the true state."""
+        """I10: a fully caught-up member has the reference state."""
         if digest(state) != digest(self.state, state.mvcc.compact_revision):
             self.fail(f"I10: the state of {self.name_of(id)} at entry {self.index} differs")
 
@@ -198,7 +198,7 @@ class Truth:
     # Disks.
 
     def _check_majority(self, index: int, term: int) -> None:
-        """A committed entry is on most disks, of those who count now or did until lately."""
+        """Check that a committed entry is durable on a quorum of the current or previous voters."""
         having = []
         for voters in (self.state.members.voters(), self._voters_before):
             ids = [member_name(voter.id) for voter in voters]
@@ -209,13 +209,13 @@ class Truth:
         self.fail(f"entry {index} of term {term} is committed, but only durable on {names}")
 
     def _check_vote(self, id: str, term: int, choice: str) -> None:
-        """A vote is durable before anybody hears of it."""
+        """Check that a vote is durable before it is sent."""
         journal = Journal(self.medium_of(id).worst_case().mount(), DATA / "wal", LOG_LIMITS)
         if (journal.getCurrentTerm(), journal.getVotedForNodeId()) != (term, choice):
             self.fail(f"{self.name_of(id)} votes in term {term} before that is durable")
 
     def _durable_term(self, id: str, index: int) -> int | None:
-        """Return the term of an entry, as it would be found if the power went now."""
+        """Return the term of an entry as it would be recovered after a power loss now."""
         disk: SimDisk = self.medium_of(id).worst_case().mount()
         newest = SnapshotFiles(disk, DATA / "snapshots", LOG_LIMITS).newest
         term = Journal(disk, DATA / "wal", LOG_LIMITS).term_at(index)
@@ -225,9 +225,9 @@ class Truth:
 
 
 def digest(state: State, since: int = 0) -> int:
-    """Return a checksum of all that a state tells: keys, leases, and its history from a revision.
+    """Return a checksum of a state's keys, leases and history from a revision on.
 
-    History before the revision is not part of it: members forget it at their own pace.
+    Earlier history is excluded, because members compact it at different times.
     """
     mvcc = state.mvcc
     first = max(since, mvcc.compact_revision, FIRST_REVISION + 1)

@@ -13,15 +13,15 @@ from .clients import KEYS, Traffic
 from .member import Life
 
 PATIENCE_S = 4.0
-"""A client sometimes goes elsewhere after so long, on average."""
+"""The mean time after which a client switches to another member."""
 
 SLOW_SHARE = 0.1
 SLOW_S = 0.5
-"""Some messages are read late, so that the stream must wait for its client."""
+"""Some messages are read late, to apply backpressure to the stream."""
 
 
 class WatchingClient:
-    """One client that watches one range for ever, at one member after the other."""
+    """A client that watches one key range indefinitely, resuming at random members."""
 
     def __init__(self, traffic: Traffic, rng: random.Random) -> None:
         self._traffic = traffic
@@ -37,7 +37,7 @@ class WatchingClient:
         self.compacted = 0
 
     async def run(self) -> None:
-        """Watch, for ever."""
+        """Watch until cancelled."""
         while True:
             await asyncio.sleep(self._rng.expovariate(20))
             member = self._world.members[self._rng.choice(self._world.names)]
@@ -56,7 +56,7 @@ class WatchingClient:
                 reading.cancel()
 
     async def _serve(self, life: Life, arrived: asyncio.Queue[bytes]) -> None:
-        """At the member: what its servicer does."""
+        """Run on the member, in place of its Watch servicer."""
         is_writing = False
 
         def send_now(message: bytes) -> bool:
@@ -89,7 +89,7 @@ class WatchingClient:
             life.hub.close(stream)
 
     async def _read(self, arrived: asyncio.Queue[bytes]) -> None:
-        """Check what comes; return when the member ends the watch."""
+        """Check each response; return when the member cancels the watch."""
         while True:
             response = pb.WatchResponse.FromString(await arrived.get())
             if response.canceled:
@@ -98,7 +98,7 @@ class WatchingClient:
             self._check(response)
 
     def _check(self, response: pb.WatchResponse) -> None:
-        """I2: the events are those of the next revisions that concern us, and all of them."""
+        """I2: the events are exactly those of the next revisions in the watched range."""
         last = response.header.revision
         if response.events:
             last = response.events[-1].kv.mod_revision

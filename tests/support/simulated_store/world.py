@@ -26,23 +26,25 @@ from .truth import Truth, Violation
 T = TypeVar("T")
 
 CLIENT_TIMEOUT_S = 7.0
-"""Longer than a member takes to say that it does not know."""
+"""Longer than a member's own request timeout."""
 
 LOOK_S = 0.05
 RECOVER_S = 15.0
-"""Once faults stop, somebody leads within this time, and all agree once requests stop."""
+"""The time limit for electing a leader after faults stop, and for converging after requests
+stop.
+"""
 
 
 class Unreachable(Exception):
-    """The request did not get there."""
+    """The request did not reach the member."""
 
 
 class Lost(Exception):
-    """No answer came: nobody knows what became of the request."""
+    """No response arrived, so the outcome of the request is unknown."""
 
 
 class Member:
-    """A member, alive or not; its disk stays."""
+    """A member, running or not; its disk survives restarts."""
 
     def __init__(self, name: str, medium: Medium, id: str) -> None:
         self.name = name
@@ -54,12 +56,12 @@ class Member:
 
     @property
     def is_on(self) -> bool:
-        """Its process exists; perhaps it is only starting, or frozen."""
+        """Whether its process exists, even if it is still starting or is frozen."""
         return self.process is not None
 
 
 class World:
-    """Everything that is simulated, and all that is drawn from one seed."""
+    """The whole simulation, with all randomness derived from one seed."""
 
     def __init__(self, seed: str, size: int) -> None:
         loop = asyncio.get_running_loop()
@@ -94,24 +96,24 @@ class World:
         )
         self._ending: dict[asyncio.Task[None], None] = {}
 
-    # Who there is.
+    # Membership.
 
     def add(self, name: str, id: int) -> None:
-        """Prepare a member that is to join; it is started like any other that is down."""
+        """Register a member that will join; it is started like any stopped member."""
         self.names.append(name)
         self.members[name] = Member(name, Medium(self.draw(f"disk of {name}")), member_name(id))
         self._name_of[member_name(id)] = name
 
     def voters(self) -> list[str]:
-        """Return the names of those who count, by what has happened so far."""
+        """Return the names of the voters in the reference state."""
         return [self.name_of(member_name(it.id)) for it in self.truth.state.members.voters()]
 
     def peer_url(self, name: str) -> str:
-        """Return where a member's peers reach it."""
+        """Return the peer URL of a member."""
         return f"http://{_peer_address(name)}"
 
     def is_removed(self, name: str) -> bool:
-        """Say whether a member was one, and never will be again."""
+        """Return whether a member has been permanently removed."""
         id = self.members[name].id
         return self.truth.state.members.is_removed(int(id, 16))
 
@@ -120,18 +122,18 @@ class World:
         return [self.members[self.name_of(id)] for id in ids]
 
     def name_of(self, id: str) -> str:
-        """Return what a member is called whom Raft calls by its ID."""
+        """Return the name of the member with a Raft ID."""
         return self._name_of[id]
 
     def draw(self, what: str) -> random.Random:
-        """Return a generator of its own for something: others are not disturbed by it."""
+        """Return an independent random generator for one purpose."""
         return random.Random(f"{self.seed} {what}")
 
     def tell(self, line: str) -> None:
-        """Add to the story."""
+        """Append a timestamped line to the trace."""
         self.lines.append(f"{self.loop.now_s():10.6f} {line}")
 
-    # What may befall members.
+    # Member lifecycle and faults.
 
     def start(self, name: str, clock_s: float = 0.0) -> None:
         """Start a member that is down."""
@@ -168,7 +170,7 @@ class World:
         )
 
     def _on_end(self, member: Member, task: asyncio.Task[None]) -> None:
-        """A member ended; by itself only for a reason."""
+        """Handle a member's exit; an unexpected error is a violation."""
         if task.cancelled():
             return
         errors = list(leaves(task.exception()))
@@ -185,7 +187,7 @@ class World:
             self._violate(others[0])
 
     def _may_end(self, member: Member, errors: list[BaseException]) -> bool:
-        """Say whether a member may end because of who the members are."""
+        """Return whether the errors are expected consequences of membership changes."""
         if self.is_removed(member.name):
             ends = (RemovedFromCluster, WrongDirectory, CannotJoin)
             return all(isinstance(it, ends) for it in errors)
@@ -197,14 +199,14 @@ class World:
             self.violation.set_exception(error)
 
     def _lose_power(self, member: Member) -> None:
-        """In the middle of whatever the member does."""
+        """Crash a member in the middle of its current operation."""
         assert member.process is not None
         member.process.freeze()
         self.tcp.power_off(member.name)
         self._end_soon(self.crash(member.name))
 
     def _end_soon(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self.loop.create_task(work, context=Context())  # not in the process that ends
+        task = self.loop.create_task(work, context=Context())  # outside the dying process
         self._ending[task] = None
         task.add_done_callback(self._ended, context=Context())
 
@@ -214,11 +216,11 @@ class World:
             self._violate(error)
 
     async def kill(self, name: str) -> None:
-        """End a member as `kill -9` does: what it has written is there."""
+        """Kill a member like `kill -9`: its unsynced writes survive."""
         await self._end(name, is_power_lost=False)
 
     async def crash(self, name: str) -> None:
-        """Let a member's machine lose its power."""
+        """Cut the power of a member's machine."""
         await self._end(name, is_power_lost=True)
 
     async def _end(self, name: str, *, is_power_lost: bool) -> None:
@@ -237,12 +239,12 @@ class World:
             self.tcp.close_all(name)
         await process.kill()
         if is_power_lost:
-            self.tcp.power_on(name)  # the machine is back, its member is not yet
+            self.tcp.power_on(name)  # the machine is back, but the member is still down
 
-    # How clients reach them.
+    # Client access.
 
     async def call(self, name: str, work: Callable[[Life], Coroutine[Any, Any, T]]) -> T:
-        """Ask a member for something; Unreachable for certain, Lost when nobody knows."""
+        """Run a request on a member. Raises Unreachable if not sent, Lost if indeterminate."""
         member = self.members[name]
         await asyncio.sleep(self._rng.expovariate(1_000))
         process, life, gone = member.process, member.life, member.gone
@@ -256,10 +258,10 @@ class World:
             raise Lost
         return task.result()
 
-    # Afterwards.
+    # Recovery.
 
     async def mend(self) -> None:
-        """End all faults; soon somebody leads."""
+        """Repair all faults and wait for a leader."""
         self.tell("mend everything")
         self.tcp.heal()
         for member in self.members.values():
@@ -267,7 +269,7 @@ class World:
                 member.medium.mounted.lose_power_after(None)
         while self._ending:
             await asyncio.wait(list(self._ending))
-            await asyncio.sleep(0)  # until `_ended` was called
+            await asyncio.sleep(0)  # let `_ended` run
         for name, member in self.members.items():
             member.medium.slowness, member.medium.capacity_bytes = 1.0, None
             if member.process is None:
@@ -279,14 +281,14 @@ class World:
         await self._until(self._is_led, "leader")
 
     async def agree(self) -> None:
-        """Nobody asks for anything any more: soon all members are in the same state."""
+        """After requests have stopped, wait until all members converge, and check their state."""
         await self._until(self._is_level, "agreement")
         for member in self._belonging():
             assert member.life is not None
             self.truth.check_state(member.id, member.life.replica.machine.state)
 
     async def settle(self, seconds: float) -> None:
-        """Let time pass without faults; whoever turns out to be a member is started."""
+        """Let time pass without faults, starting any current member that is down."""
         until_s = self.loop.now_s() + seconds
         while self.loop.now_s() < until_s:
             self._tend()
@@ -322,13 +324,13 @@ class World:
         }
 
     async def close(self) -> None:
-        """End everything."""
+        """Kill all members."""
         for name in self.names:
             await self.kill(name)
 
 
 def _is_full(error: BaseException) -> bool:
-    """Say whether a member ended because its disk was full."""
+    """Return whether a member exited because its disk was full."""
     return isinstance(error, DiskFailed) or (
         isinstance(error, OSError) and error.errno == errno.ENOSPC
     )
@@ -339,7 +341,7 @@ def _peer_address(name: str) -> str:
 
 
 def leaves(error: BaseException | None) -> list[BaseException]:
-    """Return the errors of a group, of groups within it too."""
+    """Return the leaf exceptions of a possibly nested exception group."""
     if isinstance(error, BaseExceptionGroup):
         return [leaf for inner in error.exceptions for leaf in leaves(inner)]
     return [] if error is None else [error]
