@@ -58,7 +58,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         self, request: v1_pb2.NodeStageVolumeRequest, context: Context
     ) -> v1_pb2.NodeStageVolumeResponse:
         """Bind-mount the volume's directory at the staging path."""
-        _bind(self._disk(request.volume_id), request.staging_target_path)
+        _bind(self._volume_dir(request.volume_id), request.staging_target_path)
         self.staged.add(request.volume_id)
         return v1_pb2.NodeStageVolumeResponse()
 
@@ -74,7 +74,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         self, request: v1_pb2.NodePublishVolumeRequest, context: Context
     ) -> v1_pb2.NodePublishVolumeResponse:
         """Bind-mount the volume for a pod; an inline ephemeral volume is created on demand."""
-        source = request.staging_target_path or str(self._disk(request.volume_id))
+        source = request.staging_target_path or str(self._volume_dir(request.volume_id))
         os.makedirs(request.target_path, exist_ok=True)
         _bind(source, request.target_path)
         self.published.append(request)
@@ -97,7 +97,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         self.sizes[request.volume_id] = size
         return v1_pb2.NodeExpandVolumeResponse(capacity_bytes=size)
 
-    def _disk(self, handle: str) -> Path:
+    def _volume_dir(self, handle: str) -> Path:
         path = self._folder / handle
         if handle.startswith("csi-"):
             path.mkdir(exist_ok=True)

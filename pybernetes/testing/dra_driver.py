@@ -48,28 +48,30 @@ class NameDriver(
         self, request: v1_pb2.NodePrepareResourcesRequest, context: Context
     ) -> v1_pb2.NodePrepareResourcesResponse:
         """Write a CDI spec for each claim."""
-        answer = v1_pb2.NodePrepareResourcesResponse()
+        response = v1_pb2.NodePrepareResourcesResponse()
         os.makedirs(self._folder, exist_ok=True)
         for claim in request.claims:
             edits = {"env": [f"CLAIM={claim.name}"]}
             device = {"name": claim.uid, "containerEdits": edits}
-            told = {"cdiVersion": "0.6.0", "kind": f"{self.name}/claim", "devices": [device]}
-            self._file(claim).write_text(json.dumps(told))
+            cdi_spec = {"cdiVersion": "0.6.0", "kind": f"{self.name}/claim", "devices": [device]}
+            self._file(claim).write_text(json.dumps(cdi_spec))
             self.prepared[claim.uid] = claim
-            made = answer.claims[claim.uid].devices.add(pool_name="names", device_name=claim.name)
-            made.cdi_device_ids.append(f"{self.name}/claim={claim.uid}")
-        return answer
+            prepared_device = response.claims[claim.uid].devices.add(
+                pool_name="names", device_name=claim.name
+            )
+            prepared_device.cdi_device_ids.append(f"{self.name}/claim={claim.uid}")
+        return response
 
     async def NodeUnprepareResources(
         self, request: v1_pb2.NodeUnprepareResourcesRequest, context: Context
     ) -> v1_pb2.NodeUnprepareResourcesResponse:
         """Remove the CDI spec of each claim."""
-        answer = v1_pb2.NodeUnprepareResourcesResponse()
+        response = v1_pb2.NodeUnprepareResourcesResponse()
         for claim in request.claims:
             self._file(claim).unlink(missing_ok=True)
             self.prepared.pop(claim.uid, None)
-            answer.claims[claim.uid].error = ""
-        return answer
+            response.claims[claim.uid].error = ""
+        return response
 
     def forget(self) -> None:
         """Remove all CDI specs of this driver."""
@@ -99,11 +101,11 @@ async def running(driver: NameDriver, socket: Path) -> AsyncIterator[None]:
 
 async def main(name: str, socket: str) -> None:
     """Serve until SIGINT or SIGTERM."""
-    ends = asyncio.Event()
+    stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, ends.set)
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with running(NameDriver(name), Path(socket)):
-        await ends.wait()
+        await stop.wait()
 
 
 if __name__ == "__main__":

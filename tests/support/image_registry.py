@@ -50,7 +50,7 @@ class ImageRegistry(HttpServer):
         """The number of bytes after which each blob response is cut off; 0 disables the fault."""
         self.resumes: Event | None = None
         """If set, the response instead stalls at that point until this event is set."""
-        self.asked: list[ReceivedRequest] = []
+        self.requests: list[ReceivedRequest] = []
 
     @property
     def host(self) -> str:
@@ -76,7 +76,7 @@ class _Handler(Handler):
     def do_GET(self) -> None:
         """Serve a token, manifest or blob."""
         request = ReceivedRequest(self.command, self.path, self.headers.get("Authorization", ""))
-        self.owner.asked.append(request)
+        self.owner.requests.append(request)
         if self.path.startswith("/token?"):
             self._send_token(request)
         elif not self._is_allowed(request):
@@ -96,7 +96,7 @@ class _Handler(Handler):
     def do_POST(self) -> None:
         """Issue an OAuth 2 access token for a password or a refresh token."""
         form = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
-        self.owner.asked.append(ReceivedRequest(self.command, self.path, ""))
+        self.owner.requests.append(ReceivedRequest(self.command, self.path, ""))
         fields = (
             ("username", "password") if form["grant_type"] == ["password"] else ("refresh_token",)
         )

@@ -105,7 +105,7 @@ def _start_webhook(cluster: LocalCluster, held: ExitStack) -> None:
     def inactive() -> list[str]:
         command = [*probe, "--labels=app=coupons"]
         subprocess.run(command, env=cluster.environment, capture_output=True, check=False)
-        return [] if server.asked else [server.url]
+        return [] if server.requests else [server.url]
 
     until(inactive, [], what="a call of the webhook")
 

@@ -48,9 +48,9 @@ class Tcp:
         """Remove all partitions and slowdowns."""
         cut, self._cut_since_s = self._cut_since_s, {}
         self._slowness.clear()
-        for way, since_s in cut.items():
-            self._go_on(
-                [pipe for pipe in self._pipes if (pipe.source, pipe.target) == way], since_s
+        for link, since_s in cut.items():
+            self._resume(
+                [pipe for pipe in self._pipes if (pipe.source, pipe.target) == link], since_s
             )
 
     def slow(self, source: str, target: str, factor: float) -> None:
@@ -61,7 +61,7 @@ class Tcp:
         """Reset all connections between two hosts, dropping in-flight data."""
         for pipe in list(self._pipes):
             if {pipe.source, pipe.target} == {one, other}:
-                pipe.receiver.break_off(ConnectionResetError())
+                pipe.receiver.fail_connection(ConnectionResetError())
 
     def power_off(self, host: str) -> None:
         """Make a host stop responding."""
@@ -71,7 +71,7 @@ class Tcp:
     def power_on(self, host: str) -> None:
         """Make a host respond again, without its old connections."""
         since_s = self._off_since_s.pop(host)
-        self._go_on([pipe for pipe in self._pipes if host in (pipe.source, pipe.target)], since_s)
+        self._resume([pipe for pipe in self._pipes if host in (pipe.source, pipe.target)], since_s)
 
     def close_all(self, host: str) -> None:
         """Close a host's connections, as the kernel does when its process is killed."""
@@ -79,13 +79,15 @@ class Tcp:
             end.outgoing.put(_EOF)
 
     def _forget(self, host: str) -> list["SimTransport"]:
-        self._listeners = {at: one for at, one in self._listeners.items() if at[0] != host}
+        self._listeners = {
+            address: listener for address, listener in self._listeners.items() if address[0] != host
+        }
         ends = [pipe.receiver for pipe in self._pipes if pipe.target == host]
         for end in ends:
             end.is_dead = True
         return ends
 
-    def _go_on(self, pipes: list["_Pipe"], since_s: float) -> None:
+    def _resume(self, pipes: list["_Pipe"], since_s: float) -> None:
         lasted_s = self.loop.now_s() - since_s
         for pipe in pipes:
             pipe.pump_after(self.rng.uniform(0, lasted_s * RETRANSMIT_SHARE))
@@ -104,19 +106,19 @@ class Tcp:
         Raises OSError without a listener; hangs if the host is unreachable.
         """
         assert process is not None, "who connects?"
-        await self._pass(process.host, host)
+        await self._transmit(process.host, host)
         listener = self._listeners.get((host, port))
-        await self._pass(host, process.host)
+        await self._transmit(host, process.host)
         if listener is None:
             raise ConnectionRefusedError(f"[Errno 111] nobody listens on {host}:{port}")
-        ours, theirs = factory(), listener.factory()
-        here = SimTransport(self, process, ours)
-        there = SimTransport(self, listener.process, theirs)
-        here.join(there)
-        there.join(here)
-        listener.process.call_soon(there.begin)
-        here.begin()
-        return here, ours
+        client_protocol, server_protocol = factory(), listener.factory()
+        client = SimTransport(self, process, client_protocol)
+        server = SimTransport(self, listener.process, server_protocol)
+        client.join(server)
+        server.join(client)
+        listener.process.call_soon(server.begin)
+        client.begin()
+        return client, client_protocol
 
     def listen(
         self,
@@ -132,11 +134,11 @@ class Tcp:
         listener = self._listeners[host, port] = Listener(self, (host, port), process, factory)
         return listener
 
-    def close(self, at: tuple[str, int]) -> None:
+    def close(self, address: tuple[str, int]) -> None:
         """Stop listening at an address."""
-        self._listeners.pop(at, None)
+        self._listeners.pop(address, None)
 
-    async def _pass(self, source: str, target: str) -> None:
+    async def _transmit(self, source: str, target: str) -> None:
         await asyncio.sleep(self.draw_delay_s(source, target))
         if not self.is_open(source, target):
             await self.loop.create_future()  # until the caller times out
@@ -167,19 +169,19 @@ class Listener:
     def __init__(
         self,
         tcp: Tcp,
-        at: tuple[str, int],
+        address: tuple[str, int],
         process: Process,
         factory: Callable[[], asyncio.BaseProtocol],
     ) -> None:
         self.process = process
         self.factory = factory
         self._tcp = tcp
-        self._at = at
+        self._address = address
 
     def close(self) -> None:
         """Stop accepting connections."""
         if not self.process.is_over:
-            self._tcp.close(self._at)
+            self._tcp.close(self._address)
 
 
 class _Pipe:
@@ -233,7 +235,7 @@ class _Pipe:
         if received:
             self._deliver(bytes(received))
         elif self._queue[0][0] <= now_s:
-            self.receiver.take_end(self._queue.popleft()[1])
+            self.receiver.deliver_end(self._queue.popleft()[1])
         if self._queue:
             self._arm(max(self._queue[0][0], now_s))
 
@@ -346,32 +348,32 @@ class SimTransport(asyncio.Transport):
 
     def take(self, data: bytes) -> None:
         """Pass received data to the protocol."""
-        self.process.call_soon(self._hear, data)
+        self.process.call_soon(self._receive, data)
 
-    def take_end(self, end: object) -> None:
+    def deliver_end(self, end: object) -> None:
         """Handle an EOF or a reset from the peer."""
         if end is _RESET:
-            self.break_off(ConnectionResetError())
+            self.fail_connection(ConnectionResetError())
         else:
-            self.process.call_soon(self._hear_eof)
+            self.process.call_soon(self._receive_eof)
 
-    def break_off(self, error: OSError) -> None:
+    def fail_connection(self, error: OSError) -> None:
         """Fail the connection with an error."""
         self._is_closing = True
         self.outgoing.drop()
         self._lose(error)
 
-    def drained(self, left: int) -> None:
+    def drained(self, remaining: int) -> None:
         """Resume writing once the in-flight data is below the low-water mark."""
-        if self._is_full and left <= HIGH_WATER_BYTES // 4:
+        if self._is_full and remaining <= HIGH_WATER_BYTES // 4:
             self._is_full = False
             self.process.call_soon(self._protocol.resume_writing)
 
-    def _hear(self, data: bytes) -> None:
+    def _receive(self, data: bytes) -> None:
         if not self._is_lost:
             self._protocol.data_received(data)
 
-    def _hear_eof(self) -> None:
+    def _receive_eof(self) -> None:
         if not self._is_lost and not self._protocol.eof_received():
             self.close()
 
@@ -393,17 +395,17 @@ class TcpLoop(ProcessLoop):
         self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int, **options: object
     ) -> Listener:
         """Listen as the running process."""
-        _refuse(options)
+        _assert_no_options(options)
         return self.tcp.listen(factory, host, port, current_process())
 
     async def create_connection(  # type: ignore[override]
         self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int, **options: object
     ) -> tuple[SimTransport, asyncio.BaseProtocol]:
         """Connect as the running process."""
-        _refuse(options)
+        _assert_no_options(options)
         return await self.tcp.connect(factory, host, port, current_process())
 
 
-def _refuse(options: Mapping[str, object]) -> None:
-    given = {name: value for name, value in options.items() if value is not None}
-    assert not given, f"not simulated: {given}"
+def _assert_no_options(options: Mapping[str, object]) -> None:
+    unsupported = {name: value for name, value in options.items() if value is not None}
+    assert not unsupported, f"not simulated: {unsupported}"

@@ -45,29 +45,29 @@ class Traffic:
     def wait_for(self, more: int, timeout_s: float = 30.0) -> None:
         """Wait until `more` further requests have completed."""
         with self._lock:
-            goal = self._ended() + more
-            enough = self._progress.wait_for(lambda: self._ended() >= goal, timeout_s)
-        assert enough, f"{self._ended()} requests ended in time, {goal} were wanted"
+            goal = self._completed() + more
+            enough = self._progress.wait_for(lambda: self._completed() >= goal, timeout_s)
+        assert enough, f"{self._completed()} requests ended in time, {goal} were wanted"
 
-    def _ended(self) -> int:
+    def _completed(self) -> int:
         return self.answers.total() + len(self.failures)
 
     def _run(self) -> None:
         while not self._stopping.is_set():
             try:
-                answer = self._ask()
+                body = self._get()
             except (OSError, http.client.HTTPException) as error:
                 with self._lock:
                     self.failures.append(repr(error))
                     self._progress.notify_all()
             else:
                 with self._lock:
-                    self.answers[answer] += 1
-                    self.first_seen_s.setdefault(answer, time.monotonic())
+                    self.answers[body] += 1
+                    self.first_seen_s.setdefault(body, time.monotonic())
                     self._progress.notify_all()
             self._stopping.wait(self._pause_s)
 
-    def _ask(self) -> str:
+    def _get(self) -> str:
         connection = http.client.HTTPConnection(self._host, self._port, timeout=REQUEST_TIMEOUT_S)
         try:
             connection.request("GET", self._path, headers=self._headers)

@@ -10,20 +10,20 @@ from pybernetes.component.tls import server_ssl_context
 
 from .http_server import Handler, HttpServer
 
-Answer = Callable[[str, dict[str, Any]], object]
+Responder = Callable[[str, dict[str, Any]], object]
 """Maps a path and a request body to a JSON or text response, optionally with a status code."""
 
 
 class WebhookServer(HttpServer):
     """Runs as a context manager, and records all requests in `requests`."""
 
-    def __init__(self, directory: Path, answer: Answer, *names: str) -> None:
+    def __init__(self, directory: Path, answer: Responder, *names: str) -> None:
         """Issue a certificate for 127.0.0.1 and `names`, stored in `directory`."""
-        authority = make_ca(directory)
+        ca = make_ca(directory)
         names = ("127.0.0.1", *names)
-        self.files = issue(authority, "webhook", (), names, directory, file_name="webhook")
+        self.files = issue(ca, "webhook", (), names, directory, file_name="webhook")
         super().__init__(_Handler, server_ssl_context(self.files))
-        self.asked: list[tuple[str, dict[str, Any]]] = []
+        self.requests: list[tuple[str, dict[str, Any]]] = []
         self.connections = 0
         self.answer = answer
 
@@ -45,12 +45,12 @@ class _Handler(Handler):
     def do_POST(self) -> None:
         """Record the request and send the scripted response."""
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self.owner.asked.append((self.path, sent))
-        answer, status = self.owner.answer(self.path, sent), 200
-        if isinstance(answer, tuple):
-            status, answer = answer
-        is_text = isinstance(answer, str)
-        body = (str(answer) if is_text else json.dumps(answer)).encode()
+        self.owner.requests.append((self.path, sent))
+        response, status = self.owner.answer(self.path, sent), 200
+        if isinstance(response, tuple):
+            status, response = response
+        is_text = isinstance(response, str)
+        body = (str(response) if is_text else json.dumps(response)).encode()
         self.send_response(status)
         self.send_header("Content-Type", "text/plain" if is_text else "application/json")
         self.send_header("Content-Length", str(len(body)))

@@ -68,17 +68,17 @@ def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -
     return new
 
 
-def refused(kind: str, api_version: str = "v1", **parts: Any) -> list[str]:
+def create_errors(kind: str, api_version: str = "v1", **parts: Any) -> list[str]:
     """Return the validation errors of a create, in order; empty if it is valid."""
-    return said_of(lambda: create(kind, api_version, **parts))
+    return errors_of(lambda: create(kind, api_version, **parts))
 
 
-def refused_update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -> list[str]:
+def update_errors(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -> list[str]:
     """Return the validation errors of an update, in order; empty if it is valid."""
-    return said_of(lambda: update(old, change, subresource=subresource))
+    return errors_of(lambda: update(old, change, subresource=subresource))
 
 
-def said(causes: Iterable[Cause]) -> list[str]:
+def format_causes(causes: Iterable[Cause]) -> list[str]:
     """Format causes as `field: message`, as a client prints them."""
     return [f"{cause.field}: {cause.message}" for cause in causes]
 
@@ -91,12 +91,12 @@ def pod_template(**spec: Any) -> Json:
     }
 
 
-def said_of(write: Callable[[], Json]) -> list[str]:
+def errors_of(write: Callable[[], Json]) -> list[str]:
     """Return the validation errors of a write, in order; empty if it succeeds."""
     try:
         write()
     except Invalid as error:
-        return said(error.causes)
+        return format_causes(error.causes)
     return []
 
 

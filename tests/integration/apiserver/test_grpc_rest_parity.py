@@ -114,11 +114,11 @@ class World:
 
     def send(self, protocol: str, call: Call) -> tuple[str, int, list[Any]]:
         """Return the audit ID, the status code and what admission was asked."""
-        self.webhook.asked.clear()
+        self.webhook.requests.clear()
         audit_id = f"call-{next(IDS)}"
         code = getattr(self, protocol)(call, audit_id)
         keys = ("operation", "kind", "resource", "subResource", "namespace", "name", "dryRun")
-        asked = [review["request"] for _, review in self.webhook.asked]
+        asked = [review["request"] for _, review in self.webhook.requests]
         admitted = [
             json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
             for each in asked

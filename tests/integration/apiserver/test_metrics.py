@@ -120,7 +120,7 @@ async def test_the_sli_excludes_the_time_of_admission_webhooks(
             assert kube.request("POST", path, made)[0] == 201
         assert kube.request("POST", "/api/v1/namespaces/default/podtemplates", tree)[0] == 201
         await client.create(PodTemplate, tree, "default")
-        assert len(server.asked) == 4
+        assert len(server.requests) == 4
     seen, labels = scrape(kube), {"resource": "podtemplates", "verb": "POST"}
     assert seen.sum(f"{SLI}_count", **labels) == 2
     sli_s = seen.sum(f"{SLI}_sum", **labels)

@@ -100,7 +100,7 @@ def configure(session: Session, server: WebhookServer) -> Iterator[Configure]:
 def last(server: WebhookServer, path: str) -> dict[str, Any]:
     """Return what a webhook was told last."""
     found: dict[str, Any] = next(
-        review["request"] for asked, review in reversed(server.asked) if asked.startswith(path)
+        review["request"] for asked, review in reversed(server.requests) if asked.startswith(path)
     )
     return found
 
@@ -137,7 +137,7 @@ validatingwebhookconfiguration.admissionregistration.k8s.io "guard" deleted
 $ kubectl delete cm good
 configmap "good" deleted from webhooks-refuse-complete-and-warn namespace
 """)
-    assert next(asked for asked, _ in server.asked if "guard" in asked) == "/guard?timeout=5s"
+    assert next(asked for asked, _ in server.requests if "guard" in asked) == "/guard?timeout=5s"
     request = last(server, "/guard")
     assert (request["operation"], request["name"], request["object"]) == ("DELETE", "good", None)
     assert request["oldObject"]["metadata"]["labels"] == {"owner": "helper"}
@@ -178,7 +178,7 @@ $ kubectl autoscale deployment web --max=3 --cpu=50%
 Error from server: admission webhook "never.example.com" denied the request: no CREATE here
 [exit 1]
 """)
-    request = server.asked[-2][1]["request"]  # then kubectl tries v1 itself
+    request = server.requests[-2][1]["request"]  # then kubectl tries v1 itself
     assert request["requestResource"]["version"] == "v2"
     assert request["resource"]["version"] == "v1"
     assert request["object"]["apiVersion"] == "autoscaling/v1"
@@ -206,7 +206,7 @@ error: unable to upgrade connection: admission webhook "never.example.com" denie
 [exit 1]
 """)
     assert last(server, "/never")["object"]["command"] == ["ls"]
-    request = server.asked[-3][1]["request"]  # kubectl tries to connect twice
+    request = server.requests[-3][1]["request"]  # kubectl tries to connect twice
     assert request["kind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
     assert (request["subResource"], request["object"]["spec"]) == ("scale", {"replicas": 3})
 

@@ -129,9 +129,9 @@ async def test_an_index_may_list_another_index(store: Store, registry_: ImageReg
 async def test_what_is_here_is_not_sent_again(store: Store, registry_: ImageRegistry) -> None:
     name = registry_.add("app:1", image(BASE))
     first = await pull(store, name)
-    registry_.asked.clear()
+    registry_.requests.clear()
     assert await pull(store, name) == first
-    assert [each.method for each in registry_.asked] == ["HEAD"]
+    assert [each.method for each in registry_.requests] == ["HEAD"]
     second = await pull(store, registry_.add("app:1", image(BASE, HELLO)))
     assert second.layers[1:] == first.layers
     assert store.remove(first.id)
@@ -146,7 +146,7 @@ async def test_whoever_wants_the_same_image_at_the_same_time_shares_the_work(
     async with asyncio.TaskGroup() as tasks:
         pulls = [tasks.create_task(pull(each, name)) for each in others]
     assert len({each.result().layers for each in pulls}) == 1
-    blobs = [each.path for each in registry_.asked if each.path.endswith(tuple(layers_of(name)))]
+    blobs = [each.path for each in registry_.requests if each.path.endswith(tuple(layers_of(name)))]
     assert len(blobs) == len(set(blobs))
 
 
@@ -172,17 +172,17 @@ async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
                     await pull(store, name, *logins)
             pulled = await pull(store, name, wrong, right)
             assert store.remove(pulled.id)
-        assert {each.authorization for each in elsewhere.asked} == {""}
-        assert all(each.path.endswith(SIGNED) for each in elsewhere.asked)
-        elsewhere.asked.clear()
+        assert {each.authorization for each in elsewhere.requests} == {""}
+        assert all(each.path.endswith(SIGNED) for each in elsewhere.requests)
+        elsewhere.requests.clear()
         elsewhere.logins, elsewhere.uses_token_auth = {"x:y"}, True
         monkeypatch.setattr(registry, "RETRY_S", 0.001)
         with pytest.raises(ImageError, match="denies access"):
             await pull(store, name, right)
-        assert {each.authorization for each in elsewhere.asked} == {""}
+        assert {each.authorization for each in elsewhere.requests} == {""}
         elsewhere.logins |= {""}  # nobody in particular
         assert await pull(store, name, right) == pulled
-    assert any(each.authorization == "Bearer a-token" for each in registry_.asked)
+    assert any(each.authorization == "Bearer a-token" for each in registry_.requests)
     registry_.logins, registry_.blob_redirect_url = {"lasting"}, ""
     assert await pull(store, name, Login("ann", "", "lasting")) == pulled
 
@@ -195,7 +195,7 @@ async def test_a_mirror_is_asked_first_and_passed_over_if_it_has_nothing(
         mirrors = [("docker.io", empty.host), ("docker.io", registry_.host)]
         pulled = await Puller(store, "x86_64", (), mirrors).pull(parse("app:1"), ())
     assert store.find("docker.io/library/app:1") == pulled
-    assert [each.path for each in empty.asked] == ["/v2/library/app/manifests/1"]
+    assert [each.path for each in empty.requests] == ["/v2/library/app/manifests/1"]
 
 
 async def test_a_connection_that_breaks_is_taken_up_where_it_broke(

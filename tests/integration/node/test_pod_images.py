@@ -109,7 +109,7 @@ def test_an_image_says_what_runs_and_its_pod_tells_which_it_was(
     told = dict(events(pyb, "one"))
     assert set(told) == {"Pulling", "Pulled", "Created", "Started"} or "already" in told["Pulled"]
     assert "machine" not in told["Created"]
-    manifests = [each for each in registry.asked if each.path.endswith("/team/app/manifests/1")]
+    manifests = [each for each in registry.requests if each.path.endswith("/team/app/manifests/1")]
     assert len(manifests) == 1
 
 

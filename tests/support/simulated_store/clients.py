@@ -38,7 +38,7 @@ from pybernetes.services.store.core.key_value import KeyValue
 from pybernetes.services.store.core.mvcc import ALL_FROM
 from pybernetes.services.store.core.state import DeleteResult, RangeResult, TxnResult
 
-from .member import Life
+from .member import Incarnation
 from .world import Lost, Unreachable, World
 
 T = TypeVar("T")
@@ -238,7 +238,7 @@ class Client:
     async def _read(
         self, request: Range, *, is_serializable: bool = False
     ) -> tuple[RangeResult, int]:
-        def read(life: Life) -> Coroutine[Any, Any, tuple[RangeResult, int]]:
+        def read(life: Incarnation) -> Coroutine[Any, Any, tuple[RangeResult, int]]:
             return life.store.range(request, is_serializable=is_serializable)
 
         before = 0 if is_serializable else self._traffic.revision

@@ -71,13 +71,13 @@ class Member:
 
     def send(self, peer: str, message: Message) -> bool:
         """Send to another member."""
-        return self.world.carry(self.name, peer, message)
+        return self.world.enqueue(self.name, peer, message)
 
     def on_leader(self) -> None:
         """Check that no term has two leaders."""
         if self.engine.is_leader:
-            known = self.world.leaders.setdefault(self.engine.term, self.name)
-            assert known == self.name, f"term {self.engine.term}: {known} and {self.name} lead"
+            leader = self.world.leaders.setdefault(self.engine.term, self.name)
+            assert leader == self.name, f"term {self.engine.term}: {leader} and {self.name} lead"
 
     def on_commit(self) -> None:
         """Like the real node, persist a membership change's commit before announcing it."""
@@ -191,7 +191,7 @@ class World:
 
     # Network: one ordered connection per pair, until it is cut.
 
-    def carry(self, sender: str, receiver: str, message: Message) -> bool:
+    def enqueue(self, sender: str, receiver: str, message: Message) -> bool:
         """Queue a message; return whether there is a connection."""
         if frozenset((sender, receiver)) in self.cut:
             return False
@@ -202,14 +202,14 @@ class World:
 
     def deliver(self, sender: str, receiver: str) -> None:
         """Deliver the oldest message of a link."""
-        waiting = self.links.get((sender, receiver))
+        queue = self.links.get((sender, receiver))
         member = self.members[receiver]
-        if waiting and member.is_up:
-            member.engine.on_message(sender, waiting.pop(0))
+        if queue and member.is_up:
+            member.engine.on_message(sender, queue.pop(0))
 
     def deliver_all(self) -> None:
         """Deliver messages, including replies, until none are left."""
-        while any(waiting for (_, to), waiting in self.links.items() if self.members[to].is_up):
+        while any(queue for (_, to), queue in self.links.items() if self.members[to].is_up):
             for sender, receiver in list(self.links):
                 self.deliver(sender, receiver)
 
@@ -234,8 +234,10 @@ class World:
 
     def persist_commit(self, name: str, entry: Entry) -> None:
         """Check that a committed entry never changes and is the same on all members."""
-        known = self.committed.setdefault(entry[1], entry)
-        assert known == entry, f"{name} commits {entry}, but {known} was committed"
+        committed_entry = self.committed.setdefault(entry[1], entry)
+        assert committed_entry == entry, (
+            f"{name} commits {entry}, but {committed_entry} was committed"
+        )
 
     def note_members(self, index: int, members: tuple[Described, ...]) -> None:
         """Record the configuration after a membership change."""
@@ -256,23 +258,23 @@ class World:
 
     def check(self, member: Member) -> None:
         """Check that a member is at most one configuration behind the changes in its log."""
-        may_be = [members for _, members in self.in_effect]
+        allowed = [members for _, members in self.in_effect]
         for at, (index, _) in enumerate(self.in_effect):
             if index == 1 or member.journal.term_at(index) == self.committed[index][2]:
-                may_be = [members for _, members in self.in_effect[max(0, at - 1) :]]
-        assert member.membership.in_effect in may_be, f"{member.name} is two changes behind"
+                allowed = [members for _, members in self.in_effect[max(0, at - 1) :]]
+        assert member.membership.in_effect in allowed, f"{member.name} is two changes behind"
 
-    def leading(self) -> list[Member]:
+    def current_leaders(self) -> list[Member]:
         """Return the running members that consider themselves leader."""
         up = [member for member in self.members.values() if member.is_up]
         return [member for member in up if member.engine.is_leader]
 
-    def same_logs(self) -> None:
+    def assert_same_logs(self) -> None:
         """Assert that all current members have the same committed entries."""
         first, *others = (member.journal for member in self.newest)
-        border = max(self.committed)
+        last_committed = max(self.committed)
         for other in others:
-            assert first.entries(2, border - 1) == other.entries(2, border - 1)
+            assert first.entries(2, last_committed - 1) == other.entries(2, last_committed - 1)
 
     # Member faults and recovery.
 
@@ -296,7 +298,7 @@ class World:
             member.start()
             self._reconnect(name)
 
-    def tell_removed(self, name: str) -> None:
+    def notify_removed(self, name: str) -> None:
         """Shut a member down if it has been removed."""
         member = self.members[name]
         if member not in self.newest:
@@ -316,9 +318,9 @@ class World:
                 member.engine.tick()
                 self.sync(member)
                 member.apply(1 << 30)
-                self.tell_removed(name)
+                self.notify_removed(name)
             self.deliver_all()
             applied = {member.engine.applied_index for member in self.newest}
-            if self.leading() and applied == {max(self.committed, default=0)}:
+            if self.current_leaders() and applied == {max(self.committed, default=0)}:
                 return
         raise AssertionError("they do not come together")

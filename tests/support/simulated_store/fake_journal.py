@@ -20,8 +20,8 @@ class FakeJournal:
         self.synced_index = 1
         self.committed_index = 1
 
-    def __getitem__(self, at: int) -> Entry:
-        return self._entries[at]
+    def __getitem__(self, position: int) -> Entry:
+        return self._entries[position]
 
     @property
     def first_index(self) -> int:
@@ -40,8 +40,8 @@ class FakeJournal:
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry; None if there is none."""
-        at = index - self.first_index
-        return self._entries[at][2] if 0 <= at < len(self._entries) else None
+        position = index - self.first_index
+        return self._entries[position][2] if 0 <= position < len(self._entries) else None
 
     def span(self, first: int, last: int) -> list[Entry]:
         """Return the entries from `first` to `last`, inclusive; `first` may be the sentinel."""
@@ -50,9 +50,9 @@ class FakeJournal:
 
     def entries(self, start: int, count: int) -> list[Entry]:
         """Return up to `count` entries from an index on."""
-        at = start - self.first_index
-        assert at > 0
-        return self._entries[at : at + count]
+        position = start - self.first_index
+        assert position > 0
+        return self._entries[position : position + count]
 
     def first_of_term(self, index: int) -> int:
         """Return the index of the first entry with the same term as this one."""
@@ -69,13 +69,13 @@ class FakeJournal:
 
     def truncate(self, index: int) -> None:
         """Drop entries from an index on."""
-        at = index - self.first_index
-        assert at > 0
-        del self._entries[at:]
+        position = index - self.first_index
+        assert position > 0
+        del self._entries[position:]
         self.synced_index = min(self.synced_index, index - 1)
 
         def cut(disk: list[Entry]) -> None:
-            del disk[at:]
+            del disk[position:]
 
         self._unwritten.append(cut)
 
@@ -105,9 +105,9 @@ class FakeJournal:
         if not self._unwritten:
             self.synced_index = self.last_index
 
-    def crash(self, taken: int) -> None:
+    def crash(self, surviving: int) -> None:
         """Crash, keeping only the first `surviving` unsynced writes."""
-        for write in self._unwritten[:taken]:
+        for write in self._unwritten[:surviving]:
             write(self._durable)
         self._unwritten.clear()
         self._entries = list(self._durable)

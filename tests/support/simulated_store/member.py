@@ -49,7 +49,7 @@ class Observer(Protocol):
         """A member installed a snapshot."""
 
 
-class Life:
+class Incarnation:
     """One incarnation of a member, from its start until it is killed."""
 
     def __init__(self, replica: Replica, observer: Observer) -> None:
@@ -101,18 +101,18 @@ class Life:
             self.hub.notify_progress()
 
 
-async def live(
+async def run_member(
     config: Config,
     disk: SimDisk,
     process: Process,
     rng: random.Random,
     limits: LogLimits,
     observer: Observer,
-    on_up: Callable[[Life], None],
+    on_up: Callable[[Incarnation], None],
 ) -> None:
     """Open a replica and run it until it fails or is cancelled."""
 
-    class Overheard(Peers):
+    class ObservedPeers(Peers):
         """Peer connections that report each sent message to the observer."""
 
         def send(self, peer: str, message: Message) -> bool:
@@ -120,7 +120,7 @@ async def live(
             return super().send(peer, message)
 
     replica = await open_replica(
-        config, DATA, disk, None, process, rng, limits=limits, peers=Overheard
+        config, DATA, disk, None, process, rng, limits=limits, peers=ObservedPeers
     )
-    life = Life(replica, observer)
+    life = Incarnation(replica, observer)
     await life.run(lambda: on_up(life))

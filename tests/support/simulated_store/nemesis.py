@@ -28,15 +28,15 @@ class Nemesis:
         actions: dict[Action, float] = {
             self._kill: 2,
             self._crash: 2,
-            self._crash_amid_a_write: 2,
+            self._crash_during_write: 2,
             self._crash_all: 0.3,
             self._restart: 8,
             self._freeze: 1.5,
             self._thaw: 3,
             self._slow_disk: 1,
             self._fill_disk: 0.4,
-            self._mend_disks: 2,
-            self._bend_clock: 1,
+            self._repair_disks: 2,
+            self._skew_clock: 1,
         }
         if len(self._world.names) > 1:
             actions |= {
@@ -61,15 +61,15 @@ class Nemesis:
     # Members.
 
     async def _kill(self) -> None:
-        if member := self._up():
+        if member := self._running_member():
             await self._world.kill(member.name)
 
     async def _crash(self) -> None:
-        if member := self._up():
+        if member := self._running_member():
             await self._world.crash(member.name)
 
-    def _crash_amid_a_write(self) -> None:
-        member = self._up()
+    def _crash_during_write(self) -> None:
+        member = self._running_member()
         if member is not None and member.medium.mounted is not None:
             self._world.tell(f"{member.name} will crash amid a write")
             member.medium.mounted.lose_power_after(self._rng.randint(0, 12))
@@ -81,13 +81,15 @@ class Nemesis:
     def _restart(self) -> None:
         world = self._world
         down = [
-            it for it in world.members.values() if not it.is_on and not world.is_removed(it.name)
+            each
+            for each in world.members.values()
+            if not each.is_on and not world.is_removed(each.name)
         ]
         if down:
             self._world.start(self._rng.choice(down).name, self._rng.uniform(0, 1e5))
 
     def _freeze(self) -> None:
-        member = self._up()
+        member = self._running_member()
         if member is not None and member.process is not None and not member.process.is_frozen:
             self._world.tell(f"freeze {member.name}")
             member.process.freeze()
@@ -98,8 +100,8 @@ class Nemesis:
                 self._world.tell(f"thaw {member.name}")
                 member.process.thaw()
 
-    def _bend_clock(self) -> None:
-        member = self._up()
+    def _skew_clock(self) -> None:
+        member = self._running_member()
         if member is not None and member.process is not None:
             rate = self._rng.uniform(1 - CLOCK_DRIFT, 1 + CLOCK_DRIFT)
             self._world.tell(f"the clock of {member.name} goes at {rate:.3f}")
@@ -108,13 +110,13 @@ class Nemesis:
     # The network.
 
     def _cut(self) -> None:
-        one, other = self._two()
+        one, other = self._random_pair()
         self._world.tell(f"cut {one} and {other}")
         self._world.tcp.cut(one, other)
         self._world.tcp.cut(other, one)
 
     def _cut_one_way(self) -> None:
-        one, other = self._two()
+        one, other = self._random_pair()
         self._world.tell(f"cut {one} to {other}")
         self._world.tcp.cut(one, other)
 
@@ -131,12 +133,12 @@ class Nemesis:
         self._world.tcp.heal()
 
     def _reset(self) -> None:
-        one, other = self._two()
+        one, other = self._random_pair()
         self._world.tell(f"reset {one} and {other}")
         self._world.tcp.reset(one, other)
 
     def _slow_link(self) -> None:
-        one, other = self._two()
+        one, other = self._random_pair()
         factor = self._rng.choice((10, 100, 1_000))
         self._world.tell(f"slow {one} to {other}: {factor}")
         self._world.tcp.slow(one, other, factor)
@@ -144,27 +146,27 @@ class Nemesis:
     # Disks.
 
     def _slow_disk(self) -> None:
-        member = self._any()
+        member = self._any_member()
         member.medium.slowness = self._rng.choice((5, 50, 300))
         self._world.tell(f"slow disk of {member.name}: {member.medium.slowness}")
 
     def _fill_disk(self) -> None:
-        member = self._any()
+        member = self._any_member()
         used = member.medium.used_bytes()
         member.medium.capacity_bytes = used + self._rng.randint(0, 2_000)
         self._world.tell(f"fill disk of {member.name}")
 
-    def _mend_disks(self) -> None:
+    def _repair_disks(self) -> None:
         self._world.tell("mend disks")
         for member in self._world.members.values():
             member.medium.slowness, member.medium.capacity_bytes = 1.0, None
 
     # Target selection.
 
-    def _any(self) -> Member:
+    def _any_member(self) -> Member:
         return self._world.members[self._rng.choice(self._world.names)]
 
-    def _up(self) -> Member | None:
+    def _running_member(self) -> Member | None:
         """Return a random running member, biased towards leaders."""
         members = self._world.members
         up = [name for name in self._world.names if members[name].life is not None]
@@ -178,6 +180,6 @@ class Nemesis:
             if member.life is not None and member.life.node.engine.is_leader
         ]
 
-    def _two(self) -> tuple[str, str]:
+    def _random_pair(self) -> tuple[str, str]:
         one, other = self._rng.sample(self._world.names, 2)
         return one, other

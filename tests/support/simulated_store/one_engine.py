@@ -10,7 +10,7 @@ from pybernetes.services.store.raft.messages import Ack, Append, Message, Vote
 from .fake_journal import FakeJournal
 
 
-class One:
+class EngineHarness:
     """The member `a`, with a record of the messages that it sends."""
 
     def __init__(self, *voters: str, learners: tuple[str, ...] = (), term: int = 0) -> None:
@@ -63,7 +63,7 @@ class One:
         """Deliver a message from a peer; return the replies to that peer."""
         self.sent.clear()
         self.engine.on_message(peer, message)
-        return [answer for to, answer in self.sent if to == peer]
+        return [reply for to, reply in self.sent if to == peer]
 
     def have(self, *terms: int) -> None:
         """Append durable entries with these terms, starting at index 2."""
@@ -71,26 +71,28 @@ class One:
             self.journal.add(b"\0x", self.journal.last_index + 1, term)
         self.journal.sync(1_000)
 
-    def times_out(self) -> None:
+    def expire_election_timeout(self) -> None:
         """Advance the clock past the election timeout."""
         self.now_s += ELECTION_MAX_S + 0.01
         self.engine.tick()
 
     def taken(self, peer: str) -> list[list[int]]:
         """Return the indexes sent to a peer since the last call, by message."""
-        appends = [it for to, it in self.sent if to == peer and isinstance(it, Append)]
+        appends = [
+            message for to, message in self.sent if to == peer and isinstance(message, Append)
+        ]
         self.sent.clear()
         return [[index for _, index, _ in append.entries] for append in appends]
 
-    def stand(self, *voters: str) -> None:
+    def become_candidate(self, *voters: str) -> None:
         """Become a candidate with PreVotes from these voters."""
-        self.times_out()
+        self.expire_election_timeout()
         for voter in voters:
             self.engine.on_message(voter, Vote(self.engine.term + 1, is_pre_vote=True))
 
     def lead(self, *voters: str) -> None:
         """Become leader with votes from these voters."""
-        self.stand(*voters)
+        self.become_candidate(*voters)
         for voter in voters:
             self.engine.on_message(voter, Vote(self.engine.term, is_pre_vote=False))
         assert self.engine.is_leader
@@ -103,13 +105,13 @@ class One:
 
     def acked(self, peer: str, index: int, *, term: int | None = None, round: int = 0) -> None:
         """Deliver a follower's acknowledgement of all entries up to `index`."""
-        at = self.engine.term if term is None else term
-        self.engine.on_message(peer, Ack(at, index + 1, True, round))
+        ack_term = self.engine.term if term is None else term
+        self.engine.on_message(peer, Ack(ack_term, index + 1, True, round))
 
 
-def following(*terms: int, term: int) -> One:
+def follower(*terms: int, term: int) -> EngineHarness:
     """Return a follower of `b` in `term`, whose log entries have the given terms."""
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.have(*terms)
     one.hears("b", Append(term, 1, 0, [], 1, 0))
     return one

@@ -85,12 +85,12 @@ class Operator:
             self._world.tell(f"move the lead to {self._name(target.id)}")
             await self._world.call(leaders[0], lambda life: life.node.move_leader(peer))
 
-    async def _change(self, change: MembershipChange, what: str) -> None:
-        self._world.tell(what)
+    async def _change(self, change: MembershipChange, description: str) -> None:
+        self._world.tell(description)
         member = self._rng.choice(self._world.voters())
         await self._world.call(member, lambda life: life.store.write(change))
         self.changes += 1
-        self._world.tell(f"... {what}: done")
+        self._world.tell(f"... {description}: done")
 
     def _name(self, id: int) -> str:
         return self._world.name_of(member_name(id))

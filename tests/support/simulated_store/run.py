@@ -36,18 +36,18 @@ class Outcome:
     changes: int
     entries: int
     traffic: int
-    story: tuple[str, ...]
+    trace: tuple[str, ...]
 
 
 class Failed(AssertionError):
     """A failed run, with its seed, the command to reproduce it, and its trace."""
 
-    def __init__(self, seed: int, error: BaseException, story: list[str]) -> None:
-        self.story = story
+    def __init__(self, seed: int, error: BaseException, trace: list[str]) -> None:
+        self.trace = trace
         super().__init__(
             f"seed {seed}: {error!r}\n"
             f"repeat it with: PYBERNETES_SEEDS={seed} pytest tests/simulation\n"
-            + "\n".join(story[-80:])
+            + "\n".join(trace[-80:])
         )
 
 
@@ -61,40 +61,44 @@ def run(seed: int, *, faults_s: float = FAULTS_S, has_operator: bool = False) ->
 
 def _run_silently(seed: int, faults_s: float, has_operator: bool) -> Outcome:
     write_to(Nowhere())  # the trace replaces the members' logs
-    story: list[str] = []
+    trace: list[str] = []
     with asyncio.Runner(loop_factory=TcpLoop) as runner:
         try:
-            return runner.run(_run(seed, faults_s, has_operator, story))
+            return runner.run(_run(seed, faults_s, has_operator, trace))
         except Exception as error:
-            raise Failed(seed, error, story) from error
+            raise Failed(seed, error, trace) from error
 
 
-async def _run(seed: int, faults_s: float, has_operator: bool, story: list[str]) -> Outcome:
+async def _run(seed: int, faults_s: float, has_operator: bool, trace: list[str]) -> Outcome:
     size = random.Random(seed).choices((3, 5, 1), (6, 2, 1))[0]
     world = World(str(seed), size)
-    world.lines = story
+    world.lines = trace
     traffic = Traffic(world)
-    clients = [Client(traffic, f"c{at}", world.draw(f"client {at}")) for at in range(CLIENTS)]
-    watchers = [WatchingClient(traffic, world.draw(f"watcher {at}")) for at in range(WATCHERS)]
-    nemesis = Nemesis(world, world.draw("nemesis"))
-    operator = Operator(world, world.draw("operator"))
+    clients = [
+        Client(traffic, f"c{index}", world.new_rng(f"client {index}")) for index in range(CLIENTS)
+    ]
+    watchers = [
+        WatchingClient(traffic, world.new_rng(f"watcher {index}")) for index in range(WATCHERS)
+    ]
+    nemesis = Nemesis(world, world.new_rng("nemesis"))
+    operator = Operator(world, world.new_rng("operator"))
     try:
         async with asyncio.TaskGroup() as tasks:
-            guard = tasks.create_task(_watch_over(world))
-            asking = [tasks.create_task(client.run()) for client in clients]
-            asking += [tasks.create_task(watcher.run()) for watcher in watchers]
-            harm = [tasks.create_task(nemesis.run())]
+            guard = tasks.create_task(_raise_violation(world))
+            client_tasks = [tasks.create_task(client.run()) for client in clients]
+            client_tasks += [tasks.create_task(watcher.run()) for watcher in watchers]
+            fault_tasks = [tasks.create_task(nemesis.run())]
             if has_operator:
-                harm.append(tasks.create_task(operator.run()))
+                fault_tasks.append(tasks.create_task(operator.run()))
             await asyncio.sleep(faults_s)
             nemesis.is_over = operator.is_over = True
-            await asyncio.wait(harm)
-            await world.mend()
-            await _calm(world, traffic)
-            for task in asking:
+            await asyncio.wait(fault_tasks)
+            await world.repair()
+            await _check_liveness(world, traffic)
+            for task in client_tasks:
                 task.cancel()
-            await asyncio.wait(asking)
-            await world.agree()
+            await asyncio.wait(client_tasks)
+            await world.check_convergence()
             guard.cancel()
     except* Exception as errors:
         raise leaves(errors)[0] from None
@@ -111,15 +115,15 @@ async def _run(seed: int, faults_s: float, has_operator: bool, story: list[str])
         operator.changes,
         world.truth.index,
         world.truth.traffic,
-        tuple(story),
+        tuple(trace),
     )
 
 
-async def _watch_over(world: World) -> None:
+async def _raise_violation(world: World) -> None:
     await world.violation
 
 
-async def _calm(world: World, traffic: Traffic) -> None:
+async def _check_liveness(world: World, traffic: Traffic) -> None:
     """Check that requests succeed once all faults are repaired."""
     await world.settle(SETTLE_S)
     before = traffic.failed + traffic.unknown

@@ -1,8 +1,8 @@
 """The reference model of a simulated cluster, and its invariants.
 
 Each committed entry is taken from the first member that applies it and is applied to a reference
-state, which gives the authoritative history. All other members must apply the same entries, and
-clients must observe only that history.
+state, which gives the authoritative hitrace. All other members must apply the same entries, and
+clients must observe only that hitrace.
 """
 
 import random
@@ -52,15 +52,15 @@ class Violation(AssertionError):
 
 @dataclass(slots=True)
 class Truth:
-    """The authoritative history of a run."""
+    """The authoritative hitrace of a run."""
 
     rng: random.Random
     medium_of: Callable[[str], Medium]
     name_of: Callable[[str], str]
-    story: Callable[[str], None]
+    trace: Callable[[str], None]
     now_s: Callable[[], float]
     state: State
-    """The reference state after all entries, with its full history."""
+    """The reference state after all entries, with its full hitrace."""
 
     entries: list[tuple[int, int]] = field(default_factory=list)
     """Term and checksum of each committed entry, from the first one on."""
@@ -85,10 +85,10 @@ class Truth:
         default_factory=lambda: msgspec.msgpack.Decoder(Batch)
     )
 
-    def fail(self, what: str) -> NoReturn:
+    def fail(self, message: str) -> NoReturn:
         """Fail the run with a Violation."""
-        self.story(f"VIOLATION: {what}")
-        raise Violation(what)
+        self.trace(f"VIOLATION: {message}")
+        raise Violation(message)
 
     @property
     def index(self) -> int:
@@ -103,10 +103,10 @@ class Truth:
 
     def on_leader(self, id: str, term: int) -> None:
         """I3: a term has one leader."""
-        known = self._leaders.setdefault(term, id)
-        self.story(f"{self.name_of(id)} leads term {term}")
-        if known != id:
-            self.fail(f"I3: {self.name_of(known)} and {self.name_of(id)} lead term {term}")
+        leader = self._leaders.setdefault(term, id)
+        self.trace(f"{self.name_of(id)} leads term {term}")
+        if leader != id:
+            self.fail(f"I3: {self.name_of(leader)} and {self.name_of(id)} lead term {term}")
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
         """Check monotonic terms, one vote per term and durable acks, also across crashes."""
@@ -135,14 +135,14 @@ class Truth:
         for command, index, term in entries:
             entry = term, zlib.crc32(command)
             if index <= self.index:
-                known = self.entries[index - FIRST_INDEX - 1]
-                if known != entry:
-                    self.fail(f"I10: {name} applies {entry} as entry {index}, others {known}")
+                expected = self.entries[index - FIRST_INDEX - 1]
+                if expected != entry:
+                    self.fail(f"I10: {name} applies {entry} as entry {index}, others {expected}")
                 continue
             if index > self.index + 1:
                 self.fail(f"{name} applies entry {index} after {self.index}")
             if self.rng.random() < DISK_SHARE:
-                self._check_majority(index, term)
+                self._check_quorum(index, term)
             self.entries.append(entry)
             self._apply(command)
         if entries[-1][1] == self.index and self.rng.random() < DIGEST_SHARE:
@@ -151,7 +151,7 @@ class Truth:
     def on_installed(self, id: str, index: int, state: State) -> None:
         """Check that a snapshot covers only committed entries."""
         name = self.name_of(id)
-        self.story(f"{name} installed a snapshot of entry {index}")
+        self.trace(f"{name} installed a snapshot of entry {index}")
         if index > self.index:
             self.fail(f"{name} has a snapshot of entry {index}, which nobody applied")
         if index == self.index:
@@ -178,11 +178,11 @@ class Truth:
             if isinstance(operation, LeaseExpire):
                 self._check_expired(operation)
             for record in mvcc.since(before + 1):
-                self._note(record)
+                self._record_write(record)
         if self.state.members.voters() != voters:
             self._voters_before = voters
 
-    def _note(self, record: KeyValue) -> None:
+    def _record_write(self, record: KeyValue) -> None:
         revision = record.mod_revision
         self.writes.setdefault(revision, []).append(record)
         if record.version and self.revision_of.setdefault(record.value, revision) != revision:
@@ -197,15 +197,15 @@ class Truth:
 
     # Disks.
 
-    def _check_majority(self, index: int, term: int) -> None:
+    def _check_quorum(self, index: int, term: int) -> None:
         """Check that a committed entry is durable on a quorum of the current or previous voters."""
-        having = []
+        durable_on = []
         for voters in (self.state.members.voters(), self._voters_before):
             ids = [member_name(voter.id) for voter in voters]
-            having = [id for id in ids if self._durable_term(id, index) == term]
-            if len(having) > len(ids) // 2:
+            durable_on = [id for id in ids if self._durable_term(id, index) == term]
+            if len(durable_on) > len(ids) // 2:
                 return
-        names = [self.name_of(id) for id in having]
+        names = [self.name_of(id) for id in durable_on]
         self.fail(f"entry {index} of term {term} is committed, but only durable on {names}")
 
     def _check_vote(self, id: str, term: int, choice: str) -> None:
@@ -225,13 +225,13 @@ class Truth:
 
 
 def digest(state: State, since: int = 0) -> int:
-    """Return a checksum of a state's keys, leases and history from a revision on.
+    """Return a checksum of a state's keys, leases and hitrace from a revision on.
 
-    Earlier history is excluded, because members compact it at different times.
+    Earlier hitrace is excluded, because members compact it at different times.
     """
     mvcc = state.mvcc
     first = max(since, mvcc.compact_revision, FIRST_REVISION + 1)
-    told = (
+    content = (
         mvcc.revision,
         [record.wire for record in mvcc.live_records(b"\0", ALL_FROM)],
         [record.wire for record in mvcc.since(first)],
@@ -240,4 +240,4 @@ def digest(state: State, since: int = 0) -> int:
             for lease in state.leases.all()
         ],
     )
-    return zlib.crc32(repr(told).encode())
+    return zlib.crc32(repr(content).encode())

@@ -10,9 +10,9 @@ from pybernetes.services.store.core.mvcc import ALL_FROM, covers
 from pybernetes.services.store.watching import Stream
 
 from .clients import KEYS, Traffic
-from .member import Life
+from .member import Incarnation
 
-PATIENCE_S = 4.0
+SWITCH_AFTER_S = 4.0
 """The mean time after which a client switches to another member."""
 
 SLOW_SHARE = 0.1
@@ -46,16 +46,16 @@ class WatchingClient:
             arrived: asyncio.Queue[bytes] = asyncio.Queue()
             watching = member.process.spawn(self._serve(member.life, arrived))
             reading = self._world.loop.create_task(self._read(arrived))
-            patience_s = self._rng.expovariate(1 / PATIENCE_S)
+            switch_after_s = self._rng.expovariate(1 / SWITCH_AFTER_S)
             try:
-                await asyncio.wait([reading, member.gone], timeout=patience_s, **_FIRST)
+                await asyncio.wait([reading, member.gone], timeout=switch_after_s, **_FIRST)
                 if reading.done():
                     reading.result()
             finally:
                 watching.cancel()
                 reading.cancel()
 
-    async def _serve(self, life: Life, arrived: asyncio.Queue[bytes]) -> None:
+    async def _serve(self, life: Incarnation, arrived: asyncio.Queue[bytes]) -> None:
         """Run on the member, in place of its Watch servicer."""
         is_writing = False
 

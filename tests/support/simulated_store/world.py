@@ -20,7 +20,7 @@ from tests.support.disk import Medium, PowerLost
 from tests.support.processes import Process
 from tests.support.tcp import Tcp, TcpLoop
 
-from .member import DATA, LOG_LIMITS, Life, live
+from .member import DATA, LOG_LIMITS, Incarnation, run_member
 from .truth import Truth, Violation
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ T = TypeVar("T")
 CLIENT_TIMEOUT_S = 7.0
 """Longer than a member's own request timeout."""
 
-LOOK_S = 0.05
+POLL_S = 0.05
 RECOVER_S = 15.0
 """The time limit for electing a leader after faults stop, and for converging after requests
 stop.
@@ -51,7 +51,7 @@ class Member:
         self.medium = medium
         self.id = id
         self.process: Process | None = None
-        self.life: Life | None = None
+        self.life: Incarnation | None = None
         self.gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     @property
@@ -71,24 +71,26 @@ class World:
         self.names = [f"m{number}" for number in range(size)]
         self.lines: list[str] = []
         self.violation: asyncio.Future[None] = loop.create_future()
-        self.tcp = loop.tcp = Tcp(self.draw("network"), loop)
+        self.tcp = loop.tcp = Tcp(self.new_rng("network"), loop)
         self._first_names = tuple(self.names)
         addresses = {name: _peer_address(name) for name in self.names}
         first = initial_members(cluster_id(addresses, ""), addresses, is_tls=False)
         self._name_of = {member_name(member.id): member.name for member in first}
         self.members = {
-            it.name: Member(it.name, Medium(self.draw(f"disk of {it.name}")), member_name(it.id))
-            for it in first
+            each.name: Member(
+                each.name, Medium(self.new_rng(f"disk of {each.name}")), member_name(each.id)
+            )
+            for each in first
         }
         self.truth = Truth(
-            self.draw("checks"),
+            self.new_rng("checks"),
             lambda id: self.members[self.name_of(id)].medium,
             self.name_of,
             self.tell,
             loop.now_s,
             State(members=Members(first)),
         )
-        self._rng = self.draw("world")
+        self._rng = self.new_rng("world")
         self._limits = replace(
             LOG_LIMITS,
             append_entries=self._rng.choice((2, 5, 256)),
@@ -101,12 +103,12 @@ class World:
     def add(self, name: str, id: int) -> None:
         """Register a member that will join; it is started like any stopped member."""
         self.names.append(name)
-        self.members[name] = Member(name, Medium(self.draw(f"disk of {name}")), member_name(id))
+        self.members[name] = Member(name, Medium(self.new_rng(f"disk of {name}")), member_name(id))
         self._name_of[member_name(id)] = name
 
     def voters(self) -> list[str]:
         """Return the names of the voters in the reference state."""
-        return [self.name_of(member_name(it.id)) for it in self.truth.state.members.voters()]
+        return [self.name_of(member_name(each.id)) for each in self.truth.state.members.voters()]
 
     def peer_url(self, name: str) -> str:
         """Return the peer URL of a member."""
@@ -117,17 +119,17 @@ class World:
         id = self.members[name].id
         return self.truth.state.members.is_removed(int(id, 16))
 
-    def _belonging(self) -> list[Member]:
-        ids = [member_name(it.id) for it in self.truth.state.members.all()]
+    def _current_members(self) -> list[Member]:
+        ids = [member_name(each.id) for each in self.truth.state.members.all()]
         return [self.members[self.name_of(id)] for id in ids]
 
     def name_of(self, id: str) -> str:
         """Return the name of the member with a Raft ID."""
         return self._name_of[id]
 
-    def draw(self, what: str) -> random.Random:
+    def new_rng(self, purpose: str) -> random.Random:
         """Return an independent random generator for one purpose."""
-        return random.Random(f"{self.seed} {what}")
+        return random.Random(f"{self.seed} {purpose}")
 
     def tell(self, line: str) -> None:
         """Append a timestamped line to the trace."""
@@ -142,19 +144,21 @@ class World:
         self.tell(f"start {name}")
         member.process = Process(self.loop, name, started_s=clock_s)
         member.gone = self.loop.create_future()
-        task = member.process.spawn(self._live(member, member.process))
+        task = member.process.spawn(self._run_member(member, member.process))
         task.add_done_callback(lambda ended: self._on_end(member, ended))
 
-    async def _live(self, member: Member, process: Process) -> None:
+    async def _run_member(self, member: Member, process: Process) -> None:
         disk = member.medium.mount()
         disk.on_power_lost = lambda: self._lose_power(member)
         rng = random.Random(self._rng.getrandbits(64))
 
-        def on_up(life: Life) -> None:
+        def on_up(life: Incarnation) -> None:
             member.life = life
             assert member.id == life.node.name
 
-        await live(self.config(member.name), disk, process, rng, self._limits, self.truth, on_up)
+        await run_member(
+            self.config(member.name), disk, process, rng, self._limits, self.truth, on_up
+        )
 
     def config(self, name: str) -> Config:
         """Return the settings of a member."""
@@ -165,7 +169,7 @@ class World:
             initial_cluster_state="new" if is_first else "existing",
             listen=f"{name}:2379",
             peer_listen=_peer_address(name),
-            initial_cluster=tuple(f"{it}={_peer_address(it)}" for it in others),
+            initial_cluster=tuple(f"{each}={_peer_address(each)}" for each in others),
             data_dir=DATA,
         )
 
@@ -178,7 +182,7 @@ class World:
         others = [error for error in errors if not isinstance(error, PowerLost)]
         if violations:
             self._violate(violations[0])
-        elif (others and self._may_end(member, others)) or (
+        elif (others and self._is_expected_exit(member, others)) or (
             others and all(_is_full(error) for error in others)
         ):
             self.tell(f"{member.name} ended: {others[0]}")
@@ -186,12 +190,12 @@ class World:
         elif others:
             self._violate(others[0])
 
-    def _may_end(self, member: Member, errors: list[BaseException]) -> bool:
+    def _is_expected_exit(self, member: Member, errors: list[BaseException]) -> bool:
         """Return whether the errors are expected consequences of membership changes."""
         if self.is_removed(member.name):
-            ends = (RemovedFromCluster, WrongDirectory, CannotJoin)
-            return all(isinstance(it, ends) for it in errors)
-        return all(isinstance(it, CannotJoin) for it in errors)
+            expected_errors = (RemovedFromCluster, WrongDirectory, CannotJoin)
+            return all(isinstance(each, expected_errors) for each in errors)
+        return all(isinstance(each, CannotJoin) for each in errors)
 
     def _violate(self, error: BaseException) -> None:
         if not self.violation.done():
@@ -243,7 +247,7 @@ class World:
 
     # Client access.
 
-    async def call(self, name: str, work: Callable[[Life], Coroutine[Any, Any, T]]) -> T:
+    async def call(self, name: str, work: Callable[[Incarnation], Coroutine[Any, Any, T]]) -> T:
         """Run a request on a member. Raises Unreachable if not sent, Lost if indeterminate."""
         member = self.members[name]
         await asyncio.sleep(self._rng.expovariate(1_000))
@@ -260,7 +264,7 @@ class World:
 
     # Recovery.
 
-    async def mend(self) -> None:
+    async def repair(self) -> None:
         """Repair all faults and wait for a leader."""
         self.tell("mend everything")
         self.tcp.heal()
@@ -278,12 +282,12 @@ class World:
             else:
                 member.process.thaw()
                 member.process.run_clock_at(1.0)
-        await self._until(self._is_led, "leader")
+        await self._until(self._has_leader, "leader")
 
-    async def agree(self) -> None:
+    async def check_convergence(self) -> None:
         """After requests have stopped, wait until all members converge, and check their state."""
-        await self._until(self._is_level, "agreement")
-        for member in self._belonging():
+        await self._until(self._has_converged, "agreement")
+        for member in self._current_members():
             assert member.life is not None
             self.truth.check_state(member.id, member.life.replica.machine.state)
 
@@ -291,29 +295,29 @@ class World:
         """Let time pass without faults, starting any current member that is down."""
         until_s = self.loop.now_s() + seconds
         while self.loop.now_s() < until_s:
-            self._tend()
-            await asyncio.sleep(LOOK_S)
+            self._start_stopped_members()
+            await asyncio.sleep(POLL_S)
 
-    def _tend(self) -> None:
-        for member in self._belonging():
+    def _start_stopped_members(self) -> None:
+        for member in self._current_members():
             if not member.is_on:
                 self.start(member.name)
 
-    async def _until(self, is_so: Callable[[], bool], what: str) -> None:
+    async def _until(self, condition: Callable[[], bool], description: str) -> None:
         deadline_s = self.loop.now_s() + RECOVER_S
-        while not is_so():
-            self._tend()
-            await asyncio.sleep(LOOK_S)
+        while not condition():
+            self._start_stopped_members()
+            await asyncio.sleep(POLL_S)
             if self.loop.now_s() > deadline_s:
-                self.truth.fail(f"no {what} after {RECOVER_S} s: {self._positions()}")
+                self.truth.fail(f"no {description} after {RECOVER_S} s: {self._positions()}")
 
-    def _is_led(self) -> bool:
-        lives = [member.life for member in self._belonging()]
+    def _has_leader(self) -> bool:
+        lives = [member.life for member in self._current_members()]
         leaders = {life.node.engine.leader if life else None for life in lives}
         return None not in leaders and len(leaders) == 1
 
-    def _is_level(self) -> bool:
-        lives = [member.life for member in self._belonging()]
+    def _has_converged(self) -> bool:
+        lives = [member.life for member in self._current_members()]
         return all(life and life.node.engine.applied_index == self.truth.index for life in lives)
 
     def _positions(self) -> dict[str, object]:

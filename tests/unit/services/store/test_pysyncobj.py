@@ -25,7 +25,7 @@ from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.library import ELECTION_MAX_S
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck, RequestVote, Vote
 from tests.support.simulated_store.engines import World
-from tests.support.simulated_store.one_engine import One, following
+from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 KNOWN = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 NOOP = b"\1"
@@ -127,7 +127,7 @@ def test_pysyncobj_is_the_version_whose_private_members_we_use() -> None:
 def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None:
     world = World(1, 3)
     election = library_calls(world.recover)
-    (leader,) = world.leading()
+    (leader,) = world.current_leaders()
     assert leader.engine.term == 1
     assert election["_onTick", "__setCurrentTerm"] == 1  # the candidate votes for itself
     assert election["__onMessageReceived", "__setCurrentTerm"] == 4  # two terms, two votes
@@ -153,7 +153,7 @@ def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None
 def test_an_acknowledgement_waits_for_fsync() -> None:
     append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
     assert [it["success"] for it in Stock("b", "c").appends(append)] == [True]
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     assert one.hears("b", append) == [HeartbeatAck(1, 0)]
     one.sync()
     assert one.sent[-1] == ("b", Ack(1, 3, True, 0))
@@ -163,8 +163,8 @@ def test_a_leader_commits_only_what_it_has_synced() -> None:
     stock = Stock()
     stock.lead()
     assert stock.raft.raftCommitIndex == 2  # in the tick that wrote it
-    one = One()
-    one.times_out()
+    one = EngineHarness()
+    one.expire_election_timeout()
     assert (one.journal.last_index, one.engine.commit_index) == (2, 1)
     one.sync()
     assert one.engine.commit_index == 2
@@ -178,7 +178,7 @@ def test_a_repeated_append_deletes_no_acknowledged_entry() -> None:
     stock = Stock("b", "c", log=(1, 1, 1))
     stock.appends(append)
     assert stock.log[-1][1] == 2
-    one = following(1, 1, 1, term=1)
+    one = follower(1, 1, 1, term=1)
     assert one.hears("b", append) == [Ack(1, 3, True, 0)]
     assert one.journal.last_index == 4
 
@@ -187,7 +187,7 @@ def test_a_conflict_skips_a_whole_term() -> None:
     append = Append(3, 9, 2, [], 1, 0)
     (answer,) = Stock("b", "c", log=(1,) * 8).appends(append)
     assert answer["next_node_idx"] == 9
-    assert following(*(1,) * 8, term=3).hears("b", append) == [Ack(3, 2, False, 0)]
+    assert follower(*(1,) * 8, term=3).hears("b", append) == [Ack(3, 2, False, 0)]
 
 
 # Answers.
@@ -199,7 +199,7 @@ def test_an_acknowledgement_of_an_earlier_term_commits_nothing() -> None:
     stock.acked("b", 2, term=0)
     stock.tick()
     assert stock.raft.raftCommitIndex == 2
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.lead("b")
     one.acked("b", 2, term=0)
     assert one.engine.commit_index == 1
@@ -209,8 +209,8 @@ def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(5, 1, 0, [], 1, 0))
     assert stock.appends(Append(1, 1, 0, [], 1, 0)) == []
-    (answer,) = following(term=5).hears("c", Append(1, 1, 0, [], 1, 0))
-    one = One("b", "c")
+    (answer,) = follower(term=5).hears("c", Append(1, 1, 0, [], 1, 0))
+    one = EngineHarness("b", "c")
     one.lead("b")
     one.hears("b", answer)
     assert (one.engine.is_leader, one.engine.term) == (False, 5)
@@ -219,8 +219,8 @@ def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
 def test_a_vote_counts_once_and_only_from_a_voter() -> None:
     Stock("b", "c", "d", "e").lead("b", "b")
     Stock("b", "c", "d", "e").lead("b", "f")
-    one = One("b", "c", "d", "e", learners=("f",))
-    one.stand("b", "c")
+    one = EngineHarness("b", "c", "d", "e", learners=("f",))
+    one.become_candidate("b", "c")
     for peer in ("b", "b", "f"):
         one.hears(peer, Vote(1, is_pre_vote=False))
     assert not one.engine.is_leader
@@ -235,8 +235,8 @@ def test_an_election_ends_when_the_voters_change() -> None:
     stock.raft._SyncObj__doChangeCluster(["rem", "b", Node("b")])
     stock.hears("c", "response_vote", term=1)
     assert stock.raft._isLeader()  # with two votes of four
-    one = One("b", "c", "d", "e")
-    one.stand("b", "c")
+    one = EngineHarness("b", "c", "d", "e")
+    one.become_candidate("b", "c")
     one.hears("b", Vote(1, is_pre_vote=False))
     one.engine.configure(("a", "c", "d", "e"), ())
     one.hears("c", Vote(1, is_pre_vote=False))
@@ -247,10 +247,10 @@ def test_an_election_ends_when_the_voters_change() -> None:
 
 
 def test_pre_vote_keeps_the_term_of_a_member_that_cannot_win() -> None:
-    stock, one = Stock("b", "c"), One("b", "c")
+    stock, one = Stock("b", "c"), EngineHarness("b", "c")
     for _ in range(5):
         stock.tick(ELECTION_MAX_S)
-        one.times_out()
+        one.expire_election_timeout()
     assert (stock.raft.raftCurrentTerm, one.engine.term) == (5, 0)
 
 
@@ -258,12 +258,12 @@ def test_a_follower_of_a_live_leader_ignores_candidates() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(1, 1, 0, [], 1, 0))
     assert stock.hears("c", "request_vote", term=2, last_log_index=1, last_log_term=0)
-    assert following(term=1).hears("c", RequestVote(2, 1, 0, False)) == []
+    assert follower(term=1).hears("c", RequestVote(2, 1, 0, False)) == []
 
 
 def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
     assert Stock("b", "c").hears("b", "request_vote", term=5, last_log_index=9, last_log_term=4)
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.engine.may_have_lost_data = True
     assert one.hears("b", RequestVote(5, 9, 4, False)) == []
 
@@ -278,7 +278,7 @@ def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
     stock.have(*(1,) * count)
     stock.tick(0.2)
     assert sum(len(it["entries"]) for it in stock.sent_to("b")) == count
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.lead("b")
     one.acked("b", 2)
     one.sent.clear()
@@ -295,7 +295,7 @@ def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     stock.acked("b", 3)
     stock.tick(0.2)
     assert [indexes(it["entries"]) for it in stock.sent_to("b")] == [[4]]
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.lead("b")
     one.acked("b", 2)
     one.engine.append(NOOP)
@@ -315,7 +315,7 @@ def test_a_follower_that_lost_its_log_no_longer_counts() -> None:
     stock.acked("c", 2)
     stock.tick()
     assert stock.raft.raftCommitIndex == 2  # on two members of five
-    one = One("b", "c", "d", "e")
+    one = EngineHarness("b", "c", "d", "e")
     one.lead("b", "c")
     one.acked("b", 2)
     one.hears("b", Ack(1, 2, False, 0))
@@ -328,7 +328,7 @@ def test_a_new_leader_does_not_scan_earlier_terms_in_every_tick() -> None:
     stock.lead("b")
     stock.acked("b", 501)
     assert library_calls(stock.tick)["_onTick", "__getEntries"] == 500
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.have(*(0,) * 500)
     one.lead("b")
     one.acked("b", 501)
@@ -345,7 +345,7 @@ def test_a_committed_command_is_not_unpickled() -> None:
     stock.appends(append)
     with pytest.raises(ModuleNotFoundError, match="no_such_module"):
         stock.tick()
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.hears("b", append)
     one.engine.tick()
     assert one.engine.take_committed() == append.entries[0]
@@ -358,7 +358,7 @@ def test_a_large_entry_is_not_pickled() -> None:
     stock.have(1, command=command)
     stock.tick(0.2)
     assert pickle.loads(b"".join(it["data"] for it in stock.sent_to("b"))) == (command, 3, 1)
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.lead("b")
     one.acked("b", 2)
     one.engine.append(command)
@@ -375,7 +375,7 @@ def test_a_follower_behind_the_log_is_sent_our_snapshot() -> None:
     stock.hears("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
     stock.tick(0.2)
     assert pickle.loads(gzip.decompress(stock.sent_to("b")[0]["serialized"][0]))[1] == (NOOP, 4, 1)
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.have(0, 0)
     one.lead("b")
     one.journal._entries[:3] = [(b"", 3, 0)]

@@ -5,13 +5,13 @@ import pytest
 from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, HEARTBEAT_S
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck
-from tests.support.simulated_store.one_engine import One, following
+from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 
 @pytest.fixture
-def leader() -> One:
+def leader() -> EngineHarness:
     """Its log ends at entry 4. b has all of it; c has not answered."""
-    one = One("b", "c")
+    one = EngineHarness("b", "c")
     one.have(0, 0)
     one.lead("b")
     one.acked("b", 4)
@@ -19,22 +19,24 @@ def leader() -> One:
     return one
 
 
-def grow(one: One, count: int, command: bytes = b"\0x") -> None:
+def grow(one: EngineHarness, count: int, command: bytes = b"\0x") -> None:
     """Add entries without sending them."""
     for _ in range(count):
         one.journal.add(command, one.journal.last_index + 1, 1)
 
 
-def heartbeat(one: One) -> None:
+def heartbeat(one: EngineHarness) -> None:
     one.now_s += HEARTBEAT_S * 1.1
     one.engine.tick()
 
 
-def reject(one: One, peer: str, hint: int) -> None:
+def reject(one: EngineHarness, peer: str, hint: int) -> None:
     one.engine.on_message(peer, Ack(1, hint, False, 0))
 
 
-def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(leader: One) -> None:
+def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(
+    leader: EngineHarness,
+) -> None:
     leader.engine.append(b"\0x")
     assert leader.taken("c") == []
     for _ in range(2):
@@ -42,7 +44,7 @@ def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(leader: O
         assert leader.taken("c") == [[4, 5]]
 
 
-def test_new_entries_are_sent_once_and_at_once(leader: One) -> None:
+def test_new_entries_are_sent_once_and_at_once(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.engine.append(b"\0x")
     assert leader.taken("b") == [[5], [6]]
@@ -50,7 +52,9 @@ def test_new_entries_are_sent_once_and_at_once(leader: One) -> None:
     assert leader.taken("b") == [[]]
 
 
-def test_writes_to_one_follower_do_not_postpone_the_heartbeats_of_another(leader: One) -> None:
+def test_writes_to_one_follower_do_not_postpone_the_heartbeats_of_another(
+    leader: EngineHarness,
+) -> None:
     for _ in range(3):
         leader.now_s += HEARTBEAT_S * 0.4
         leader.engine.append(b"\0x")
@@ -58,7 +62,7 @@ def test_writes_to_one_follower_do_not_postpone_the_heartbeats_of_another(leader
     assert leader.taken("c") == [[4, 5, 6, 7]]
 
 
-def test_the_window_limits_unacknowledged_entries(leader: One) -> None:
+def test_the_window_limits_unacknowledged_entries(leader: EngineHarness) -> None:
     grow(leader, 2 * LOG_LIMITS.window_entries)
     heartbeat(leader)
     sent = leader.taken("b")
@@ -70,7 +74,7 @@ def test_the_window_limits_unacknowledged_entries(leader: One) -> None:
     assert sum(map(len, leader.taken("b"))) == 100
 
 
-def test_the_window_limits_unacknowledged_bytes(leader: One) -> None:
+def test_the_window_limits_unacknowledged_bytes(leader: EngineHarness) -> None:
     grow(leader, 100, bytes(1 << 20))
     heartbeat(leader)
     assert leader.taken("b") == [[index] for index in range(5, 21)]
@@ -78,14 +82,14 @@ def test_the_window_limits_unacknowledged_bytes(leader: One) -> None:
     assert leader.taken("b") == [[21], [22], [23]]
 
 
-def test_a_message_has_a_size_limit_but_at_least_one_entry(leader: One) -> None:
+def test_a_message_has_a_size_limit_but_at_least_one_entry(leader: EngineHarness) -> None:
     grow(leader, 3, bytes(LOG_LIMITS.append_bytes // 2))
     grow(leader, 1, bytes(LOG_LIMITS.append_bytes * 2))
     heartbeat(leader)
     assert leader.taken("b") == [[5, 6], [7], [8]]
 
 
-def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: One) -> None:
+def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: EngineHarness) -> None:
     reject(leader, "c", 3)
     assert leader.taken("c") == [[3, 4]]
     leader.engine.append(b"\0x")
@@ -94,7 +98,7 @@ def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: One) -> None
     assert leader.taken("c") == [[5]]
 
 
-def test_a_late_rejection_does_not_disturb_a_probe(leader: One) -> None:
+def test_a_late_rejection_does_not_disturb_a_probe(leader: EngineHarness) -> None:
     reject(leader, "c", 2)
     leader.sent.clear()
     reject(leader, "c", 3)
@@ -104,20 +108,20 @@ def test_a_late_rejection_does_not_disturb_a_probe(leader: One) -> None:
     assert leader.taken("c") == [[2, 3, 4]]
 
 
-def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: One) -> None:
+def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: EngineHarness) -> None:
     grow(leader, 3)
     leader.acked("b", 6)
     leader.acked("b", 5)
     assert leader.engine.lag_of("b") == 1
 
 
-def test_a_follower_that_lost_its_log_gets_it_again(leader: One) -> None:
+def test_a_follower_that_lost_its_log_gets_it_again(leader: EngineHarness) -> None:
     reject(leader, "b", 2)
     assert leader.engine.lag_of("b") == 4
     assert leader.taken("b") == [[2, 3, 4]]
 
 
-def test_entries_lost_with_a_connection_are_sent_again(leader: One) -> None:
+def test_entries_lost_with_a_connection_are_sent_again(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.sent.clear()
     leader.engine.on_connected("b")
@@ -127,7 +131,7 @@ def test_entries_lost_with_a_connection_are_sent_again(leader: One) -> None:
     assert leader.taken("b") == [[5]]
 
 
-def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: One) -> None:
+def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: EngineHarness) -> None:
     leader.engine.configure(("a", "b", "d"), ())
     leader.acked("c", 4)
     assert [leader.engine.lag_of(peer) for peer in ("b", "c", "d")] == [0, 4, 4]
@@ -135,7 +139,7 @@ def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: One) -
     assert [peer for peer, _ in leader.sent] == ["b", "d"]
 
 
-def test_a_new_term_forgets_the_progress_of_followers(leader: One) -> None:
+def test_a_new_term_forgets_the_progress_of_followers(leader: EngineHarness) -> None:
     leader.hears("b", Ack(2, 0, False, 0))
     leader.lead("c")
     assert leader.engine.lag_of("b") == leader.journal.last_index
@@ -144,14 +148,16 @@ def test_a_new_term_forgets_the_progress_of_followers(leader: One) -> None:
     assert leader.sent == []
 
 
-def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(leader: One) -> None:
+def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(
+    leader: EngineHarness,
+) -> None:
     leader.now_s += 0.25
     leader.hears("c", HeartbeatAck(1, 0))
     leader.now_s += ELECTION_MAX_S - 0.125
     assert [leader.engine.reaches(peer) for peer in ("b", "c")] == [False, True]
 
 
-def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: One) -> None:
+def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: EngineHarness) -> None:
     leader.acked("c", 4)
     leader.engine.send_commit("c")
     leader.engine.send_commit()
@@ -166,7 +172,7 @@ def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: One) -> N
 
 
 def test_a_follower_answers_a_heartbeat_but_not_a_mere_commit_index() -> None:
-    one = following(1, term=1)
+    one = follower(1, term=1)
     assert one.hears("b", Append(1, 2, 1, [], 1, 0)) == [Ack(1, 3, True, 0)]
     assert one.hears("b", Append(1, 2, 1, [], 2, 0)) == []
     assert one.engine.commit_index == 2
@@ -174,13 +180,13 @@ def test_a_follower_answers_a_heartbeat_but_not_a_mere_commit_index() -> None:
 
 
 def test_a_commit_index_with_a_new_read_round_is_answered() -> None:
-    one = following(1, term=1)
+    one = follower(1, term=1)
     one.hears("b", Append(1, 2, 1, [], 1, 0))
     assert one.hears("b", Append(1, 2, 1, [], 2, 1)) == [Ack(1, 3, True, 1)]
 
 
 def test_an_append_that_begins_before_the_snapshot_adds_what_is_new() -> None:
-    one = following(1, 1, 1, term=1)
+    one = follower(1, 1, 1, term=1)
     one.hears("b", Append(1, 4, 1, [], 4, 0))
     one.journal._entries[:3] = [(b"", 3, 1)]
     one.hears("b", Append(1, 1, 0, [(b"\0x", index, 1) for index in range(2, 7)], 5, 0))
@@ -188,7 +194,7 @@ def test_an_append_that_begins_before_the_snapshot_adds_what_is_new() -> None:
 
 
 def test_a_read_round_is_not_echoed_in_a_later_term() -> None:
-    one = following(term=1)
+    one = follower(term=1)
     assert one.hears("b", Append(1, 1, 0, [], 1, 7)) == [Ack(1, 2, True, 7)]
     one.hears("c", Ack(2, 0, False, 0))
     one.engine.acknowledge_committed("b")

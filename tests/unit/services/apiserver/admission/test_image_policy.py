@@ -42,7 +42,7 @@ async def test_webhook_decides_on_images_and_its_response_is_cached(tmp_path: Pa
         plugin = ImagePolicyWebhook(configuration(tmp_path, server, denyTTL=10), clock)
         metadata = {"annotations": {"x.image-policy.k8s.io/ticket": "1", "other": "2"}}
         assert not await rejection_message(plugin, "Pod", spec=spec("good"), metadata=metadata)
-        assert server.asked[0][1]["spec"] == {
+        assert server.requests[0][1]["spec"] == {
             "containers": [{"image": "good"}],
             "annotations": {"x.image-policy.k8s.io/ticket": "1"},
             "namespace": "default",
@@ -52,10 +52,10 @@ async def test_webhook_decides_on_images_and_its_response_is_cached(tmp_path: Pa
                 'pods "web" is forbidden: image policy webhook backend denied one or more images: '
                 "known to be evil"
             )
-        assert len(server.asked) == 2
+        assert len(server.requests) == 2
         clock.advance(11.0)
         assert await rejection_message(plugin, "Pod", spec=spec("evil"))
-        assert len(server.asked) == 3
+        assert len(server.requests) == 3
         await plugin.close()
 
 
@@ -66,7 +66,7 @@ async def test_default_allow_decides_when_the_webhook_fails(tmp_path: Path, is_o
         plugin = ImagePolicyWebhook(found, FakeClock())
         message = await rejection_message(plugin, "Pod", spec=spec("good"))
         assert (message == "") is is_open
-        assert len(server.asked) == 5
+        assert len(server.requests) == 5
         await plugin.close()
 
 

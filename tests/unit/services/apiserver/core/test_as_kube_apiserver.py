@@ -15,11 +15,11 @@ from tests.support.writes import (
     CONTAINER,
     NOW,
     create,
+    create_errors,
+    format_causes,
     pod_template,
-    refused,
-    refused_update,
-    said,
     update,
+    update_errors,
 )
 
 HPA = "HorizontalPodAutoscaler"
@@ -79,8 +79,8 @@ def pod(**spec: Any) -> Json:
 )
 def test_a_new_service_needs_its_ip_families_configured(spec: Json, causes: list[str]) -> None:
     service = create("Service", spec={"ports": [{"port": 80}], **spec})
-    assert said(service_rules.validate_families(service, None, "IPv4")) == causes
-    assert said(service_rules.validate_families(service, service, "IPv4")) == []
+    assert format_causes(service_rules.validate_families(service, None, "IPv4")) == causes
+    assert format_causes(service_rules.validate_families(service, service, "IPv4")) == []
 
 
 def test_only_single_stack_releases_the_second_family_of_a_headless_service() -> None:
@@ -88,7 +88,7 @@ def test_only_single_stack_releases_the_second_family_of_a_headless_service() ->
     single = update(old, lambda obj: obj["spec"].update(ipFamilyPolicy="SingleStack"))
     assert single["spec"]["ipFamilies"] == ["IPv4"]
     reduced = update(old, lambda obj: obj["spec"].update(ipFamilies=["IPv4"]))
-    assert said(service_rules.validate_families(reduced, old, "IPv4")) == [
+    assert format_causes(service_rules.validate_families(reduced, old, "IPv4")) == [
         "spec.ipFamilyPolicy: Invalid value: \"RequireDualStack\": must be 'SingleStack' to "
         "release the secondary IP family"
     ]
@@ -97,16 +97,16 @@ def test_only_single_stack_releases_the_second_family_of_a_headless_service() ->
 def test_a_new_hpa_target_names_its_api_group() -> None:
     spec: Json = {"maxReplicas": 2, "scaleTargetRef": {"kind": "Deployment", "name": "web"}}
     cause = 'spec.scaleTargetRef.apiVersion: Invalid value: "{}": apiVersion must specify API group'
-    assert refused(HPA, "autoscaling/v2", spec=spec) == [cause.format("")]
+    assert create_errors(HPA, "autoscaling/v2", spec=spec) == [cause.format("")]
     spec["scaleTargetRef"]["apiVersion"] = "apps/v1"
     stored = create(HPA, "autoscaling/v2", spec=spec)
 
     def without_group(obj: Json) -> None:
         obj["spec"]["scaleTargetRef"]["apiVersion"] = "v1"
 
-    assert refused_update(stored, without_group) == [cause.format("v1")]
+    assert update_errors(stored, without_group) == [cause.format("v1")]
     without_group(stored)
-    assert refused_update(stored, labelled) == []
+    assert update_errors(stored, labelled) == []
 
 
 AVERAGE = {"type": "AverageValue", "averageValue": "2"}
@@ -159,8 +159,8 @@ def test_a_bound_pod_is_not_nominated() -> None:
     def nominated(obj: Json) -> None:
         obj["status"]["nominatedNodeName"] = "other"
 
-    assert refused_update(pod(), nominated, subresource="status") == []
-    assert refused_update(pod(nodeName="node"), nominated, subresource="status") == [
+    assert update_errors(pod(), nominated, subresource="status") == []
+    assert update_errors(pod(nodeName="node"), nominated, subresource="status") == [
         "status.nominatedNodeName: Forbidden: may not be set on pods that are already bound "
         "to a node"
     ]

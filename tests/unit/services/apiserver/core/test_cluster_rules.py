@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, refused, refused_update, update
+from tests.support.writes import create, create_errors, update, update_errors
 
 TAINT = {"key": "a", "value": "b", "effect": "NoSchedule"}
 KINDS = '"ContainerResource", "External", "Object", "Pods", "Resource"'
@@ -17,8 +17,8 @@ def set_spec(**spec: Any) -> Callable[[Json], None]:
 
 
 def test_node_taints_must_be_unique() -> None:
-    assert refused("Node", spec={"taints": [TAINT, {**TAINT, "effect": "NoExecute"}]}) == []
-    assert refused("Node", spec={"taints": [TAINT, {"key": "c"}, TAINT]}) == [
+    assert create_errors("Node", spec={"taints": [TAINT, {**TAINT, "effect": "NoExecute"}]}) == []
+    assert create_errors("Node", spec={"taints": [TAINT, {"key": "c"}, TAINT]}) == [
         "metadata.taints[1].effect: Required value",
         'metadata.taints[2]: Duplicate value: {"Key":"a","Value":"b","Effect":"NoSchedule",'
         '"TimeAdded":null}: taints must be unique by key and effect pair',
@@ -29,12 +29,12 @@ def test_node_pod_cidrs_and_provider_id_are_immutable_once_set() -> None:
     node = create("Node", spec={"podCIDR": "10.0.0.0/24"})
     assert node["spec"]["podCIDRs"] == ["10.0.0.0/24"]
     with_provider = update(node, set_spec(providerID="a://b"))
-    assert refused_update(with_provider, set_spec(providerID="a://c", podCIDR="10.0.1.0/24")) == [
+    assert update_errors(with_provider, set_spec(providerID="a://c", podCIDR="10.0.1.0/24")) == [
         'spec.podCIDRs: Forbidden: node updates may not change podCIDR except from "" to valid',
         'spec.providerID: Forbidden: node updates may not change providerID except from "" to '
         "valid",
     ]
-    assert refused("Node", spec={"podCIDRs": ["10.0.0.0/24", "10.0.1.0/24"]}) == [
+    assert create_errors("Node", spec={"podCIDRs": ["10.0.0.0/24", "10.0.1.0/24"]}) == [
         'spec.podCIDRs: Invalid value: ["10.0.0.0/24","10.0.1.0/24"]: may specify no more than one '
         "CIDR for each IP family"
     ]
@@ -42,7 +42,7 @@ def test_node_pod_cidrs_and_provider_id_are_immutable_once_set() -> None:
 
 def test_pod_cidr_set_by_an_update_is_validated() -> None:
     node = create("Node")
-    assert refused_update(node, set_spec(podCIDRs=["10.0.0.0"])) == [
+    assert update_errors(node, set_spec(podCIDRs=["10.0.0.0"])) == [
         'spec.podCIDRs[0]: Invalid value: "10.0.0.0": must be a valid CIDR value, '
         "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
     ]
@@ -52,7 +52,7 @@ def test_namespace_phase_must_match_its_deletion_timestamp() -> None:
     def report(new: Json) -> None:
         new["status"] = {"phase": "Terminating"}
 
-    assert refused_update(create("Namespace", name="team"), report, subresource="status") == [
+    assert update_errors(create("Namespace", name="team"), report, subresource="status") == [
         "status.Phase: Invalid value: \"Terminating\": may only be 'Active' if `deletionTimestamp` "
         "is empty"
     ]
@@ -60,7 +60,7 @@ def test_namespace_phase_must_match_its_deletion_timestamp() -> None:
 
 def test_namespace_finalizers_must_be_qualified_names() -> None:
     set_finalizers = set_spec(finalizers=["kubernetes", "a.io/b", "mine"])
-    assert refused_update(
+    assert update_errors(
         create("Namespace", name="team"), set_finalizers, subresource="finalize"
     ) == [
         'spec.finalizers[2]: Invalid value: "mine": name is neither a standard finalizer name nor '
@@ -71,7 +71,7 @@ def test_namespace_finalizers_must_be_qualified_names() -> None:
 def hpa_errors(**spec: Any) -> list[str]:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     base = {"scaleTargetRef": target, "maxReplicas": 5}
-    return refused("HorizontalPodAutoscaler", "autoscaling/v2", spec={**base, **spec})
+    return create_errors("HorizontalPodAutoscaler", "autoscaling/v2", spec={**base, **spec})
 
 
 HALF = {"type": "Utilization", "averageUtilization": 50}

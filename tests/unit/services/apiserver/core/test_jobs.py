@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, pod_template, refused, refused_update, update
+from tests.support.writes import create, create_errors, pod_template, update, update_errors
 
 TEMPLATE = pod_template(restartPolicy="Never")
 INDEXED = {"completionMode": "Indexed", "completions": 3}
@@ -18,7 +18,7 @@ def job(**spec: Any) -> Json:
 
 
 def errors(**spec: Any) -> list[str]:
-    return refused("Job", "batch/v1", spec={"template": TEMPLATE, **spec})
+    return create_errors("Job", "batch/v1", spec={"template": TEMPLATE, **spec})
 
 
 def set_spec(**spec: Any) -> Callable[[Json], None]:
@@ -153,30 +153,30 @@ def test_job_template_is_mutable_only_while_suspended_and_inactive() -> None:
     def move(new: Json) -> None:
         new["spec"]["template"]["spec"]["nodeSelector"] = {"disk": "ssd"}
 
-    [message] = refused_update(job(), move)
+    [message] = update_errors(job(), move)
     assert message.startswith("spec.template: Invalid value: {")
     assert message.endswith("}: field is immutable")
-    assert refused_update(job(suspend=True), move) == []
+    assert update_errors(job(suspend=True), move) == []
     active = update(
         job(suspend=True), lambda new: new.update(status={"active": 1}), subresource="status"
     )
-    assert len(refused_update(active, move)) == 1
+    assert len(update_errors(active, move)) == 1
 
 
 def test_indexed_job_completions_change_only_with_parallelism() -> None:
     old = job(**INDEXED, parallelism=3)
     assert update(old, set_spec(completions=5, parallelism=5))["metadata"]["generation"] == 2
-    assert refused_update(old, set_spec(completions=5)) == [
+    assert update_errors(old, set_spec(completions=5)) == [
         "spec.completions: Invalid value: 5: can only be modified in tandem with spec.parallelism"
     ]
-    assert refused_update(job(), set_spec(completions=5)) == [
+    assert update_errors(job(), set_spec(completions=5)) == [
         "spec.completions: Invalid value: 5: field is immutable"
     ]
 
 
 def cron_errors(**spec: Any) -> list[str]:
     base = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": TEMPLATE}}}
-    return refused("CronJob", "batch/v1", spec={**base, **spec})
+    return create_errors("CronJob", "batch/v1", spec={**base, **spec})
 
 
 @pytest.mark.parametrize(
@@ -213,6 +213,6 @@ def test_cron_job_schedule_time_zone_and_template_are_validated(
 def test_cron_job_name_is_limited_to_52_characters() -> None:
     name = "a" * 53
     spec = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": TEMPLATE}}}
-    assert refused("CronJob", "batch/v1", name=name, spec=spec) == [
+    assert create_errors("CronJob", "batch/v1", name=name, spec=spec) == [
         f'metadata.name: Invalid value: "{name}": must be no more than 52 characters'
     ]

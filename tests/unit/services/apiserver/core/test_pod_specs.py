@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import CONTAINER, create, pod_template, refused
+from tests.support.writes import CONTAINER, create, create_errors, pod_template
 
 NOT_AN_IP = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 SAME_PORT = "must match `containerPort` when `hostNetwork` is true"
@@ -15,7 +15,7 @@ COST = "controller.kubernetes.io/pod-deletion-cost"
 
 
 def errors(**spec: Any) -> list[str]:
-    return refused("Pod", spec=pod_template(**spec)["spec"])
+    return create_errors("Pod", spec=pod_template(**spec)["spec"])
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_host_network_requires_host_port_to_match_container_port() -> None:
     spec = {"hostNetwork": True, "containers": [{**CONTAINER, "ports": ports}]}
     path = "containers[0].ports[1].hostPort: Invalid value: 82"
     assert errors(**spec) == [f"spec.{path}: {SAME_PORT}"]
-    assert refused("PodTemplate", template=pod_template(**spec)) == [
+    assert create_errors("PodTemplate", template=pod_template(**spec)) == [
         f"template.spec.{path}: {SAME_PORT}"
     ]
     spec["containers"][0]["ports"] = ports[:1]
@@ -111,7 +111,7 @@ def test_well_known_pod_annotations_are_validated(
     annotations: dict[str, str], messages: list[str]
 ) -> None:
     metadata = {"annotations": annotations}
-    found = refused("Pod", metadata=metadata, spec=pod_template()["spec"])
+    found = create_errors("Pod", metadata=metadata, spec=pod_template()["spec"])
     assert found == [f"metadata.annotations{each}" for each in messages]
 
 
@@ -119,7 +119,7 @@ def test_seccomp_annotation_and_field_must_match() -> None:
     context = {"seccompProfile": {"type": "Unconfined"}}
     metadata = {"annotations": {SECCOMP: "runtime/default"}}
     spec = pod_template(securityContext=context)["spec"]
-    assert refused("Pod", metadata=metadata, spec=spec) == [
+    assert create_errors("Pod", metadata=metadata, spec=spec) == [
         "spec.securityContext.seccompProfile.type: Forbidden: seccomp type in annotation and field "
         "must match"
     ]
@@ -130,7 +130,7 @@ def test_ephemeral_containers_are_forbidden_on_create() -> None:
     assert errors(ephemeralContainers=[debugger]) == [
         "spec.ephemeralContainers: Forbidden: cannot be set on create"
     ]
-    assert refused("PodTemplate", template=pod_template(ephemeralContainers=[debugger])) == [
+    assert create_errors("PodTemplate", template=pod_template(ephemeralContainers=[debugger])) == [
         "template.spec.ephemeralContainers: Forbidden: ephemeral containers not allowed in pod "
         "template"
     ]

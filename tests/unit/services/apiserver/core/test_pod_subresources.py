@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, pod_template, refused_update, update
+from tests.support.writes import create, pod_template, update, update_errors
 
 RESOURCES = {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}
 MAIN = {"name": "main", "image": "a", "resources": RESOURCES}
@@ -24,7 +24,7 @@ def with_ephemeral(*added: dict[str, Any], **spec: Any) -> Callable[[Json], None
 
 
 def ephemeral_errors(old: Json, change: Callable[[Json], None]) -> list[str]:
-    return refused_update(old, change, subresource="ephemeralcontainers")
+    return update_errors(old, change, subresource="ephemeralcontainers")
 
 
 def test_ephemeral_containers_are_added_and_nothing_else_changes() -> None:
@@ -124,7 +124,7 @@ WITH_DISK = {**RESOURCES, "requests": {**RESOURCES["requests"], "ephemeral-stora
 def test_resize_is_validated(
     spec: Json, change: Callable[[Json], None], expected: list[str]
 ) -> None:
-    assert refused_update(pod(**spec), change, subresource="resize") == expected
+    assert update_errors(pod(**spec), change, subresource="resize") == expected
 
 
 POD_LEVEL = {"limits": {"cpu": "2", "memory": "2Gi"}, "requests": {"cpu": "1"}}
@@ -156,4 +156,4 @@ def test_pod_level_resources_cannot_be_removed(after: Json | None, expected: str
         if after is not None:
             new["spec"]["resources"] = after
 
-    assert expected in refused_update(pod(resources=POD_LEVEL), change, subresource="resize")
+    assert expected in update_errors(pod(resources=POD_LEVEL), change, subresource="resize")

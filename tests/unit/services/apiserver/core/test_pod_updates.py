@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import CONTAINER, create, pod_template, refused_update, update
+from tests.support.writes import CONTAINER, create, pod_template, update, update_errors
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 IMMUTABLE = "spec: Forbidden: pod updates may not change fields other than"
@@ -64,24 +64,24 @@ def both(*terms: Json) -> Json:
     ],
 )
 def test_pod_spec_is_mostly_immutable(before: Json, after: Json, message: str) -> None:
-    found = refused_update(pod(**before), set_spec(**after))
+    found = update_errors(pod(**before), set_spec(**after))
     assert found[0].startswith(message) if message else not found
 
 
 def test_gated_pod_may_only_tighten_its_node_constraints() -> None:
     gated = {"schedulingGates": [{"name": "wait"}]}
     old = pod(**gated, nodeSelector={"a": "b"}, affinity=node_affinity(NEEDS_SSD))
-    assert refused_update(old, set_spec(nodeSelector={"a": "b", "c": "d"})) == []
-    assert refused_update(old, set_spec(affinity=node_affinity(both(NEEDS_SSD, NEEDS_GPU)))) == []
-    assert refused_update(old, set_spec(nodeSelector={"c": "d"})) == [
+    assert update_errors(old, set_spec(nodeSelector={"a": "b", "c": "d"})) == []
+    assert update_errors(old, set_spec(affinity=node_affinity(both(NEEDS_SSD, NEEDS_GPU)))) == []
+    assert update_errors(old, set_spec(nodeSelector={"c": "d"})) == [
         'spec.nodeSelector: Invalid value: {"c":"d"}: only additions to spec.nodeSelector are '
         "allowed (no mutations or deletions)"
     ]
     path = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
-    [more] = refused_update(old, set_spec(affinity=node_affinity(NEEDS_SSD, NEEDS_GPU)))
+    [more] = update_errors(old, set_spec(affinity=node_affinity(NEEDS_SSD, NEEDS_GPU)))
     assert more.startswith(f"{path}: Invalid value")
     assert more.endswith(": no additions/deletions to non-empty NodeSelectorTerms list are allowed")
-    [other] = refused_update(old, set_spec(affinity=node_affinity(NEEDS_GPU)))
+    [other] = update_errors(old, set_spec(affinity=node_affinity(NEEDS_GPU)))
     assert other.startswith(f"{path}[0]: Invalid value")
     assert other.endswith(": only additions are allowed (no mutations or deletions)")
 
@@ -101,9 +101,9 @@ def test_app_armor_and_mirror_annotations_are_immutable(annotation: str, what: s
         new["metadata"]["annotations"] = {annotation: value}
 
     path = f"metadata.annotations[{annotation}]"
-    assert refused_update(old, annotate) == [f"{path}: Forbidden: may not add {what}"]
+    assert update_errors(old, annotate) == [f"{path}: Forbidden: may not add {what}"]
     old["metadata"]["annotations"] = {annotation: value}
-    removed = refused_update(old, lambda new: new["metadata"].update(annotations={}))
+    removed = update_errors(old, lambda new: new["metadata"].update(annotations={}))
     assert removed == [f"{path}: Forbidden: may not remove or update {what}"]
 
 
@@ -125,7 +125,7 @@ def test_terminated_container_restarts_only_if_its_policy_allows(
     old = update(
         pod(restartPolicy=policy), set_status(containerStatuses=[terminated]), subresource="status"
     )
-    found = refused_update(old, set_status(containerStatuses=[RUNNING]), subresource="status")
+    found = update_errors(old, set_status(containerStatuses=[RUNNING]), subresource="status")
     path = "status.containerStatuses[0].state"
     text = f"{path}: Forbidden: may not be transitioned to non-terminated state"
     assert found == ([] if restarts else [text])
@@ -140,20 +140,20 @@ def test_restart_all_containers_rule_allows_a_restart() -> None:
     terminated = {"name": "c", "state": {"terminated": {"exitCode": 0}}}
     updated = update(old, set_status(containerStatuses=[terminated]), subresource="status")
     assert (
-        refused_update(updated, set_status(containerStatuses=[RUNNING]), subresource="status") == []
+        update_errors(updated, set_status(containerStatuses=[RUNNING]), subresource="status") == []
     )
 
 
 def test_pod_ips_allow_one_address_per_family() -> None:
     two = [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]
-    assert refused_update(pod(), set_status(podIPs=two), subresource="status") == []
+    assert update_errors(pod(), set_status(podIPs=two), subresource="status") == []
     same = [{"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}]
-    assert refused_update(pod(), set_status(podIPs=same), subresource="status") == [
+    assert update_errors(pod(), set_status(podIPs=same), subresource="status") == [
         'status.podIPs: Invalid value: [{"ip":"10.0.0.1"},{"ip":"10.0.0.2"}]: may specify no more '
         "than one IP for each IP family"
     ]
 
 
 def test_qos_class_is_immutable() -> None:
-    found = refused_update(pod(), set_status(qosClass="Guaranteed"), subresource="status")
+    found = update_errors(pod(), set_status(qosClass="Guaranteed"), subresource="status")
     assert found == ['status.qosClass: Invalid value: "Guaranteed": field is immutable']

@@ -3,19 +3,19 @@
 from typing import Any
 
 from pybernetes.services.apiserver.core.resources.quotas import LimitRanges, ResourceQuotas
-from tests.support.writes import said
+from tests.support.writes import format_causes
 
 QUOTAS, LIMITS = ResourceQuotas(), LimitRanges()
 
 
 def quota_errors(hard: dict[str, str], *scopes: str) -> list[str]:
     quota = {"spec": {"hard": hard, "scopes": list(scopes)}}
-    return said(QUOTAS.validate(quota))
+    return format_causes(QUOTAS.validate(quota))
 
 
 def limit_errors(**limit: Any) -> list[str]:
     found = {"spec": {"limits": [{"type": "Container", **limit}]}}
-    return said(LIMITS.validate(found))
+    return format_causes(LIMITS.validate(found))
 
 
 def test_quota_accepts_standard_and_qualified_resource_names() -> None:
@@ -64,7 +64,7 @@ def test_limit_range_min_default_and_max_must_be_ordered() -> None:
 
 def test_limit_types_are_unique_and_pod_type_forbids_defaults() -> None:
     found = {"spec": {"limits": [{"type": "Pod", "default": {"cpu": "1"}}, {"type": "Pod"}]}}
-    assert said(LIMITS.validate(found)) == [
+    assert format_causes(LIMITS.validate(found)) == [
         "spec.limits[0].default: Forbidden: may not be specified when `type` is 'Pod'",
         'spec.limits[1].type: Duplicate value: "Pod"',
     ]
@@ -84,7 +84,9 @@ def test_max_limit_request_ratio_is_validated() -> None:
 def test_scope_selector_is_validated() -> None:
     def selected(**expression: Any) -> list[str]:
         selector = {"matchExpressions": [expression]}
-        return said(QUOTAS.validate({"spec": {"hard": {"pods": "1"}, "scopeSelector": selector}}))
+        return format_causes(
+            QUOTAS.validate({"spec": {"hard": {"pods": "1"}, "scopeSelector": selector}})
+        )
 
     path = "spec.scopeSelector.matchExpressions"
     assert selected(scopeName="PriorityClass", operator="In", values=["high"]) == []

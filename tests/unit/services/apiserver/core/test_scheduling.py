@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.writes import create, pod_template, refused
+from tests.support.writes import create, create_errors, pod_template
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
@@ -15,7 +15,7 @@ NO_SELECTOR = "Forbidden: must not be specified when labelSelector is not set"
 
 
 def errors(**spec: Any) -> list[str]:
-    return refused("Pod", spec=pod_template(**spec)["spec"])
+    return create_errors("Pod", spec=pod_template(**spec)["spec"])
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, refused, refused_update, update
+from tests.support.writes import create, create_errors, update, update_errors
 
 SPEC = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 BALANCED_ONLY = "may only be used when `type` is 'LoadBalancer'"
@@ -18,7 +18,7 @@ def service(**spec: Any) -> Json:
 
 
 def errors(**spec: Any) -> list[str]:
-    return refused("Service", spec={**SPEC, **spec})
+    return create_errors("Service", spec={**SPEC, **spec})
 
 
 def set_spec(**spec: Any) -> Callable[[Json], None]:
@@ -135,21 +135,21 @@ def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     dual: Json = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "PreferDualStack"}
     old = service(clusterIP=both[0], clusterIPs=both, **dual)
     single: Json = {"clusterIPs": both[:1], "ipFamilies": ["IPv4"]}
-    assert refused_update(old, set_spec(**single, ipFamilyPolicy="SingleStack")) == []
-    assert refused_update(old, set_spec(**single)) == [
+    assert update_errors(old, set_spec(**single, ipFamilyPolicy="SingleStack")) == []
+    assert update_errors(old, set_spec(**single)) == [
         "spec.ipFamilyPolicy: Invalid value: \"PreferDualStack\": must be set to 'SingleStack' "
         f"when releasing the secondary {what}"
         for what in ("clusterIP", "ipFamily")
     ]
     moved = set_spec(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2", both[1]])
-    assert refused_update(old, moved) == [
+    assert update_errors(old, moved) == [
         'spec.clusterIPs[0]: Invalid value: ["10.0.0.2","fd00::1"]: may not change once set'
     ]
 
 
 def test_load_balancer_class_is_immutable() -> None:
     old = service(type="LoadBalancer", loadBalancerClass="a.io/b")
-    assert refused_update(old, set_spec(loadBalancerClass="a.io/c")) == [
+    assert update_errors(old, set_spec(loadBalancerClass="a.io/c")) == [
         'spec.loadBalancerClass: Invalid value: "a.io/c": may not change once set'
     ]
 
@@ -171,23 +171,25 @@ def test_load_balancer_ingress_status_is_validated(point: Json, messages: list[s
         new["status"] = {"loadBalancer": {"ingress": [point]}}
 
     path = "status.loadBalancer.ingress"
-    found = refused_update(service(type="LoadBalancer"), report, subresource="status")
+    found = update_errors(service(type="LoadBalancer"), report, subresource="status")
     assert found == [f"{path}[0]{each}" for each in messages]
-    assert refused_update(service(), report, subresource="status") == [
+    assert update_errors(service(), report, subresource="status") == [
         f"{path}: Forbidden: may only be used when `spec.type` is 'LoadBalancer'"
     ]
 
 
 def test_endpoints_subsets_are_validated() -> None:
     subset = {"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}
-    assert refused("Endpoints", subsets=[subset]) == []
+    assert create_errors("Endpoints", subsets=[subset]) == []
     path = "subsets[0]"
-    assert refused("Endpoints", subsets=[{"ports": [{"port": 1}, {"port": 2}]}]) == [
+    assert create_errors("Endpoints", subsets=[{"ports": [{"port": 1}, {"port": 2}]}]) == [
         f"{path}: Required value: must specify `addresses` or `notReadyAddresses`",
         f"{path}.ports[0].name: Required value",
         f"{path}.ports[1].name: Required value",
     ]
-    assert refused("Endpoints", subsets=[{**subset, "addresses": [{"ip": "169.254.1.1"}]}]) == [
+    assert create_errors(
+        "Endpoints", subsets=[{**subset, "addresses": [{"ip": "169.254.1.1"}]}]
+    ) == [
         f'{path}.addresses[0].ip: Invalid value: "169.254.1.1": may not be in the link-local range '
         "(169.254.0.0/16, fe80::/10)"
     ]

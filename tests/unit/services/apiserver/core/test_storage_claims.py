@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, refused, refused_update, update
+from tests.support.writes import create, create_errors, update, update_errors
 
 PVC_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 VOLUME = {
@@ -67,7 +67,7 @@ def set_size(size: str) -> Callable[[Json], None]:
     ],
 )  # fmt: skip
 def test_pvc_spec_is_validated(spec: Json, messages: list[str]) -> None:
-    found = refused("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
+    found = create_errors("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
     assert found == [f"spec.{each}" for each in messages]
 
 
@@ -84,9 +84,9 @@ def test_bound_pvc_is_immutable_except_for_expansion() -> None:
         "spec: Forbidden: spec is immutable after creation except resources.requests and "
         "volumeAttributesClassName for bound claims\n@@ "
     )
-    assert refused_update(bound(), set_size("3Gi")) == []
-    assert refused_update(claim(), set_spec(volumeName="v")) == []
-    assert refused_update(claim(), set_spec(storageClassName="fast")) == []
+    assert update_errors(bound(), set_size("3Gi")) == []
+    assert update_errors(claim(), set_spec(volumeName="v")) == []
+    assert update_errors(claim(), set_spec(storageClassName="fast")) == []
     for old, change, added in (
         (claim(), set_size("3Gi"), '+      "storage": "3Gi"'),
         (bound(), set_spec(volumeName="w"), '+  "volumeName": "w"'),
@@ -96,14 +96,14 @@ def test_bound_pvc_is_immutable_except_for_expansion() -> None:
             '+  "storageClassName": "a"',
         ),
     ):
-        [message] = refused_update(old, change)
+        [message] = update_errors(old, change)
         assert message.startswith(immutable)
         assert added in message
 
 
 def test_failed_expansion_can_be_reduced_down_to_above_capacity() -> None:
-    assert refused_update(bound("1Gi"), set_size("1500Mi")) == []
-    assert refused_update(bound("1Gi"), set_size("1Gi")) == [
+    assert update_errors(bound("1Gi"), set_size("1500Mi")) == []
+    assert update_errors(bound("1Gi"), set_size("1Gi")) == [
         "spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"
     ]
 
@@ -143,21 +143,21 @@ def test_failed_expansion_can_be_reduced_down_to_above_capacity() -> None:
     ],
 )  # fmt: skip
 def test_pv_spec_is_validated(spec: Json, messages: list[str]) -> None:
-    assert refused("PersistentVolume", spec={**VOLUME, **spec}) == messages
+    assert create_errors("PersistentVolume", spec={**VOLUME, **spec}) == messages
 
 
 def test_pv_source_and_node_affinity_are_immutable() -> None:
     volume = create("PersistentVolume", spec=VOLUME)
-    assert refused_update(volume, set_spec(capacity={"storage": "2Gi"})) == []
-    assert refused_update(volume, set_spec(hostPath={"path": "/other"})) == [
+    assert update_errors(volume, set_spec(capacity={"storage": "2Gi"})) == []
+    assert update_errors(volume, set_spec(hostPath={"path": "/other"})) == [
         "spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after "
         'creation\n@@ -1,6 +1,6 @@\n {\n   "hostPath": {\n-    "path": "/data",\n'
         '+    "path": "/other",\n     "type": ""\n   }\n }\n'
     ]
     affinity = {"required": {"nodeSelectorTerms": [ON_ONE]}}
-    assert refused_update(volume, set_spec(nodeAffinity=affinity)) == []
+    assert update_errors(volume, set_spec(nodeAffinity=affinity)) == []
     pinned = create("PersistentVolume", spec={**VOLUME, "nodeAffinity": affinity})
-    [message] = refused_update(pinned, set_spec(nodeAffinity=None))
+    [message] = update_errors(pinned, set_spec(nodeAffinity=None))
     assert message == (
         "nodeAffinity: Invalid value: null: field is immutable, except for updating from beta "
         "label to GA"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.writes import pod_template, refused
+from tests.support.writes import create_errors, pod_template
 
 V = "spec.volumes[0]"
 NO_CLIMBING = "must not contain '..'"
@@ -16,7 +16,7 @@ def against(*volumes: dict[str, Any]) -> list[str]:
     """Return what is said against a pod with these volumes."""
     named = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
     spec = pod_template(volumes=named)["spec"]
-    return refused("Pod", spec=spec)
+    return create_errors("Pod", spec=spec)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from tests.support.writes import create, pod_template, refused, refused_update, update
+from tests.support.writes import create, create_errors, pod_template, update, update_errors
 
 SELECTOR = {"matchLabels": {"app": "web"}}
 KINDS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
@@ -23,7 +23,7 @@ def parts(kind: str, **spec: Any) -> Json:
 
 
 def against(kind: str, **spec: Any) -> list[str]:
-    return refused(kind, "apps/v1", spec=parts(kind, **spec))
+    return create_errors(kind, "apps/v1", spec=parts(kind, **spec))
 
 
 def changed(**spec: Any) -> Callable[[Json], None]:
@@ -60,7 +60,7 @@ def test_an_empty_selector_would_take_every_pod(kind: str, named: str) -> None:
 def test_a_selector_stays(kind: str) -> None:
     old = create(kind, "apps/v1", spec=parts(kind))
     wider = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
-    [said] = refused_update(old, changed(selector=wider))
+    [said] = update_errors(old, changed(selector=wider))
     assert said.endswith("]}: field is immutable")
 
 
@@ -208,7 +208,7 @@ def test_claims_of_a_stateful_set_are_volumes_of_its_pods() -> None:
 @pytest.mark.parametrize("kind", ["Deployment", "ReplicaSet"])
 def test_a_report_counts_pods_that_there_are(kind: str, status: Json, said: list[str]) -> None:
     old = create(kind, "apps/v1", spec=parts(kind))
-    found = refused_update(old, lambda new: new.update(status=status), subresource="status")
+    found = update_errors(old, lambda new: new.update(status=status), subresource="status")
     assert found == [f"status.{each}" for each in said]
 
 
@@ -216,7 +216,7 @@ def test_a_replication_controller_selects_by_a_map() -> None:
     made = create("ReplicationController", spec={"template": pod_template()})
     assert made["spec"]["selector"] == made["metadata"]["labels"] == {"app": "web"}
     spec = {"selector": {"app": "db"}, "replicas": -1, "template": pod_template()}
-    assert refused("ReplicationController", spec=spec) == [
+    assert create_errors("ReplicationController", spec=spec) == [
         "spec.replicas: Invalid value: -1: must be greater than or equal to 0",
         'spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match '
         "template `labels`",
@@ -225,9 +225,11 @@ def test_a_replication_controller_selects_by_a_map() -> None:
 
 def test_a_revision_keeps_an_object_as_it_was() -> None:
     old = create("ControllerRevision", "apps/v1", data={"a": 1}, revision=1)
-    assert refused_update(old, lambda new: new.update(revision=2)) == []
-    assert refused_update(old, lambda new: new.update(data={"a": 2}, revision=-1)) == [
+    assert update_errors(old, lambda new: new.update(revision=2)) == []
+    assert update_errors(old, lambda new: new.update(data={"a": 2}, revision=-1)) == [
         "revision: Invalid value: -1: must be greater than or equal to 0",
         'data: Invalid value: {"a":2}: field is immutable',
     ]
-    assert refused("ControllerRevision", "apps/v1") == ["data: Required value: data is mandatory"]
+    assert create_errors("ControllerRevision", "apps/v1") == [
+        "data: Required value: data is mandatory"
+    ]

@@ -64,7 +64,7 @@ async def test_connections_are_kept_and_those_that_ended_are_made_again(
     config = {"url": f"{server.url}/some/path/", "caBundle": bundle}
     for number in range(3):
         assert await client.call(config, {"number": number}, 10) == {"number": number}
-    assert server.asked[-1] == ("/some/path?timeout=10s", {"number": 2})
+    assert server.requests[-1] == ("/some/path?timeout=10s", {"number": 2})
     assert server.connections == before + 1
     await client.close()
 

@@ -51,10 +51,10 @@ def step(world: World, kinds: dict[str, float]) -> None:
         case "crash" if member.is_up:
             world.crash(member)
         case "restart":
-            world.tell_removed(one)
+            world.notify_removed(one)
             world.restart(one)
         case kind:
-            for leader in world.leading():
+            for leader in world.current_leaders():
                 lead(world, leader, kind, other)
     for member in world.members.values():
         if member.is_up:
@@ -104,7 +104,7 @@ def test_committed_entries_survive_faults(seed: int, members: int) -> None:
     for _ in range(STEPS):
         step(world, FAULTS)
     world.recover()
-    world.same_logs()
+    world.assert_same_logs()
     assert len(world.committed) > 5
 
 
@@ -116,7 +116,7 @@ def test_committed_entries_survive_membership_changes(members: int) -> None:
         for _ in range(STEPS):
             step(world, FAULTS | CHANGES)
         world.recover()
-        world.same_logs()
+        world.assert_same_logs()
         changes += len(world.in_effect) - 1
     assert changes > 10
 
@@ -135,7 +135,7 @@ def test_same_seed_gives_the_same_history() -> None:
 def test_entry_commits_only_when_a_quorum_has_synced_it() -> None:
     world = World(1, 3)
     world.recover()
-    (leader,) = world.leading()
+    (leader,) = world.current_leaders()
     index = leader.engine.append(b"\0x")
     world.deliver_all()
     assert leader.engine.commit_index < index  # not synced on any member
@@ -151,7 +151,7 @@ def test_entry_commits_only_when_a_quorum_has_synced_it() -> None:
 def test_partitioned_leader_steps_down_without_raising_its_term() -> None:
     world = World(2, 3)
     world.recover()
-    (leader,) = world.leading()
+    (leader,) = world.current_leaders()
     others = [member for member in world.members.values() if member is not leader]
     for other in others:
         world.cut.add(frozenset((leader.name, other.name)))
@@ -171,7 +171,7 @@ def test_partitioned_leader_steps_down_without_raising_its_term() -> None:
 def test_append_from_an_earlier_term_is_ignored() -> None:
     world = World(3, 3)
     world.recover()
-    (leader,) = world.leading()
+    (leader,) = world.current_leaders()
     follower = next(member for member in world.members.values() if member is not leader)
     stale = Append(leader.engine.term - 1, 1, 0, [(b"\0evil", 2, 0)], 2, 0)
     before = list(follower.journal._entries)

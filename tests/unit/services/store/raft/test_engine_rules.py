@@ -9,13 +9,13 @@ from pybernetes.services.store.raft.messages import (
     TimeoutNow,
     Vote,
 )
-from tests.support.simulated_store.one_engine import One, following
+from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 # Commitment.
 
 
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
-    member = One("b", "c", term=1)
+    member = EngineHarness("b", "c", term=1)
     member.have(1, 1)
     member.lead("b")  # its own entry is 4
     member.acked("b", 3)
@@ -25,7 +25,7 @@ def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
 
 
 def test_entry_commits_exactly_when_a_quorum_has_it() -> None:
-    member = One("b", "c", "d", "e")
+    member = EngineHarness("b", "c", "d", "e")
     member.lead("b", "c")
     member.acked("b", 2)
     assert member.engine.commit_index == 1
@@ -34,7 +34,7 @@ def test_entry_commits_exactly_when_a_quorum_has_it() -> None:
 
 
 def test_leader_counts_itself_only_after_sync() -> None:
-    member = One("b", "c", "d", "e")
+    member = EngineHarness("b", "c", "d", "e")
     member.lead("b", "c")
     index = member.engine.append(b"\0x")
     member.acked("b", index)
@@ -45,7 +45,7 @@ def test_leader_counts_itself_only_after_sync() -> None:
 
 
 def test_quorum_of_followers_commits_before_the_leader_syncs() -> None:
-    member = One("b", "c", "d", "e", learners=("f",))
+    member = EngineHarness("b", "c", "d", "e", learners=("f",))
     member.lead("b", "c")
     index = member.engine.append(b"\0x")
     for peer in ("b", "c", "f"):
@@ -56,7 +56,7 @@ def test_quorum_of_followers_commits_before_the_leader_syncs() -> None:
 
 
 def test_follower_commits_only_entries_known_to_match() -> None:
-    member = following(1, 1, 1, term=2)
+    member = follower(1, 1, 1, term=2)
     member.hears("b", Append(2, 2, 1, [], 4, 0))  # the leader has committed 4, but our 3 may differ
     assert member.engine.commit_index == 2
     member.hears("b", Append(2, 2, 1, [(b"\0x", 3, 1)], 4, 0))
@@ -64,7 +64,7 @@ def test_follower_commits_only_entries_known_to_match() -> None:
 
 
 def test_ack_from_an_earlier_term_is_ignored() -> None:
-    member = One("b", "c", term=4)
+    member = EngineHarness("b", "c", term=4)
     member.lead("b")
     index = member.engine.append(b"\0x")
     member.sync()
@@ -73,7 +73,7 @@ def test_ack_from_an_earlier_term_is_ignored() -> None:
 
 
 def test_learner_acks_do_not_count_towards_commit() -> None:
-    member = One("b", "c", learners=("d", "e"))
+    member = EngineHarness("b", "c", learners=("d", "e"))
     member.lead("b")
     member.acked("d", 2)
     member.acked("e", 2)
@@ -83,7 +83,7 @@ def test_learner_acks_do_not_count_towards_commit() -> None:
 
 
 def test_removing_a_voter_can_commit_with_the_smaller_quorum() -> None:
-    member = One("b", "c", "d")
+    member = EngineHarness("b", "c", "d")
     member.lead("b", "c")
     member.acked("b", 2)
     assert member.engine.commit_index == 1
@@ -95,26 +95,26 @@ def test_removing_a_voter_can_commit_with_the_smaller_quorum() -> None:
 
 
 def test_delayed_append_does_not_truncate_matching_entries() -> None:
-    member = following(1, 1, 1, term=1)
+    member = follower(1, 1, 1, term=1)
     member.hears("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
     assert member.journal.last_index == 4
 
 
 def test_conflicting_append_truncates_the_log() -> None:
-    member = following(1, 1, 1, term=2)
+    member = follower(1, 1, 1, term=2)
     member.hears("b", Append(2, 2, 1, [(b"\0y", 3, 2)], 1, 0))
     assert [term for _, _, term in member.journal.entries(2, 10)] == [1, 2]
 
 
 def test_append_with_a_mismatched_previous_entry_is_rejected() -> None:
-    member = following(1, 1, term=3)
+    member = follower(1, 1, term=3)
     (response,) = member.hears("b", Append(3, 3, 2, [(b"\0y", 4, 3)], 4, 0))
     assert response == Ack(3, 2, False, 0)
     assert (member.journal.last_index, member.engine.commit_index) == (3, 1)
 
 
 def test_nothing_is_acknowledged_before_it_is_durable() -> None:
-    member = following(term=1)
+    member = follower(term=1)
     responses = member.hears("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
     assert not any(isinstance(response, Ack) for response in responses)
     member.sent.clear()
@@ -123,7 +123,7 @@ def test_nothing_is_acknowledged_before_it_is_durable() -> None:
 
 
 def test_stale_leader_is_rejected_with_the_current_term() -> None:
-    member = following(term=5)
+    member = follower(term=5)
     before = member.journal.last_index
     (response,) = member.hears("c", Append(4, 1, 0, [(b"\0x", 2, 4)], 2, 0))
     assert response == Ack(5, 0, False, 0)
@@ -134,14 +134,14 @@ def test_stale_leader_is_rejected_with_the_current_term() -> None:
 
 
 def test_member_votes_once_per_term() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     assert member.hears("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
     assert member.hears("c", RequestVote(3, 1, 0, False)) == []
     assert member.journal.getVotedForNodeId() == "b"
 
 
 def test_vote_survives_a_restart() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.hears("b", RequestVote(3, 1, 0, False))
     member.journal.crash(0)
     member.start()
@@ -150,15 +150,15 @@ def test_vote_survives_a_restart() -> None:
 
 
 def test_candidate_does_not_vote_for_another_candidate() -> None:
-    member = One("b", "c")
-    member.times_out()
+    member = EngineHarness("b", "c")
+    member.expire_election_timeout()
     member.hears("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 1
     assert member.hears("c", RequestVote(1, 1, 0, False)) == []
 
 
 def test_vote_is_denied_to_a_candidate_with_an_outdated_log() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.have(1, 2)
     assert Vote(5, False) not in member.hears("b", RequestVote(5, 9, 1, False))
     assert Vote(6, False) not in member.hears("b", RequestVote(6, 2, 2, False))
@@ -166,9 +166,9 @@ def test_vote_is_denied_to_a_candidate_with_an_outdated_log() -> None:
 
 
 def test_member_with_an_empty_log_votes_unless_it_may_have_lost_data() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     assert member.hears("b", RequestVote(5, 9, 4, False)) == [Vote(5, False)]
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.engine.may_have_lost_data = True
     assert Vote(5, False) not in member.hears("b", RequestVote(5, 9, 4, False))
     member.hears("b", Append(5, 1, 0, [(b"\0x", 2, 5)], 1, 0))
@@ -178,8 +178,8 @@ def test_member_with_an_empty_log_votes_unless_it_may_have_lost_data() -> None:
 
 
 def test_pre_vote_does_not_change_the_term() -> None:
-    member = One("b", "c")
-    member.times_out()
+    member = EngineHarness("b", "c")
+    member.expire_election_timeout()
     assert member.engine.term == 0
     assert all(
         isinstance(message, RequestVote) and message.is_pre_vote for _, message in member.sent
@@ -190,8 +190,8 @@ def test_pre_vote_does_not_change_the_term() -> None:
 
 
 def test_election_requires_a_pre_vote_quorum() -> None:
-    member = One("b", "c", "d", "e")
-    member.times_out()
+    member = EngineHarness("b", "c", "d", "e")
+    member.expire_election_timeout()
     member.hears("b", Vote(1, is_pre_vote=True))
     member.hears("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
@@ -200,7 +200,7 @@ def test_election_requires_a_pre_vote_quorum() -> None:
 
 
 def test_follower_with_a_live_leader_ignores_vote_requests() -> None:
-    member = following(term=1)
+    member = follower(term=1)
     assert member.hears("c", RequestVote(2, 1, 0, True)) == []
     assert member.hears("c", RequestVote(2, 1, 0, False)) == []
     assert (member.engine.term, member.engine.leader) == (1, "b")
@@ -209,31 +209,31 @@ def test_follower_with_a_live_leader_ignores_vote_requests() -> None:
 
 
 def test_leader_ignores_vote_requests() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.lead("b")
     assert member.hears("c", RequestVote(9, 9, 9, False)) == []
     assert member.engine.is_leader
 
 
 def test_transfer_vote_is_granted_despite_a_live_leader() -> None:
-    member = following(term=1)
+    member = follower(term=1)
     assert member.hears("c", RequestVote(2, 1, 0, False, True)) == [Vote(2, False)]
 
 
 def test_learner_neither_campaigns_nor_counts_as_a_vote() -> None:
-    member = One("b", "c", learners=("d",))
-    member.times_out()
+    member = EngineHarness("b", "c", learners=("d",))
+    member.expire_election_timeout()
     member.hears("d", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
     member.engine.configure(("b", "c", "d"), ("a",))
-    member.times_out()
+    member.expire_election_timeout()
     member.hears("b", TimeoutNow(0))
     assert member.engine.term == 0
 
 
 def test_votes_of_removed_members_do_not_count() -> None:
-    member = One("b", "c", "d", "e")
-    member.times_out()
+    member = EngineHarness("b", "c", "d", "e")
+    member.expire_election_timeout()
     member.hears("b", Vote(1, is_pre_vote=True))
     member.engine.configure(("a", "c", "d", "e"), ())
     member.hears("c", Vote(1, is_pre_vote=True))
@@ -246,7 +246,7 @@ def test_votes_of_removed_members_do_not_count() -> None:
 
 
 def test_read_index_round_needs_a_quorum_of_voters() -> None:
-    member = One("b", "c", "d", "e", learners=("f",))
+    member = EngineHarness("b", "c", "d", "e", learners=("f",))
     member.lead("b", "c")
     round = member.engine.start_round()
     member.engine.on_message("b", HeartbeatAck(member.engine.term, round))
@@ -260,7 +260,7 @@ def test_read_index_round_needs_a_quorum_of_voters() -> None:
 
 
 def test_read_index_round_is_confirmed_once_by_its_own_or_later_acks() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.lead("b")
     first, _, third = (member.engine.start_round() for _ in range(3))
     for peer, round in (("b", first), ("b", first), ("c", third), ("b", third)):
@@ -269,7 +269,7 @@ def test_read_index_round_is_confirmed_once_by_its_own_or_later_acks() -> None:
 
 
 def test_read_index_round_of_an_earlier_term_is_never_confirmed() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.lead("b")
     round = member.engine.start_round()
     member.hears("b", Ack(2, 0, False, 0))
@@ -280,7 +280,7 @@ def test_read_index_round_of_an_earlier_term_is_never_confirmed() -> None:
 
 
 def test_leader_serves_reads_only_after_committing_in_its_term() -> None:
-    member = One("b", "c", term=1)
+    member = EngineHarness("b", "c", term=1)
     member.have(1)
     member.lead("b")
     member.acked("b", 2)
@@ -290,7 +290,7 @@ def test_leader_serves_reads_only_after_committing_in_its_term() -> None:
 
 
 def test_learners_do_not_count_in_the_quorum_check() -> None:
-    member = One("b", "c", learners=("d", "e"))
+    member = EngineHarness("b", "c", learners=("d", "e"))
     member.lead("b")
     for _ in range(8):
         member.now_s += 0.1
@@ -301,7 +301,7 @@ def test_learners_do_not_count_in_the_quorum_check() -> None:
 
 
 def test_removed_leader_sends_its_commit_index_before_stepping_down() -> None:
-    member = One("b")
+    member = EngineHarness("b")
     member.lead("b")
     member.acked("b", 2)
     member.sent.clear()
@@ -316,7 +316,7 @@ def test_removed_leader_sends_its_commit_index_before_stepping_down() -> None:
 
 
 def test_transfer_waits_for_catch_up_and_times_out() -> None:
-    member = One("b", "c")
+    member = EngineHarness("b", "c")
     member.lead("b")
     member.engine.transfer("c")
     assert ("c", TimeoutNow(1)) not in member.sent
@@ -331,7 +331,7 @@ def test_transfer_waits_for_catch_up_and_times_out() -> None:
 
 
 def test_successor_is_the_reachable_voter_with_the_longest_log() -> None:
-    member = One("b", "c", "d", learners=("e",))
+    member = EngineHarness("b", "c", "d", learners=("e",))
     member.lead("b", "c")
     member.engine.append(b"\0x")
     member.now_s += 0.2
@@ -344,10 +344,10 @@ def test_successor_is_the_reachable_voter_with_the_longest_log() -> None:
 
 
 def test_higher_id_wins_simultaneous_pre_votes() -> None:
-    member = One("b", "c")
-    member.times_out()
+    member = EngineHarness("b", "c")
+    member.expire_election_timeout()
     assert member.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
     member.hears("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
-    member.stand("b")
+    member.become_candidate("b")
     assert member.engine.term == 1

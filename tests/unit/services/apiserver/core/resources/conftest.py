@@ -31,7 +31,7 @@ class Validator:
 
     def create_errors(self, good: Tree, changes: Mapping[str, Any]) -> list[str]:
         """Return the validation errors of a create."""
-        return writes.said_of(lambda: self.create(good, changes))
+        return writes.errors_of(lambda: self.create(good, changes))
 
     def update_errors(
         self, good: Tree, changes: Mapping[str, Any], subresource: str = ""
@@ -43,7 +43,7 @@ class Validator:
         self, old: Tree, changes: Mapping[str, Any], subresource: str = ""
     ) -> list[str]:
         """Return the validation errors of an update to a stored object."""
-        return writes.said_of(lambda: self.update(old, changes, subresource))
+        return writes.errors_of(lambda: self.update(old, changes, subresource))
 
 
 @pytest.fixture

@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 
 from pybernetes.services.apiserver.core import strategies
-from tests.support.writes import create, refused
+from tests.support.writes import create, create_errors
 
 VERSION = "autoscaling.k8s.io/v1"
 TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
 
 
 def spec_errors(**spec: Any) -> list[str]:
-    return list(refused("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET, **spec}))
+    return list(create_errors("VerticalPodAutoscaler", VERSION, spec={"targetRef": TARGET, **spec}))
 
 
 def test_update_mode_defaults_to_recreate() -> None:
