@@ -36,7 +36,7 @@ _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server
 
 
 def load() -> None:
-    """Import all that needs ngh2, so that forks of this process share it."""
+    """Import every module that needs ngh2, so that forked processes share them."""
     for module in (*_NEED_NGH2.values(), ".http.http2", ".http.authenticated"):
         import_module(module, __name__)
 

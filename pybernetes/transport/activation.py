@@ -1,10 +1,10 @@
 """Socket activation: inherited listening sockets, and state notification to the parent.
 
-As with systemd's socket activation and sd_notify. The giver keeps the sockets open, so clients of a
-service that is being started again wait in the kernel's queue instead of being refused.
+Modelled on systemd's socket activation and sd_notify. The supervisor keeps the sockets open, so
+clients of a restarting service wait in the listen backlog instead of being refused.
 
-It is a context variable, since several services may share one process; a service that was started
-by hand has none of this and makes its own sockets.
+The activation is a context variable, since several services may share one process. A service that
+was started by hand has none and binds its own sockets.
 """
 
 import socket
@@ -18,47 +18,47 @@ from pybernetes.machinery.dataclass import dataclass
 SERVING = "serving"
 NOT_SERVING = "not-serving"
 NODE_READY = "node-ready"
-"""The API server knows this node as Ready."""
+"""The API server reports this node as Ready."""
 NODE_NOT_READY = "node-not-ready"
 ALIVE = "alive"
 """A heartbeat: the event loop runs."""
 
 PREDECESSOR = "predecessor"
-"""In place of an address: the connection to a process that the service takes over from."""
+"""A pseudo-address for the connection to the process that the service is replacing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Activation:
-    """What one service is given."""
+    """The sockets and callbacks that a supervisor passes to one service."""
 
     listeners: dict[str, socket.socket] = field(default_factory=dict)
-    """Sockets that listen already, by `host:port`; each is taken once."""
+    """Listening sockets by `host:port`; each can be taken once."""
     notify: Callable[[str], None] = lambda _state: None
     """Called with one of the states above at every change."""
     is_orphaned: Callable[[], bool] = lambda: False
-    """Whether the giver has died."""
+    """Whether the supervisor has died."""
 
 
 _current: ContextVar[Activation] = ContextVar("activation", default=Activation())  # noqa: B039
 
 
 def activate(activation: Activation) -> None:
-    """Give this to the service that starts in the current context."""
+    """Set the activation for the service that starts in the current context."""
     _current.set(activation)
 
 
 def is_given(address: str) -> bool:
-    """Say whether a socket listens on `host:port` for us."""
+    """Return whether there is an inherited socket for `host:port`."""
     return address in _current.get().listeners
 
 
 def take(address: str) -> socket.socket | None:
-    """Return the socket that listens on `host:port` for us; its owner is the caller from now on."""
+    """Take ownership of the inherited socket for `host:port`, if there is one."""
     return _current.get().listeners.pop(address, None)
 
 
 def place(address: str) -> dict[str, Any]:
-    """Return where a server of asyncio's is to listen: the socket we were given, or `host:port`."""
+    """Return `create_server` arguments: the inherited socket, or else the host and port."""
     given = take(address)
     if given is not None:
         return {"sock": given}
@@ -67,10 +67,10 @@ def place(address: str) -> dict[str, Any]:
 
 
 def notify(state: str) -> None:
-    """Tell whoever started us how we are."""
+    """Report a state change to the supervisor."""
     _current.get().notify(state)
 
 
 def is_orphaned() -> bool:
-    """Say whether the supervisor was killed, as in an upgrade: a stop signal then means restart."""
+    """Return whether the supervisor was killed, as in an upgrade; a stop then means a restart."""
     return _current.get().is_orphaned()

@@ -1,13 +1,12 @@
 """Accepts a URL as `:authority`, which etcd's Go client up to 3.4 sends to Maintenance.
 
-It dials the endpoint as it was typed, `http://127.0.0.1:2379`, and gives that as the authority.
-Servers in Go do not look at it; libnghttp2 refuses the request, because no authority may hold a
-slash, and cannot be told otherwise. So each slash becomes a dash before it sees the bytes: both
-take six bits in HPACK's Huffman code, so nothing else in the stream changes.
+That client uses the endpoint verbatim, `http://127.0.0.1:2379`, as the authority. Go servers ignore
+it, but libnghttp2 always rejects an authority that contains a slash. So each slash is replaced by a
+dash first: both take six bits in HPACK's Huffman code, so nothing else in the stream changes.
 
-Only a connection whose first request is of that kind is read frame by frame; others cost nothing
-once their first request is here. HPACK's tables are not needed: the name `:authority` is in the
-static one, and whoever refers to an earlier header refers to one that was repaired.
+Only a connection whose first request needs this is parsed frame by frame; others cost nothing after
+their first request. HPACK's tables are not needed: the name `:authority` is in the static table,
+and a reference to an earlier header refers to one that was already repaired.
 """
 
 from typing import Final
@@ -17,20 +16,20 @@ FRAME_HEADER_BYTES: Final = 9
 HEADERS: Final = 1
 PADDED, PRIORITY = 0x8, 0x20
 FRAME_BYTES_MAX: Final = 16 << 10
-"""What we allow a peer to send as one frame; a longer one is not ours to judge."""
+"""The maximum frame size that we advertise; a longer frame is left to libnghttp2."""
 
 AUTHORITY: Final = 1
-"""Its index in HPACK's static table."""
+"""The index of `:authority` in HPACK's static table."""
 
 SLASH, DASH = 0b011000, 0b010110
-"""Their Huffman codes."""
+"""The Huffman codes of `/` and `-`."""
 
 LAST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
 """The last code of each length; every character of a URL has a code of these lengths."""
 
 
 class AuthorityRepair:
-    """What a server reads of one connection, with slashes in `:authority` made dashes."""
+    """Filters a connection's input, replacing slashes in `:authority` with dashes."""
 
     __slots__ = ("_held", "_is_needed", "_pass", "is_over")
 
@@ -39,10 +38,10 @@ class AuthorityRepair:
         self._pass = PREFACE_BYTES
         self._is_needed = False
         self.is_over = False
-        """Nothing is left to repair: the rest may be read as it comes."""
+        """No more repairs are needed, so the filter can be bypassed."""
 
     def feed(self, data: bytes) -> bytes:
-        """Return what may be read now; a HEADERS frame is held until it is whole."""
+        """Return the filtered bytes; a HEADERS frame is buffered until it is complete."""
         data = self._held + data if self._held else data
         self._held = b""
         ready: list[bytes] = []
@@ -84,7 +83,7 @@ def _repaired(frame: bytes) -> bytes:
     try:
         found = _authority(frame)
     except IndexError:
-        return frame  # broken: libnghttp2 says so better than we could
+        return frame  # malformed: let libnghttp2 report it
     if found is None:
         return frame
     start, end, is_huffman = found
@@ -95,7 +94,7 @@ def _repaired(frame: bytes) -> bytes:
 
 
 def _authority(frame: bytes) -> tuple[int, int, bool] | None:
-    """Find the literal value of `:authority`: where it is, and whether it is Huffman-coded."""
+    """Find the literal `:authority` value; return its bounds and whether it is Huffman-coded."""
     flags, at, end = frame[4], FRAME_HEADER_BYTES, len(frame)
     if flags & PADDED:
         end -= frame[at]
@@ -122,7 +121,7 @@ def _authority(frame: bytes) -> tuple[int, int, bool] | None:
 
 
 def _integer(data: bytes, at: int, prefix_bits: int) -> tuple[int, int]:
-    """Read HPACK's integer; return it and where what follows begins."""
+    """Decode an HPACK integer; return it and the offset after it."""
     limit = (1 << prefix_bits) - 1
     value = data[at] & limit
     at += 1
@@ -148,7 +147,7 @@ def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
             if code <= last:
                 break
         else:
-            break  # the padding, or no character of a URL
+            break  # padding, or a character that cannot be in a URL
         left -= length
         if (length, code) == (6, SLASH):
             bits ^= (SLASH ^ DASH) << left

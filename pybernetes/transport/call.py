@@ -17,13 +17,13 @@ DEADLINE_EXCEEDED = "Deadline Exceeded"
 FINISHED = "RPC already finished."
 HALF_CLOSED = 'RPC is half closed after calling "done_writing".'
 SMALL_BYTES = 16 << 10
-"""Up to here a request is copied behind its prefix and sent with it."""
+"""A request up to this size is copied after its prefix and sent in one write."""
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
 
 class Route(Protocol):
-    """What a call needs of its channel and method."""
+    """The interface of a channel's method that a call uses."""
 
     receive_max: int
     send_max: int
@@ -36,25 +36,25 @@ class Route(Protocol):
         """Return the request's headers on this connection."""
 
     def wait(self, call: "Call") -> None:
-        """Have the call begin once there is a connection."""
+        """Start the call once there is a connection."""
 
     def forget(self, call: "Call") -> None:
-        """Wait no longer."""
+        """Remove the call from the queue of those waiting for a connection."""
 
     def run(self, main: Any) -> "asyncio.Task[None]":
-        """Run a coroutine as long as the call lasts."""
+        """Run a coroutine in a task for the lifetime of the call."""
 
     def format(self, request: Any) -> Any:
-        """Return a request's bytes."""
+        """Serialize a request."""
 
     def parse(self, raw: bytes) -> Any:
-        """Return a response."""
+        """Deserialize a response."""
 
 
 class Call:
-    """What all four kinds share: a request's stream, a deadline, and how it ended.
+    """Base class of the four call types: the stream, the deadline and the final status.
 
-    What begins the same for all calls is the class's: setting it takes time.
+    Initial values are class attributes, because setting them per call takes time.
     """
 
     _connection: ClientConnection | None = None
@@ -81,7 +81,7 @@ class Call:
         self.metadata = metadata
         self.wait_for_ready = wait_for_ready
         self.timeout_s = timeout
-        """Left when the request is sent."""
+        """The time remaining when the request is sent."""
         if timeout is not None:
             self.deadline = route.loop.time() + timeout
             self._timer = route.loop.call_at(self.deadline, self.expire)
@@ -89,12 +89,12 @@ class Call:
     # --- the request ---
 
     def begin(self, connection: ClientConnection) -> None:
-        """Send the request after a wait."""
+        """Send the request once a connection has become available."""
         self.timeout_s = self.time_remaining()
         self.send(connection)
 
     def send(self, connection: ClientConnection) -> None:
-        """Send the request, or as much of it as there is."""
+        """Open the stream and send the request, or the part of it that is available."""
         self._connection = connection
         try:
             self._stream = connection.request(
@@ -111,14 +111,14 @@ class Call:
         return None
 
     def begun(self) -> None:
-        """Go on once there is a stream."""
+        """Hook called once the stream is open."""
 
     def unavailable(self, details: str) -> None:
-        """Fail for want of a connection."""
+        """Fail the call with UNAVAILABLE."""
         self._finish(grpc.StatusCode.UNAVAILABLE, details)
 
     def frame(self, request: Any) -> bytes:
-        """Return a request as it is sent; the call fails if it is too large."""
+        """Serialize and frame a request; fail the call if it is too large."""
         raw: bytes = self._route.format(request)
         if len(raw) > self._route.send_max:
             self.fail(too_large("CLIENT", "Sent", len(raw), self._route.send_max))
@@ -127,7 +127,7 @@ class Call:
     # --- the response ---
 
     def headers_received(self, headers: Headers) -> None:
-        """Take the response's headers."""
+        """Handle the response headers."""
         self._headers = headers
         status = dict(headers).get(b":status", b"200")
         if status != b"200":
@@ -135,11 +135,11 @@ class Call:
         self._wake_observers()
 
     def data_received(self, data: bytes) -> None:
-        """Take a piece of the response."""
+        """Handle a chunk of the response."""
         raise NotImplementedError
 
     def trailers_received(self, headers: Headers) -> None:
-        """End the call as the server says."""
+        """Finish the call with the status in the trailers."""
         if self._code is not None:
             return
         self._trailers = headers
@@ -153,7 +153,7 @@ class Call:
             self._finish(grpc.StatusCode.UNKNOWN, "Server sent no status")
 
     def ended(self, code: grpc.StatusCode, details: str) -> None:
-        """Judge the response against the status that came with it."""
+        """Finish the call with the server's status; subclasses validate it."""
         self._finish(code, details, is_answered=True)
 
     def _finish_http(self, status: bytes) -> None:
@@ -162,7 +162,7 @@ class Call:
         self._finish(code, f"Received http2 header with status: {text}")
 
     def writable(self) -> None:
-        """Go on sending."""
+        """Hook called when the stream becomes writable."""
 
     def closed(self, error_code: int | None) -> None:
         """End a call whose stream ended without a status."""
@@ -188,10 +188,10 @@ class Call:
             )
 
     def can_retry(self) -> bool:
-        """Say whether the request, which the server certainly did not see, can be sent again."""
+        """Return whether a request that the server refused unprocessed can be resent."""
         return True
 
-    # --- the end ---
+    # --- completion ---
 
     def _finish(self, code: grpc.StatusCode, details: str, *, is_answered: bool = False) -> None:
         """End the call, and the stream with it unless the server has ended it already."""
@@ -214,19 +214,19 @@ class Call:
             self._route.loop.call_soon(callback, self)
 
     def _wake_observers(self) -> None:
-        """Let those look again who wait for a stream, headers or the end."""
+        """Wake the tasks waiting for the stream, the headers or the status."""
         if self._seen is not None:
             self._seen.set_result(None)
             self._seen = None
 
     async def _look(self) -> None:
-        """Wait for the next of these; cancelling the waiter does not end the call."""
+        """Wait for the next state change; cancelling the waiter does not cancel the call."""
         if self._seen is None:
             self._seen = self._route.loop.create_future()
         await asyncio.shield(self._seen)
 
     def finished(self) -> None:
-        """Wake whoever reads or writes."""
+        """Hook that wakes readers and writers when the call finishes."""
 
     def expire(self) -> None:
         """End the call at its deadline."""
@@ -234,11 +234,11 @@ class Call:
         self._finish(grpc.StatusCode.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
 
     def fail(self, status: RpcStatus) -> None:
-        """End the call because its messages break a rule."""
+        """Fail the call with a locally detected error."""
         self._finish(status.code, status.details)
 
     def cancel(self) -> bool:
-        """End the call here and at the server; False if it had ended."""
+        """Cancel the call locally and at the server; return False if it had already finished."""
         if self._code is not None:
             return False
         self._is_cancelled = True
@@ -246,7 +246,7 @@ class Call:
         return True
 
     def error(self) -> BaseException:
-        """Return what a call that did not end well raises."""
+        """Return the exception for a failed or cancelled call."""
         if self._is_cancelled:
             return asyncio.CancelledError(LOCALLY_CANCELLED)
         return grpc.aio.AioRpcError(
@@ -258,7 +258,7 @@ class Call:
         )
 
     def parsed(self, raw: bytes) -> Any:
-        """Return a response; the call's error if its bytes are none."""
+        """Deserialize a response; on failure, fail the call and raise its error."""
         try:
             return self._route.parse(raw)
         except Exception as error:
@@ -269,18 +269,18 @@ class Call:
             raise self.error() from error
 
     async def wait_done(self) -> None:
-        """Wait for the end without ending the call when the waiter is cancelled."""
+        """Wait for the call to finish; cancelling the waiter does not cancel the call."""
         while self._code is None:
             await self._look()
 
     # --- grpc.aio's call ---
 
     def cancelled(self) -> bool:
-        """Say whether `cancel` ended the call."""
+        """Return whether the call was cancelled locally."""
         return self._is_cancelled
 
     def done(self) -> bool:
-        """Say whether the call has ended."""
+        """Return whether the call has finished."""
         return self._code is not None
 
     def time_remaining(self) -> float | None:
@@ -305,26 +305,26 @@ class Call:
         return metadata_of(self._headers or ())
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
-        """Wait for the end and return the trailers."""
+        """Wait for the call to finish and return the trailers."""
         await self.wait_done()
         return metadata_of(self._trailers)
 
     async def code(self) -> grpc.StatusCode:
-        """Wait for the end and return the status."""
+        """Wait for the call to finish and return the status code."""
         await self.wait_done()
         return self._code or grpc.StatusCode.UNKNOWN
 
     async def details(self) -> str:
-        """Wait for the end and return what the server said."""
+        """Wait for the call to finish and return the status message."""
         await self.wait_done()
         return self._details
 
     async def debug_error_string(self) -> str:
-        """Wait for the end and return the details once more."""
+        """Return the same as `details`."""
         return await self.details()
 
     async def wait_for_connection(self) -> None:
-        """Wait until the request is on its way; the call's error if it never will be."""
+        """Wait until the stream is open; raise the call's error if it has failed."""
         while self._stream is None and self._code is None:
             await self._look()
         if self._code is not None and self._code is not OK:
@@ -339,7 +339,7 @@ class OneResponse(Call):
     _reader: MessageReader | None = None
 
     def data_received(self, data: bytes) -> None:
-        """Put the response together."""
+        """Assemble the response message."""
         if self._code is not None:
             return
         if self._reader is None and self._raw is None:
@@ -365,13 +365,13 @@ class OneResponse(Call):
             self.fail(status)
 
     def ended(self, code: grpc.StatusCode, details: str) -> None:
-        """Refuse a good status without a response."""
+        """Treat an OK status without a response as an INTERNAL error."""
         if code is OK and self._raw is None:
             code, details = grpc.StatusCode.INTERNAL, "Server sent a status and no response"
         super().ended(code, details)
 
     def finished(self) -> None:
-        """Wake who awaits the response."""
+        """Wake the task that awaits the response."""
         if self._done is not None and not self._done.done():
             self._done.set_result(None)
 

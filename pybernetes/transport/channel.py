@@ -1,4 +1,4 @@
-"""A gRPC channel on our own HTTP/2: what generated stubs need of grpc.aio's."""
+"""A gRPC channel on our own HTTP/2: the subset of grpc.aio's that generated stubs need."""
 
 import asyncio
 import ssl
@@ -30,7 +30,7 @@ AnyCall = TypeVar("AnyCall", bound=Call)
 
 
 class Channel:
-    """Calls to the first of several targets that answers; connects when it is needed."""
+    """Sends calls to the first of several targets that responds; connects lazily."""
 
     def __init__(
         self,
@@ -44,10 +44,10 @@ class Channel:
     ) -> None:
         """Build a channel to `host:port`, `unix:path`, or several: see `Targets`.
 
-        `server_name` is what the certificate must say, and what requests name, instead of the
-        host. `tls` may be a function, which returns the current context. `receive_max` and
-        `send_max` are bytes of one message; `limits` bounds the server and says when silence means
-        that it is gone. Connects with the first call.
+        `server_name` replaces the host in certificate verification and in `:authority`. `tls` may
+        be a function that returns the current context. `receive_max` and `send_max` limit the bytes
+        of one message; `limits` holds the HTTP/2 limits and keepalive timeouts. Connects at the
+        first call.
         """
         for scheme in ("ipv4:", "ipv6:", "dns:///", "dns:"):
             target = target.removeprefix(scheme)
@@ -58,7 +58,7 @@ class Channel:
         self.connector = Connector(Targets(target), secure, server_name, limits)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    # --- what generated code calls ---
+    # --- called by generated code ---
 
     def unary_unary(
         self,
@@ -100,14 +100,13 @@ class Channel:
         """Return a function that calls a method with many requests and many responses."""
         return StreamStream(self, method, request_serializer, response_deserializer)
 
-    # --- life ---
+    # --- lifecycle ---
 
     async def __aenter__(self) -> "Channel":
-        """Use the channel as long as a block lasts."""
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Close it."""
+        """Close the channel."""
         await self.close()
 
     async def close(self, grace: float | None = None) -> None:
@@ -119,13 +118,13 @@ class Channel:
             await asyncio.wait(self._tasks)
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
-        """Return the connectivity; connect if asked to."""
+        """Return the connectivity state; with `try_to_connect`, start connecting if idle."""
         if try_to_connect and self.connector.state is State.IDLE:
             self.connector.wait(_Ready())
         return self.connector.state
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
-        """Wait until the connectivity is another."""
+        """Wait until the connectivity state differs from the given one."""
         while self.connector.state is last_observed_state:
             await self.connector.state_changed()
 
@@ -154,15 +153,15 @@ class Channel:
 
 
 class _Ready:
-    """Somebody who wants a connection and no call."""
+    """A waiter that triggers a connection without making a call."""
 
     wait_for_ready = True
 
     def begin(self, connection: ClientConnection) -> None:
-        """Have it."""
+        """Do nothing."""
 
     def unavailable(self, details: str) -> None:
-        """Go on waiting."""
+        """Keep waiting."""
 
 
 class MultiCallable:
@@ -187,15 +186,15 @@ class MultiCallable:
         return self._loop
 
     def format(self, request: Any) -> Any:
-        """Return a request's bytes."""
+        """Serialize a request."""
         return request if self._serializer is None else self._serializer(request)
 
     def parse(self, raw: bytes) -> Any:
-        """Return a response."""
+        """Deserialize a response."""
         return raw if self._deserializer is None else self._deserializer(raw)
 
     def headers(self, connection: ClientConnection, call: Call) -> list[tuple[bytes, bytes]]:
-        """Return a request's headers: the same for all on a connection, then the call's own."""
+        """Return a request's headers: the cached per-connection ones, then the call's own."""
         if connection is not self._connection:
             self._connection = connection
             self._headers = [
@@ -213,16 +212,14 @@ class MultiCallable:
             return self._headers
         headers = self._headers + call.metadata
         if timeout_s is not None:
-            # Each has another: in HPACK's table it would drive out what all have in common.
+            # The value differs per call: indexing it would evict shared headers from HPACK's table.
             headers.append(NeverIndexedHeader(b"grpc-timeout", encode_timeout(timeout_s)))
         return headers
 
     def wait(self, call: Call) -> None:
-        """Have the call begin once there is a connection."""
         self.channel.connector.wait(call)
 
     def forget(self, call: Call) -> None:
-        """Wait no longer."""
         self.channel.connector.forget(call)
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
@@ -259,7 +256,7 @@ class UnaryUnary(MultiCallable):
         wait_for_ready: bool | None = None,
         compression: Any = None,
     ) -> UnaryUnaryCall:
-        """Begin a call; await what is returned for the response."""
+        """Start a call; await the result for the response."""
         headers = to_headers(metadata) if metadata else []
         return self.start(UnaryUnaryCall(request, self, timeout, headers, bool(wait_for_ready)))
 
@@ -277,7 +274,7 @@ class UnaryStream(MultiCallable):
         wait_for_ready: bool | None = None,
         compression: Any = None,
     ) -> UnaryStreamCall:
-        """Begin a call; iterate what is returned, or `read` it."""
+        """Start a call; iterate or `read` the result for the responses."""
         headers = to_headers(metadata) if metadata else []
         return self.start(UnaryStreamCall(request, self, timeout, headers, bool(wait_for_ready)))
 
@@ -294,7 +291,7 @@ class StreamUnary(MultiCallable):
         wait_for_ready: bool | None = None,
         compression: Any = None,
     ) -> StreamUnaryCall:
-        """Begin a call; `write` to what is returned unless the requests are given, and await it."""
+        """Start a call; `write` requests to it unless an iterator is given, then await it."""
         headers = to_headers(metadata) if metadata else []
         call = self.start(StreamUnaryCall(self, timeout, headers, bool(wait_for_ready)))
         if request_iterator is not None:
@@ -314,7 +311,7 @@ class StreamStream(MultiCallable):
         wait_for_ready: bool | None = None,
         compression: Any = None,
     ) -> StreamStreamCall:
-        """Begin a call; `write` to what is returned unless the requests are given, and read it."""
+        """Start a call; `write` requests to it unless an iterator is given, and read from it."""
         headers = to_headers(metadata) if metadata else []
         call = self.start(StreamStreamCall(self, timeout, headers, bool(wait_for_ready)))
         if request_iterator is not None:

@@ -1,15 +1,15 @@
 """Client certificates that the TLS handshake accepts unverified and that are verified later.
 
-OpenSSL ends a handshake in which a client shows a certificate that is not good, and Python's `ssl`
-has no hook to overrule it. Kubernetes lets such a client in: it is told 401, or known by a token.
+OpenSSL aborts a handshake with an invalid client certificate, and Python's `ssl` has no hook to
+override that. Kubernetes accepts such a client, which then gets a 401 or authenticates by token.
 
-So a connection's context is chosen while the client's certificate is read, before OpenSSL looks at
-it: for a good one that with our authorities, otherwise one that trusts just this certificate and
-notes why it is refused. Whether it is good is found out once for each certificate, by showing it to
-a strict context in the opening of a handshake of our own: OpenSSL is the only judge.
+So a connection's context is switched when the client's certificate is read, before OpenSSL verifies
+it. A valid certificate gets the context with our CAs; any other gets a context that trusts only
+that certificate and records the verification error. Each certificate is verified once, by replaying
+it to a strict context in a synthetic handshake, so OpenSSL is the only verifier.
 
-One kind of client is still cut off: its certificate does not say by which key it was signed, and
-it sends one along whose owner has the signer's name, but another key.
+One kind of client is still disconnected: its certificate has no authority key identifier, and its
+chain includes a certificate with the issuer's name but a different key.
 """
 
 import base64
@@ -23,27 +23,27 @@ from .ca_bundles import trust
 from .key_pairs import KeyPair, ReloadingContext, load
 
 REMEMBERED_MAX: Final = 1_000
-"""Certificates whose judgement is kept: clients come again and again."""
+"""Size of the verification cache; clients reconnect often."""
 JUDGED_S: Final = 600.0
-"""A judgement is made anew after this long: authorities have an end, too."""
+"""TTL of a cached verification result, since CAs expire too."""
 
 _NO_CHECK_TIME: Final = 0x200000
-"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME: the time is judged beforehand."""
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME: validity periods are checked beforehand."""
 _HANDSHAKE, _CERTIFICATE = 22, 11
 _RECORD_BYTES_MAX: Final = 1 << 14
 _FOR_ANY_USE: Final = bytes.fromhex("300830060604551d2500")
-"""What OpenSSL appends to a certificate that is trusted whatever its usages say."""
+"""The trust data that OpenSSL appends to a certificate that is trusted for any usage."""
 
 
 class _Judged(ssl.SSLContext):
-    """What a connection goes on with once its client has shown a certificate, or none."""
+    """The context that a connection switches to after the client's Certificate message."""
 
     refusal: str = ""
-    """Why the certificate is not good; empty if it is."""
+    """The verification error; empty if the certificate is valid."""
 
 
 class _Asking(ReloadingContext):
-    """What a connection begins with."""
+    """The context that a connection starts with."""
 
     judge: "Judge"
 
@@ -52,7 +52,7 @@ class _Asking(ReloadingContext):
 
 
 class Judge:
-    """Says which certificates of clients are good."""
+    """Verifies client certificates and caches the results."""
 
     def __init__(
         self, ca: bytes, own: KeyPair, now_s: Callable[[], float] = time.monotonic
@@ -61,20 +61,20 @@ class Judge:
         self._own = own
         self._now_s = now_s
         self._strict: ssl.SSLContext = self._context(ssl.SSLContext, ca)
-        self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # with it, certificates come in clear
+        self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # TLS 1.2 sends certificates in clear
         self._good: ssl.SSLContext = self._context(_Judged, ca)
         self._hello = b""
         self._verdicts: OrderedDict[tuple[bytes, ...], tuple[str, float]] = OrderedDict()
         self.asking: ReloadingContext = self._asking(ca)
-        """The context of a server that asks for certificates and serves whoever comes."""
+        """The server context that requests client certificates and accepts any client."""
 
     @property
     def contexts(self) -> tuple[ssl.SSLContext, ...]:
-        """All that show the server's certificate, and are kept."""
+        """The long-lived contexts that present the server's certificate."""
         return self._strict, self._good, self.asking
 
     def refusal(self, chain: Sequence[bytes]) -> str:
-        """Return why a certificate (DER), with those that vouch for it, is no good; "" if it is."""
+        """Return the verification error for a certificate chain (DER), or "" if it is valid."""
         now_s, key = self._now_s(), tuple(chain)
         verdict, until_s = self._verdicts.get(key, ("", now_s))
         if now_s < until_s:
@@ -86,13 +86,13 @@ class Judge:
         return verdict
 
     def context_for(self, chain: Sequence[bytes]) -> ssl.SSLContext:
-        """Return the context in which the handshake of a client with this certificate ends well."""
+        """Return a context in which the handshake succeeds for this client chain."""
         refusal = self.refusal(chain) if chain else ""
         if not refusal:
             return self._good
         made = _Judged(ssl.PROTOCOL_TLS_SERVER)
         load(made, self._own.newest())
-        made.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key, too, is no reason to hang up
+        made.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
         made.refusal = refusal
         _trust(made, chain[0])
         return made
@@ -102,9 +102,10 @@ class Judge:
         made.follow(self._own, self._strict, self._good)
         made.judge = self
         made.verify_flags |= _NO_CHECK_TIME
-        made.num_tickets = 0  # who goes on with a session does not show who vouches for it
-        made.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION  # who shows one shows no other
-        base: Any = ssl.SSLContext.__mro__[1]  # the setter above it makes enums of all that is told
+        made.num_tickets = 0  # a resumed session does not present its chain
+        # the certificate cannot change later
+        made.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
+        base: Any = ssl.SSLContext.__mro__[1]  # bypass the setter that converts arguments to enums
         base._msg_callback.__set__(made, self._told)
         return made
 
@@ -119,10 +120,10 @@ class Judge:
     def _told(
         self, tls: Any, direction: str, version: int, content: int, kind: int, message: bytes
     ) -> None:
-        """Hear of each message of a handshake, before OpenSSL acts on it."""
+        """Inspect each handshake message before OpenSSL processes it."""
         if content == _HANDSHAKE and kind == _CERTIFICATE and direction == "read":
             chain = _certificates(message, is_tls13=version == ssl.TLSVersion.TLSv1_3)
-            tls.context = self.context_for(chain)  # which is told nothing any more
+            tls.context = self.context_for(chain)  # the new context has no callback
 
     def _judged(self, chain: Sequence[bytes]) -> str:
         incoming = ssl.MemoryBIO()
@@ -136,7 +137,7 @@ class Judge:
         try:
             server.do_handshake()
         except ssl.SSLWantReadError:
-            return ""  # it waits for what follows a good certificate
+            return ""  # verified: the server waits for the next message
         except ssl.SSLCertVerificationError as error:
             return error.verify_message
         except ssl.SSLError as error:
@@ -145,14 +146,14 @@ class Judge:
 
 
 def shown_by(tls: ssl.SSLObject | None) -> tuple[bytes | None, bytes | None, str]:
-    """Return a client's certificate (DER) if it is good, else in the second place, and why not.
+    """Return (valid certificate, rejected certificate, error) for a client, in DER.
 
-    To be asked once the handshake is done.
+    Call this after the handshake.
     """
     shown = tls.getpeercert(True) if tls is not None else None
     if tls is None or shown is None:
         return None, None, ""
-    if isinstance(tls.context, _Asking):  # an earlier session goes on: nothing was shown this time
+    if isinstance(tls.context, _Asking):  # a resumed session: no certificate was sent
         tls.context = tls.context.judge.context_for((shown,))
     refusal = tls.context.refusal if isinstance(tls.context, _Judged) else ""
     return (None, shown, refusal) if refusal else (shown, None, "")
@@ -168,14 +169,14 @@ def chain_of(tls: ssl.SSLObject) -> list[bytes]:
 
 
 def _trust(context: ssl.SSLContext, certificate: bytes) -> None:
-    """Trust one certificate, whatever it is: only a file can say so."""
+    """Trust one certificate unconditionally, which only the PEM trust format can express."""
     text = base64.encodebytes(certificate + _FOR_ANY_USE)
     marker = b"-----%s TRUSTED CERTIFICATE-----\n"
     trust(context, marker % b"BEGIN" + text + marker % b"END")
 
 
 def _client_hello() -> bytes:
-    """Return how a client begins TLS 1.2."""
+    """Return a TLS 1.2 ClientHello."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -188,7 +189,7 @@ def _client_hello() -> bytes:
 
 
 def _certificate_message(chain: Sequence[bytes]) -> bytes:
-    """Return certificates as a client shows them in TLS 1.2. Source: RFC 5246, section 7.4.2."""
+    """Encode a chain as a TLS 1.2 Certificate message. Source: RFC 5246, section 7.4.2."""
     listed = b"".join(_sized(certificate) for certificate in chain)
     message = bytes([_CERTIFICATE]) + _sized(_sized(listed))
     records = []
@@ -203,7 +204,7 @@ def _sized(content: bytes) -> bytes:
 
 
 def _certificates(message: bytes, *, is_tls13: bool) -> list[bytes]:
-    """Return the certificates (DER) in a message, the client's own first; what is broken ends it.
+    """Return the certificates (DER) in a message, leaf first; stop at malformed data.
 
     Source: RFC 5246, section 7.4.2, and RFC 8446, section 4.4.2.
     """

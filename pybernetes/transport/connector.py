@@ -20,10 +20,10 @@ BACKOFF_MAX_S: Final = 1.0
 """A restarted service must be found again within a second."""
 
 CLOSE_TIMEOUT_S: Final = 1.0
-"""For the last bytes to a peer that may not read."""
+"""Time to flush the last bytes to a peer that may not be reading."""
 
 CERTIFICATE_CHECK_S: Final = 1.0
-"""Between two checks for a renewed client certificate, while calls are made."""
+"""Interval of checks for a renewed client certificate, while calls are made."""
 
 State = grpc.ChannelConnectivity
 
@@ -34,10 +34,10 @@ class Waiter(Protocol):
     wait_for_ready: bool
 
     def begin(self, connection: ClientConnection) -> None:
-        """Go on with this connection."""
+        """Proceed on this connection."""
 
     def unavailable(self, details: str) -> None:
-        """Fail: none can be had."""
+        """Fail because no connection can be established."""
 
 
 def _for_one_server(limits: Limits) -> Limits:
@@ -48,7 +48,7 @@ def _for_one_server(limits: Limits) -> Limits:
 
 
 class Connector:
-    """Holds at most one usable connection, and those who wait for it."""
+    """Holds at most one usable connection, and the calls waiting for it."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class Connector:
         self._targets = targets
         self._tls = tls
         self._context: ssl.SSLContext | None = None
-        """Of the newest connection."""
+        """The TLS context of the newest connection."""
         self._check_at = 0.0
         self._server_name = server_name
         self._connection: ClientConnection | None = None
@@ -73,7 +73,7 @@ class Connector:
         self._waiting: dict[Waiter, None] = {}
         self._task: asyncio.Task[None] | None = None
         self._probes: dict[ClientConnection, asyncio.Task[None]] = {}
-        """By the silent connection for which another server is sought."""
+        """Tasks that probe other servers, keyed by the unresponsive connection."""
         self._state = State.IDLE
         self._state_changed: asyncio.Event | None = None
         self._backoff_s = BACKOFF_MIN_S
@@ -82,7 +82,7 @@ class Connector:
 
     @property
     def state(self) -> grpc.ChannelConnectivity:
-        """What grpc.aio calls the connectivity."""
+        """The connectivity state, as in grpc.aio."""
         return self._state
 
     @property
@@ -97,7 +97,7 @@ class Connector:
         return connection if connection is not None and connection.is_usable else None
 
     def wait(self, waiter: Waiter) -> None:
-        """Give the waiter a connection as soon as there is one, or tell it that there is none."""
+        """Give the waiter a connection as soon as there is one, or fail it."""
         connection = self.connection
         if connection is not None:
             waiter.begin(connection)
@@ -113,11 +113,11 @@ class Connector:
             self._task.add_done_callback(self._ended)
 
     def forget(self, waiter: Waiter) -> None:
-        """Wait no longer."""
+        """Remove a waiter."""
         self._waiting.pop(waiter, None)
 
     def renew(self) -> None:
-        """Have the next call make a new connection; those in flight end on the old one."""
+        """Make the next call open a new connection; calls in flight finish on the old one."""
         connection = self._connection
         if connection is not None:
             self._leaving(connection)
@@ -167,7 +167,7 @@ class Connector:
         await self._all_lost(CLOSE_TIMEOUT_S)
 
     async def _all_lost(self, timeout_s: float) -> None:
-        """Wait until no connection is left, or the time is up."""
+        """Wait until all connections have closed, or the timeout expires."""
         until = asyncio.get_running_loop().time() + timeout_s
         try:
             async with asyncio.timeout_at(until):
@@ -179,7 +179,7 @@ class Connector:
     # --- connecting ---
 
     async def _connect(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Try all targets, again and again while somebody waits."""
+        """Try all targets, retrying with backoff while there are waiters."""
         while self._waiting:
             self._enter(State.CONNECTING)
             connection = await self._first_that_answers(loop, self._targets.in_order())
@@ -201,7 +201,7 @@ class Connector:
                 waiter.unavailable(self._error)
             if self._waiting:
                 await asyncio.sleep(delay_s)
-        self._task = None  # at once: who comes before our callbacks are run needs another
+        self._task = None  # now: a waiter arriving before the done callback needs a new task
 
     def _ended(self, task: "asyncio.Task[None]") -> None:
         if self._task is task:
@@ -242,7 +242,7 @@ class Connector:
                 return await self._open(loop, target)
         except TimeoutError:
             reason = "no response"
-        except OSError as error:  # of which ssl.SSLError and ConnectionError are two
+        except OSError as error:  # includes ssl.SSLError and ConnectionError
             reason = error.strerror or str(error) or type(error).__name__
         except UnicodeError:
             reason = "invalid host name"
@@ -250,13 +250,13 @@ class Connector:
         return None
 
     async def _open(self, loop: asyncio.AbstractEventLoop, target: str) -> ClientConnection:
-        """Connect to one target and wait until it speaks."""
+        """Connect to one target and wait for its SETTINGS."""
         ready: asyncio.Future[None] = loop.create_future()
 
         def lost(connection: ClientConnection) -> None:
             if not ready.done():
                 ready.set_exception(ConnectionError(connection.reason))
-                ready.exception()  # nobody awaits it if connecting fails or is cancelled first
+                ready.exception()  # not awaited if connecting fails or is cancelled first
             self._lost(connection)
 
         def answered(connection: ClientConnection) -> None:
@@ -294,13 +294,13 @@ class Connector:
         self._connections[connection] = target
         try:
             await ready
-        except asyncio.CancelledError:  # another server was quicker, or the time is up
+        except asyncio.CancelledError:  # another server was faster, or the attempt timed out
             transport.abort()
             raise
         if not connection.is_usable:
             transport.abort()
         elif connection.limits.suspect_s is not None:
-            connection.listen_anew()  # or its first period lasts as long as a handshake may
+            connection.listen_anew()  # else the first period lasts the handshake timeout
         return connection
 
     def _prepare_failover(
@@ -312,23 +312,23 @@ class Connector:
             if self._limits.unacknowledged_s is not None:
                 end_when_unacknowledged(transport, self._limits.unacknowledged_s)
 
-    # --- what connections say ---
+    # --- connection callbacks ---
 
     def authority(self, connection: ClientConnection) -> str:
-        """Return what requests on this connection name as their host."""
+        """Return the `:authority` for requests on this connection."""
         if self._server_name is not None:
             return self._server_name
         target = self._connections.get(connection, "localhost")
         return "localhost" if target.startswith("unix:") else target
 
     def _silent(self, connection: ClientConnection) -> None:
-        """The peer is slow to answer a ping: it is frozen, or busy."""
+        """Probe other servers when a ping is overdue: the peer is frozen or busy."""
         if connection not in self._probes and self._state is not State.SHUTDOWN:
             probe = self._probes[connection] = connection.loop.create_task(self._probe(connection))
             probe.add_done_callback(lambda _: self._ended(self._probes.pop(connection)))
 
     async def _probe(self, silent: ClientConnection) -> None:
-        """Give up a silent connection, but only if another server responds before it does."""
+        """Abort an unresponsive connection, but only if another server responds first."""
         target = self._connections.get(silent)
         others = [each for each in self._targets.in_order() if each != target]
         other = await self._first_that_answers(silent.loop, others)
@@ -338,13 +338,13 @@ class Connector:
                 silent.abort()
 
     def _leaving(self, connection: ClientConnection) -> None:
-        """The peer drains: the next call makes a new connection."""
+        """Stop using a draining connection; the next call opens a new one."""
         if connection is self._connection:
             self._connection = None
             self._enter(State.IDLE)
 
     def _lost(self, connection: ClientConnection) -> None:
-        """Forget a connection; the target it led to is tried last for a while."""
+        """Remove a closed connection; its target is tried last for a while."""
         target = self._connections.pop(connection, None)
         if connection is self._connection:
             self._connection = None

@@ -19,13 +19,13 @@ RESPONSE_HEADERS = ((b":status", b"200"), (b"content-type", b"application/grpc")
 OK_TRAILERS = ((b"grpc-status", b"0"),)
 FINISHED = "RPC already finished."
 SMALL_BYTES = 16 << 10
-"""Up to here a message is copied behind its prefix and sent with it."""
+"""A message up to this size is copied after its prefix and sent in one write."""
 
 
 class Context:
-    """One call, as its handler sees it. Implements `grpc.aio.ServicerContext`.
+    """A handler's view of one call. Implements `grpc.aio.ServicerContext`.
 
-    What begins the same for all calls is the class's: setting it takes time.
+    Initial values are class attributes, because setting them per call takes time.
     """
 
     _code: grpc.StatusCode | None = None
@@ -77,7 +77,7 @@ class Context:
         return message
 
     async def write(self, message: Any) -> None:
-        """Send one response; wait while the peer has too many that it did not take."""
+        """Send one response; wait while the stream's send buffer is full."""
         if self._is_finished:
             raise grpc.aio.UsageError(FINISHED)
         self._send(self._method.format(message))
@@ -98,7 +98,7 @@ class Context:
         self._stream.respond((*RESPONSE_HEADERS, *extra))
 
     def _send(self, raw: Any) -> None:
-        """Queue one message, its bytes or their pieces; RpcStatus when it is too large."""
+        """Queue one message, given as bytes or chunks; raise RpcStatus if it is too large."""
         pieces = raw if type(raw) is list or type(raw) is tuple else (raw,)
         size = len(raw) if pieces is not raw else sum(map(len, raw))
         if size > self._send_max:
@@ -134,33 +134,33 @@ class Context:
         await self.abort(status.code, status.details, status.trailing_metadata)
 
     def set_code(self, code: grpc.StatusCode) -> None:
-        """Choose the status of a call that is not aborted."""
+        """Set the status code of a call that is not aborted."""
         self._code = code
 
     def set_details(self, details: str) -> None:
-        """Say more about it."""
+        """Set the status message."""
         self._details = details
 
     def set_trailing_metadata(self, trailing_metadata: Pairs) -> None:
-        """Choose what goes along with the status; ValueError for what metadata cannot have."""
+        """Set the trailing metadata; raise ValueError if it is invalid."""
         pairs = tuple(trailing_metadata)
         to_headers(pairs)
         self._trailing = pairs
 
     def code(self) -> grpc.StatusCode | None:
-        """Return the status chosen so far."""
+        """Return the status code set so far."""
         return self._code
 
     def details(self) -> str:
-        """Return the details chosen so far."""
+        """Return the status message set so far."""
         return self._details
 
     def trailing_metadata(self) -> Sequence[tuple[str, Any]]:
-        """Return the trailing metadata chosen so far."""
+        """Return the trailing metadata set so far."""
         return self._trailing
 
     def _end(self) -> None:
-        """Send the status chosen, and finish."""
+        """Send the status and finish the call."""
         if self._is_finished:
             return
         code = OK if self._code is None else self._code
@@ -175,7 +175,7 @@ class Context:
         self._finish()
 
     def _finish(self) -> None:
-        """Wake whoever waits for the end."""
+        """Mark the call as finished, and wake its reader, writer and callbacks."""
         self._is_finished = True
         if self._timer is not None:
             self._timer.cancel()
@@ -192,7 +192,7 @@ class Context:
             self._drained.set_result(None)
             self._drained = None
 
-    # --- facts ---
+    # --- call properties ---
 
     @property
     def tls_peer(self) -> Peer:
@@ -211,7 +211,7 @@ class Context:
         return self._metadata
 
     def auth_context(self) -> Mapping[str, list[bytes]]:
-        """Return what TLS says of the caller."""
+        """Return the caller's TLS authentication properties."""
         return auth_context(self._stream.peer)
 
     def peer(self) -> str:
@@ -234,11 +234,11 @@ class Context:
         return None if self._deadline is None else max(0.0, self._deadline - self._loop.time())
 
     def cancelled(self) -> bool:
-        """Say whether the caller, the deadline or the server's end has ended the call."""
+        """Return whether the client, the deadline or server shutdown cancelled the call."""
         return self._is_cancelled
 
     def done(self) -> bool:
-        """Say whether the call has ended."""
+        """Return whether the call has finished."""
         return self._is_finished
 
     def add_done_callback(self, callback: Callable[[Any], None]) -> None:
@@ -248,7 +248,7 @@ class Context:
         self._callbacks.append(callback)
 
     def set_compression(self, compression: grpc.Compression) -> None:
-        """Do nothing: we send what we have."""
+        """Do nothing: responses are never compressed."""
 
     def disable_next_message_compression(self) -> None:
         """Do nothing: nothing is compressed."""

@@ -1,7 +1,7 @@
-"""One HTTP/2 connection on an asyncio transport: the only module that knows ngh2.
+"""One HTTP/2 connection on an asyncio transport: the only module that imports ngh2.
 
-`ngh2` turns bytes into events and calls into bytes. This class does what both ends need around it:
-when to write, when to stop, what a broken or silent peer gets, and how much one may ask of us.
+`ngh2` turns bytes into events and calls into bytes. This class adds what both client and server
+need: write batching, backpressure, error handling, keepalive and rate limits.
 """
 
 import asyncio
@@ -65,20 +65,22 @@ __all__ = [
 Headers = Iterable[tuple[bytes, bytes]]
 
 PIECE_BYTES: Final = 256 << 10
-"""Handed to the transport at once: one giant write costs TLS three times as much."""
+"""Maximum size of one transport write: a huge write costs TLS three times as much."""
 
 WRITE_BUFFER_BYTES: Final = 1 << 20
-"""What the transport may hold before we keep the rest where it can still be cancelled."""
+"""The transport's write buffer limit; further data stays in the engine, where it can be
+cancelled.
+"""
 
 HEADER_BLOCK_BYTES_MAX: Final = 1 << 20
-"""Headers that we may send: trailing metadata of a failed call may hold a whole status."""
+"""Maximum size of outgoing headers: a failed call's trailers may hold a whole Status."""
 
 GOAWAY = struct.Struct(">HBBBLLL")
 KEEPALIVE: Final = b"keepaliv"
 
 
 class Http2Connection(asyncio.Protocol):
-    """What the server's and the client's end have in common; they say what an event means."""
+    """Base class of server and client connections; subclasses handle the events."""
 
     role: Role
 
@@ -111,23 +113,23 @@ class Http2Connection(asyncio.Protocol):
         self._is_suspected = False
         self._timer: asyncio.TimerHandle | None = None
 
-    # --- what the two ends say ---
+    # --- hooks for subclasses ---
 
     def handle(self, events: list[Event]) -> None:
-        """Act on what the peer sent and on what the engine has finished."""
+        """Handle the engine's events."""
         raise NotImplementedError
 
     def flushed(self) -> None:
-        """Act on the fact that bytes went out: streams may be writable again."""
+        """Hook called after bytes were written: streams may be writable again."""
 
     def ticked(self) -> None:
-        """Act on the passing of one keepalive period."""
+        """Hook called once per keepalive period."""
 
     def suspected(self) -> None:
-        """Act on a ping that has gone unanswered for `Limits.suspect_s`."""
+        """Hook called when a ping is unacknowledged after `Limits.suspect_s`."""
 
     def settings(self) -> Mapping[Setting, int]:
-        """Return what we announce."""
+        """Return the SETTINGS to advertise."""
         return {
             Setting.MAX_CONCURRENT_STREAMS: self.limits.streams_max,
             Setting.INITIAL_WINDOW_SIZE: self.limits.stream_window_bytes,
@@ -147,7 +149,7 @@ class Http2Connection(asyncio.Protocol):
         self.flush()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes of the peer, act on them, and answer all of them with one write."""
+        """Process received bytes, and send all resulting output in one write."""
         if not self.is_open:
             return
         self._heard = True
@@ -165,14 +167,14 @@ class Http2Connection(asyncio.Protocol):
         """Let the transport close: HTTP/2 has no half-closed connections."""
 
     def pause_writing(self) -> None:
-        """Stop both ways: who does not read our answers shall not ask for more."""
+        """Apply backpressure: stop reading requests while the peer is not reading responses."""
         self._is_write_paused = True
         self._stalled_s = 0.0
         if self.is_open and not self._transport.is_closing():
             self._transport.pause_reading()
 
     def resume_writing(self) -> None:
-        """Go on where we stopped."""
+        """Flush queued output and resume reading."""
         self._is_write_paused = False
         if self.is_open and not self._transport.is_closing():
             self.flush()
@@ -180,7 +182,7 @@ class Http2Connection(asyncio.Protocol):
                 self._transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the peer."""
+        """Mark the connection as closed and stop the keepalive timer."""
         self.is_open = False
         if self._timer is not None:
             self._timer.cancel()
@@ -189,20 +191,22 @@ class Http2Connection(asyncio.Protocol):
     # --- writing ---
 
     def kick(self) -> None:
-        """See to it that what was queued is written, once for all that this turn queues."""
+        """Schedule one flush for everything queued in this loop iteration."""
         if not self._is_receiving and not self._is_scheduled:
             self._is_scheduled = True
             self.loop.call_soon(self.flush)
 
     def sending(self) -> None:
-        """Have a part of a message written; its peer may ping for it: Go measures so."""
+        """Schedule a flush of message data, and reset the ping budget: Go pings to estimate the
+        BDP.
+        """
         self._controls = 0.0
         if not self._is_receiving and not self._is_scheduled:
             self._is_scheduled = True
             self.loop.call_soon(self.flush)
 
     def flush(self) -> None:
-        """Write what flow control lets go now."""
+        """Write as much as flow control allows."""
         self._is_scheduled = False
         if not self.is_open:
             return
@@ -226,9 +230,9 @@ class Http2Connection(asyncio.Protocol):
             self.flushed()
 
     def close(self) -> None:
-        """Write what is written already and close; calls still open are lost.
+        """Close after flushing the transport's buffer; open calls are lost.
 
-        Once only: asyncio's TLS takes a second `close` for leave to ignore `abort`.
+        Closes only once: after a second `close`, asyncio's TLS transport ignores `abort`.
         """
         if self.is_open and not self._transport.is_closing():
             self._transport.close()
@@ -238,7 +242,7 @@ class Http2Connection(asyncio.Protocol):
         self._transport.abort()
 
     def goaway(self, code: ErrorCode) -> None:
-        """Tell the peer why, and close."""
+        """Send GOAWAY with an error code, and close."""
         if self.is_open:
             log.warning("closing connection", code=code.name)
             self.say(partial(self.engine.terminate_connection, code))
@@ -246,7 +250,7 @@ class Http2Connection(asyncio.Protocol):
             self.close()
 
     def say(self, frame: Callable[[], None]) -> None:
-        """Queue a frame that concerns the connection; close it if it is past saying anything."""
+        """Queue a connection-level frame; close if the engine can no longer send."""
         try:
             frame()
         except ConnectionStateError as error:
@@ -255,7 +259,9 @@ class Http2Connection(asyncio.Protocol):
         self.kick()
 
     def _fail(self, error: NGH2Error) -> None:
-        """End a connection that the engine has given up; it can no longer say so itself."""
+        """Close after a fatal engine error, writing the GOAWAY that the engine can no
+        longer send.
+        """
         if not self.is_open:
             return
         log.info("connection failed", error=str(error))
@@ -271,10 +277,10 @@ class Http2Connection(asyncio.Protocol):
             self._transport.write(GOAWAY.pack(0, 8, 7, 0, 0, 0, code))
             self._transport.close()
 
-    # --- what concerns the connection as a whole ---
+    # --- connection-level events ---
 
     def control(self, event: Event) -> None:
-        """Act on an event that belongs to no stream, the same way at both ends."""
+        """Handle a connection-level event; the same for client and server."""
         kind = type(event)
         if kind is ConnectionClosed:
             self.close()
@@ -298,13 +304,13 @@ class Http2Connection(asyncio.Protocol):
         return self._asked and not self._heard
 
     def listen_anew(self) -> None:
-        """Begin the next keepalive period now; the peer has answered in the current one."""
+        """Start the next keepalive period now; the peer has responded in the current one."""
         if self._timer is not None:
             self._timer.cancel()
             self._tick()
 
     def _tick(self) -> None:
-        """Judge whether the peer still lives, once in a keepalive period."""
+        """Check the peer's liveness, once per keepalive period."""
         self._timer = None
         limits = self.limits
         if not self._greeted or not self.is_open:

@@ -1,7 +1,7 @@
 """Eager coroutines: they start inline, and become tasks only when they have to wait.
 
-Most requests are answered from memory. A task for each would cost as much as the answer, and two
-more turns of the loop. Python 3.12 knows eager tasks; this is the same for 3.11.
+Most requests are served from memory. A task for each would cost as much as the response, plus two
+event loop iterations. Python 3.12 has eager tasks; this is the equivalent for 3.11.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from typing import Any
 
 
 class _Task:
-    """What a coroutine's first step takes for its task: `asyncio.timeout` keeps it for later."""
+    """Stands in for the current task during the first step; `asyncio.timeout` keeps a reference."""
 
     __slots__ = ("is_cancelled", "task")
 
@@ -28,11 +28,11 @@ class _Task:
         return True
 
     def cancelling(self) -> int:
-        """Return how often it was cancelled."""
+        """Return the number of pending cancellation requests."""
         return self.task.cancelling() if self.task is not None else int(self.is_cancelled)
 
     def uncancel(self) -> int:
-        """Take back one cancellation."""
+        """Withdraw one cancellation request."""
         if self.task is not None:
             return self.task.uncancel()
         self.is_cancelled = False
@@ -42,9 +42,9 @@ class _Task:
 def run(
     tasks: asyncio.TaskGroup, coroutine: Coroutine[Any, Any, None], name: str
 ) -> asyncio.Task[None] | None:
-    """Run a coroutine up to where it first waits; return the task that goes on, None if done.
+    """Run a coroutine until it first suspends; return the task that continues it, or None.
 
-    Raises what the first step raises.
+    Exceptions from the first step propagate to the caller.
     """
     loop = asyncio.get_running_loop()
     context = copy_context()
@@ -76,7 +76,7 @@ async def _go_on(coroutine: Coroutine[Any, Any, None], awaited: Any) -> None:
 
 @types.coroutine
 def _rest(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, Any, None]:
-    """Yield what a coroutine waits for, beginning with what it waits for already."""
+    """Drive a started coroutine, beginning with the future that it is already awaiting."""
     is_first = True
     while True:
         try:
@@ -101,7 +101,7 @@ def _rest(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, 
 def _until_first_step(awaited: Any) -> Generator[None, None, None]:
     """Pause until the task starts. Treat an earlier cancellation as a waiting task would."""
     if awaited is not None:
-        awaited._asyncio_future_blocking = False  # as a task does: nobody else could await it
+        awaited._asyncio_future_blocking = False  # as a task does; else it cannot be awaited again
     try:
         yield
     except asyncio.CancelledError as error:

@@ -1,4 +1,4 @@
-"""Names → answers, read back by an independent parser (dnslib)."""
+"""Cluster DNS responses, checked with an independent parser (dnslib)."""
 
 from ipaddress import IPv6Address
 from typing import Any
