@@ -115,7 +115,7 @@ class RpcServer:
         `is_serving` only sets the initial health status; see `set_serving`. With `binds=False` a
         front end does the listening, and the port is 0.
         """
-        if binds and not activation.is_given(self.listen):
+        if binds and not activation.is_inherited(self.listen):
             _check_bindable(self.listen)
         health_pb2_grpc.add_HealthServicer_to_server(self.health, self.server)
         names = (*self._services, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)

@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 
 from pybernetes.transport.ca_bundles import ca_bundle, trust
-from pybernetes.transport.client_certificates import Judge
+from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
 from .trust import VERIFY_FLAGS
@@ -72,7 +72,7 @@ def lenient_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     Such a client is unauthenticated; `Peer.refusal` holds the reason.
     """
     bundle = ca_bundle(files.ca)
-    context = Judge(bundle.newest(), key_pair(files.cert, files.key)).asking
+    context = ClientCertVerifier(bundle.newest(), key_pair(files.cert, files.key)).initial_context
     context.follow_ca(bundle)
     return context
 

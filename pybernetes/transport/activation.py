@@ -47,7 +47,7 @@ def activate(activation: Activation) -> None:
     _current.set(activation)
 
 
-def is_given(address: str) -> bool:
+def is_inherited(address: str) -> bool:
     """Return whether there is an inherited socket for `host:port`."""
     return address in _current.get().listeners
 
@@ -57,11 +57,11 @@ def take(address: str) -> socket.socket | None:
     return _current.get().listeners.pop(address, None)
 
 
-def place(address: str) -> dict[str, Any]:
+def server_arguments(address: str) -> dict[str, Any]:
     """Return `create_server` arguments: the inherited socket, or else the host and port."""
-    given = take(address)
-    if given is not None:
-        return {"sock": given}
+    inherited = take(address)
+    if inherited is not None:
+        return {"sock": inherited}
     host, _, port = address.rpartition(":")
     return {"host": host.strip("[]") or None, "port": int(port), "reuse_address": True}
 

@@ -31,25 +31,25 @@ LAST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
 class AuthorityRepair:
     """Filters a connection's input, replacing slashes in `:authority` with dashes."""
 
-    __slots__ = ("_held", "_is_needed", "_pass", "is_over")
+    __slots__ = ("_buffer", "_is_needed", "_skip_bytes", "is_over")
 
     def __init__(self) -> None:
-        self._held = b""
-        self._pass = PREFACE_BYTES
+        self._buffer = b""
+        self._skip_bytes = PREFACE_BYTES
         self._is_needed = False
         self.is_over = False
         """No more repairs are needed, so the filter can be bypassed."""
 
     def feed(self, data: bytes) -> bytes:
         """Return the filtered bytes; a HEADERS frame is buffered until it is complete."""
-        data = self._held + data if self._held else data
-        self._held = b""
+        data = self._buffer + data if self._buffer else data
+        self._buffer = b""
         ready: list[bytes] = []
         at = 0
         while at < len(data):
-            if self._pass:
-                end = min(len(data), at + self._pass)
-                self._pass -= end - at
+            if self._skip_bytes:
+                end = min(len(data), at + self._skip_bytes)
+                self._skip_bytes -= end - at
                 ready.append(data[at:end])
                 at = end
                 continue
@@ -58,7 +58,7 @@ class AuthorityRepair:
             if len(data) < at + FRAME_HEADER_BYTES:
                 break
             if data[at + 3] != HEADERS or length > FRAME_BYTES_MAX:
-                self._pass = end - at
+                self._skip_bytes = end - at
                 continue
             if len(data) < end:
                 break
@@ -67,7 +67,7 @@ class AuthorityRepair:
             if self.is_over:
                 ready.append(data[at:])
                 return b"".join(ready)
-        self._held = data[at:]
+        self._buffer = data[at:]
         return b"".join(ready)
 
     def _repaired(self, frame: bytes) -> bytes:
@@ -140,15 +140,19 @@ def _integer(data: bytes, at: int, prefix_bits: int) -> tuple[int, int]:
 def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
     if not is_huffman:
         return value.replace(b"/", b"-")
-    bits, left = int.from_bytes(value, "big"), len(value) * 8
-    while left >= LAST_CODES[0][0]:
+    bits, remaining_bits = int.from_bytes(value, "big"), len(value) * 8
+    while remaining_bits >= LAST_CODES[0][0]:
         for length, last in LAST_CODES:
-            code = bits >> (left - length) & ((1 << length) - 1) if left >= length else last + 1
+            code = (
+                bits >> (remaining_bits - length) & ((1 << length) - 1)
+                if remaining_bits >= length
+                else last + 1
+            )
             if code <= last:
                 break
         else:
             break  # padding, or a character that cannot be in a URL
-        left -= length
+        remaining_bits -= length
         if (length, code) == (6, SLASH):
-            bits ^= (SLASH ^ DASH) << left
+            bits ^= (SLASH ^ DASH) << remaining_bits
     return bits.to_bytes(len(value), "big")

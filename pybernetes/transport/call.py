@@ -65,7 +65,7 @@ class Call:
     _details = ""
     _is_cancelled = False
     _was_refused = False
-    _seen: asyncio.Future[None] | None = None
+    _changed: asyncio.Future[None] | None = None
     _callbacks: list[Callable[[Any], None]] | None = None
     _timer: asyncio.TimerHandle | None = None
     deadline: float | None = None
@@ -104,13 +104,13 @@ class Call:
             self.unavailable(str(error))
             return
         self._wake_observers()
-        self.begun()
+        self.on_started()
 
     def body(self) -> bytes | None:
         """Return the whole request if it is one small message."""
         return None
 
-    def begun(self) -> None:
+    def on_started(self) -> None:
         """Hook called once the stream is open."""
 
     def unavailable(self, details: str) -> None:
@@ -154,7 +154,7 @@ class Call:
 
     def ended(self, code: grpc.StatusCode, details: str) -> None:
         """Finish the call with the server's status; subclasses validate it."""
-        self._finish(code, details, is_answered=True)
+        self._finish(code, details, has_server_status=True)
 
     def _finish_http(self, status: bytes) -> None:
         text = status.decode("latin-1")
@@ -193,7 +193,9 @@ class Call:
 
     # --- completion ---
 
-    def _finish(self, code: grpc.StatusCode, details: str, *, is_answered: bool = False) -> None:
+    def _finish(
+        self, code: grpc.StatusCode, details: str, *, has_server_status: bool = False
+    ) -> None:
         """End the call, and the stream with it unless the server has ended it already."""
         if self._code is not None:
             return
@@ -205,7 +207,7 @@ class Call:
         stream = self._stream
         if stream is None:
             self._route.forget(self)
-        elif not is_answered or not stream.is_ended:
+        elif not has_server_status or not stream.is_ended:
             stream.reset(ErrorCode.CANCEL)
         self._wake_observers()
         self.finished()
@@ -215,15 +217,15 @@ class Call:
 
     def _wake_observers(self) -> None:
         """Wake the tasks waiting for the stream, the headers or the status."""
-        if self._seen is not None:
-            self._seen.set_result(None)
-            self._seen = None
+        if self._changed is not None:
+            self._changed.set_result(None)
+            self._changed = None
 
-    async def _look(self) -> None:
+    async def _wait_for_change(self) -> None:
         """Wait for the next state change; cancelling the waiter does not cancel the call."""
-        if self._seen is None:
-            self._seen = self._route.loop.create_future()
-        await asyncio.shield(self._seen)
+        if self._changed is None:
+            self._changed = self._route.loop.create_future()
+        await asyncio.shield(self._changed)
 
     def finished(self) -> None:
         """Hook that wakes readers and writers when the call finishes."""
@@ -271,7 +273,7 @@ class Call:
     async def wait_done(self) -> None:
         """Wait for the call to finish; cancelling the waiter does not cancel the call."""
         while self._code is None:
-            await self._look()
+            await self._wait_for_change()
 
     # --- grpc.aio's call ---
 
@@ -301,7 +303,7 @@ class Call:
     async def initial_metadata(self) -> grpc.aio.Metadata:
         """Wait for the response's headers and return them."""
         while self._headers is None and self._code is None:
-            await self._look()
+            await self._wait_for_change()
         return metadata_of(self._headers or ())
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
@@ -326,7 +328,7 @@ class Call:
     async def wait_for_connection(self) -> None:
         """Wait until the stream is open; raise the call's error if it has failed."""
         while self._stream is None and self._code is None:
-            await self._look()
+            await self._wait_for_change()
         if self._code is not None and self._code is not OK:
             raise self.error()
 

@@ -54,8 +54,8 @@ class Channel:
         self.receive_max = receive_max
         self.send_max = send_max
         self.scheme = b"http" if tls is None else b"https"
-        secure = (lambda: tls) if isinstance(tls, ssl.SSLContext) else tls
-        self.connector = Connector(Targets(target), secure, server_name, limits)
+        get_context = (lambda: tls) if isinstance(tls, ssl.SSLContext) else tls
+        self.connector = Connector(Targets(target), get_context, server_name, limits)
         self._tasks: set[asyncio.Task[None]] = set()
 
     # --- called by generated code ---

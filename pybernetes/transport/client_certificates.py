@@ -22,9 +22,9 @@ from typing import Any, Final
 from .ca_bundles import trust
 from .key_pairs import KeyPair, ReloadingContext, load
 
-REMEMBERED_MAX: Final = 1_000
+CACHE_ENTRIES_MAX: Final = 1_000
 """Size of the verification cache; clients reconnect often."""
-JUDGED_S: Final = 600.0
+CACHE_TTL_S: Final = 600.0
 """TTL of a cached verification result, since CAs expire too."""
 
 _NO_CHECK_TIME: Final = 0x200000
@@ -35,43 +35,43 @@ _FOR_ANY_USE: Final = bytes.fromhex("300830060604551d2500")
 """The trust data that OpenSSL appends to a certificate that is trusted for any usage."""
 
 
-class _Judged(ssl.SSLContext):
+class _VerifiedContext(ssl.SSLContext):
     """The context that a connection switches to after the client's Certificate message."""
 
     refusal: str = ""
     """The verification error; empty if the certificate is valid."""
 
 
-class _Asking(ReloadingContext):
+class _InitialContext(ReloadingContext):
     """The context that a connection starts with."""
 
-    judge: "Judge"
+    verifier: "ClientCertVerifier"
 
     def successor(self, ca: bytes) -> ReloadingContext:
-        return Judge(ca, self.pair).asking
+        return ClientCertVerifier(ca, self.pair).initial_context
 
 
-class Judge:
+class ClientCertVerifier:
     """Verifies client certificates and caches the results."""
 
     def __init__(
-        self, ca: bytes, own: KeyPair, now_s: Callable[[], float] = time.monotonic
+        self, ca: bytes, key_pair: KeyPair, now_s: Callable[[], float] = time.monotonic
     ) -> None:
         """Take the CAs of clients (PEM), and the server's own certificate."""
-        self._own = own
+        self._key_pair = key_pair
         self._now_s = now_s
         self._strict: ssl.SSLContext = self._context(ssl.SSLContext, ca)
         self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # TLS 1.2 sends certificates in clear
-        self._good: ssl.SSLContext = self._context(_Judged, ca)
+        self._valid: ssl.SSLContext = self._context(_VerifiedContext, ca)
         self._hello = b""
         self._verdicts: OrderedDict[tuple[bytes, ...], tuple[str, float]] = OrderedDict()
-        self.asking: ReloadingContext = self._asking(ca)
+        self.initial_context: ReloadingContext = self._new_initial_context(ca)
         """The server context that requests client certificates and accepts any client."""
 
     @property
     def contexts(self) -> tuple[ssl.SSLContext, ...]:
         """The long-lived contexts that present the server's certificate."""
-        return self._strict, self._good, self.asking
+        return self._strict, self._valid, self.initial_context
 
     def refusal(self, chain: Sequence[bytes]) -> str:
         """Return the verification error for a certificate chain (DER), or "" if it is valid."""
@@ -79,9 +79,9 @@ class Judge:
         verdict, until_s = self._verdicts.get(key, ("", now_s))
         if now_s < until_s:
             return verdict
-        verdict = self._judged(chain)
-        self._verdicts[key] = (verdict, now_s + JUDGED_S)
-        if len(self._verdicts) > REMEMBERED_MAX:
+        verdict = self._verify(chain)
+        self._verdicts[key] = (verdict, now_s + CACHE_TTL_S)
+        if len(self._verdicts) > CACHE_ENTRIES_MAX:
             self._verdicts.popitem(last=False)
         return verdict
 
@@ -89,35 +89,35 @@ class Judge:
         """Return a context in which the handshake succeeds for this client chain."""
         refusal = self.refusal(chain) if chain else ""
         if not refusal:
-            return self._good
-        made = _Judged(ssl.PROTOCOL_TLS_SERVER)
-        load(made, self._own.newest())
-        made.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
-        made.refusal = refusal
-        _trust(made, chain[0])
-        return made
+            return self._valid
+        context = _VerifiedContext(ssl.PROTOCOL_TLS_SERVER)
+        load(context, self._key_pair.newest())
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
+        context.refusal = refusal
+        _trust(context, chain[0])
+        return context
 
-    def _asking(self, ca: bytes) -> _Asking:
-        made: _Asking = self._context(_Asking, ca)
-        made.follow(self._own, self._strict, self._good)
-        made.judge = self
-        made.verify_flags |= _NO_CHECK_TIME
-        made.num_tickets = 0  # a resumed session does not present its chain
+    def _new_initial_context(self, ca: bytes) -> _InitialContext:
+        context: _InitialContext = self._context(_InitialContext, ca)
+        context.follow(self._key_pair, self._strict, self._valid)
+        context.verifier = self
+        context.verify_flags |= _NO_CHECK_TIME
+        context.num_tickets = 0  # a resumed session does not present its chain
         # the certificate cannot change later
-        made.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
+        context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
         base: Any = ssl.SSLContext.__mro__[1]  # bypass the setter that converts arguments to enums
-        base._msg_callback.__set__(made, self._told)
-        return made
+        base._msg_callback.__set__(context, self._on_handshake_message)
+        return context
 
     def _context(self, kind: Any, ca: bytes) -> Any:
-        made = kind(ssl.PROTOCOL_TLS_SERVER)
-        made.minimum_version = ssl.TLSVersion.TLSv1_2
-        trust(made, ca)
-        made.verify_mode = ssl.CERT_OPTIONAL
-        made.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
-        return made
+        context = kind(ssl.PROTOCOL_TLS_SERVER)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        trust(context, ca)
+        context.verify_mode = ssl.CERT_OPTIONAL
+        context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
+        return context
 
-    def _told(
+    def _on_handshake_message(
         self, tls: Any, direction: str, version: int, content: int, kind: int, message: bytes
     ) -> None:
         """Inspect each handshake message before OpenSSL processes it."""
@@ -125,7 +125,7 @@ class Judge:
             chain = _certificates(message, is_tls13=version == ssl.TLSVersion.TLSv1_3)
             tls.context = self.context_for(chain)  # the new context has no callback
 
-    def _judged(self, chain: Sequence[bytes]) -> str:
+    def _verify(self, chain: Sequence[bytes]) -> str:
         incoming = ssl.MemoryBIO()
         server = self._strict.wrap_bio(incoming, ssl.MemoryBIO(), server_side=True)
         self._hello = self._hello or _client_hello()
@@ -145,25 +145,25 @@ class Judge:
         raise AssertionError("the handshake finished unexpectedly")
 
 
-def shown_by(tls: ssl.SSLObject | None) -> tuple[bytes | None, bytes | None, str]:
+def client_certificate_of(tls: ssl.SSLObject | None) -> tuple[bytes | None, bytes | None, str]:
     """Return (valid certificate, rejected certificate, error) for a client, in DER.
 
     Call this after the handshake.
     """
-    shown = tls.getpeercert(True) if tls is not None else None
-    if tls is None or shown is None:
+    certificate = tls.getpeercert(True) if tls is not None else None
+    if tls is None or certificate is None:
         return None, None, ""
-    if isinstance(tls.context, _Asking):  # a resumed session: no certificate was sent
-        tls.context = tls.context.judge.context_for((shown,))
-    refusal = tls.context.refusal if isinstance(tls.context, _Judged) else ""
-    return (None, shown, refusal) if refusal else (shown, None, "")
+    if isinstance(tls.context, _InitialContext):  # a resumed session: no certificate was sent
+        tls.context = tls.context.verifier.context_for((certificate,))
+    refusal = tls.context.refusal if isinstance(tls.context, _VerifiedContext) else ""
+    return (None, certificate, refusal) if refusal else (certificate, None, "")
 
 
 def chain_of(tls: ssl.SSLObject) -> list[bytes]:
     """Return a peer's certificate (DER) and the intermediates that it has sent."""
     inner: Any = tls._sslobj  # type: ignore[attr-defined]  # public from Python 3.13 on
     sent = [
-        ssl.PEM_cert_to_DER_cert(it.public_bytes()) for it in inner.get_unverified_chain() or ()
+        ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in inner.get_unverified_chain() or ()
     ]
     return sent or [tls.getpeercert(True) or b""]
 
@@ -190,8 +190,8 @@ def _client_hello() -> bytes:
 
 def _certificate_message(chain: Sequence[bytes]) -> bytes:
     """Encode a chain as a TLS 1.2 Certificate message. Source: RFC 5246, section 7.4.2."""
-    listed = b"".join(_sized(certificate) for certificate in chain)
-    message = bytes([_CERTIFICATE]) + _sized(_sized(listed))
+    certificate_list = b"".join(_length_prefixed(certificate) for certificate in chain)
+    message = bytes([_CERTIFICATE]) + _length_prefixed(_length_prefixed(certificate_list))
     records = []
     for at in range(0, len(message), _RECORD_BYTES_MAX):
         part = message[at : at + _RECORD_BYTES_MAX]
@@ -199,7 +199,7 @@ def _certificate_message(chain: Sequence[bytes]) -> bytes:
     return b"".join(records)
 
 
-def _sized(content: bytes) -> bytes:
+def _length_prefixed(content: bytes) -> bytes:
     return len(content).to_bytes(3, "big") + content
 
 

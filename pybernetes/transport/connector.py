@@ -110,7 +110,7 @@ class Connector:
         self._waiting[waiter] = None
         if self._task is None:
             self._task = loop.create_task(self._connect(loop))
-            self._task.add_done_callback(self._ended)
+            self._task.add_done_callback(self._on_task_done)
 
     def forget(self, waiter: Waiter) -> None:
         """Remove a waiter."""
@@ -120,7 +120,7 @@ class Connector:
         """Make the next call open a new connection; calls in flight finish on the old one."""
         connection = self._connection
         if connection is not None:
-            self._leaving(connection)
+            self._on_draining(connection)
             connection.leave()
 
     def fail_over(self) -> None:
@@ -144,7 +144,7 @@ class Connector:
 
     async def close(self, grace: float | None) -> None:
         """Close all connections; calls in flight have `grace` seconds to finish."""
-        self._enter(State.SHUTDOWN)
+        self._set_state(State.SHUTDOWN)
         for task in filter(None, [self._task, *self._probes.values()]):
             task.cancel()
             await asyncio.wait([task])
@@ -153,7 +153,7 @@ class Connector:
         self._waiting.clear()
         for connection in list(self._connections):
             connection.leave()
-        await self._all_lost(grace or 0.0)
+        await self._wait_all_closed(grace or 0.0)
         for connection in list(self._connections):
             for stream in connection.streams:
                 cancel: Any = getattr(stream.handler, "cancel", None)
@@ -161,16 +161,16 @@ class Connector:
                     cancel()
             connection.flush()
             connection.close()
-        await self._all_lost(CLOSE_TIMEOUT_S)
+        await self._wait_all_closed(CLOSE_TIMEOUT_S)
         for connection in list(self._connections):
             connection.abort()
-        await self._all_lost(CLOSE_TIMEOUT_S)
+        await self._wait_all_closed(CLOSE_TIMEOUT_S)
 
-    async def _all_lost(self, timeout_s: float) -> None:
+    async def _wait_all_closed(self, timeout_s: float) -> None:
         """Wait until all connections have closed, or the timeout expires."""
-        until = asyncio.get_running_loop().time() + timeout_s
+        deadline = asyncio.get_running_loop().time() + timeout_s
         try:
-            async with asyncio.timeout_at(until):
+            async with asyncio.timeout_at(deadline):
                 while self._connections:
                     await self.state_changed()
         except TimeoutError:
@@ -181,13 +181,13 @@ class Connector:
     async def _connect(self, loop: asyncio.AbstractEventLoop) -> None:
         """Try all targets, retrying with backoff while there are waiters."""
         while self._waiting:
-            self._enter(State.CONNECTING)
-            connection = await self._first_that_answers(loop, self._targets.in_order())
+            self._set_state(State.CONNECTING)
+            connection = await self._connect_first(loop, self._targets.in_order())
             if connection is not None:
                 self._backoff_s = BACKOFF_MIN_S
                 self._connection = connection
                 self._targets.connected()
-                self._enter(State.READY)
+                self._set_state(State.READY)
                 waiting, self._waiting = list(self._waiting), {}
                 for waiter in waiting:
                     waiter.begin(connection)
@@ -195,7 +195,7 @@ class Connector:
             delay_s = self._backoff_s
             self._backoff_s = min(BACKOFF_MAX_S, 2 * delay_s)
             self._retry_at = loop.time() + delay_s
-            self._enter(State.TRANSIENT_FAILURE)
+            self._set_state(State.TRANSIENT_FAILURE)
             for waiter in [waiter for waiter in self._waiting if not waiter.wait_for_ready]:
                 del self._waiting[waiter]
                 waiter.unavailable(self._error)
@@ -203,13 +203,13 @@ class Connector:
                 await asyncio.sleep(delay_s)
         self._task = None  # now: a waiter arriving before the done callback needs a new task
 
-    def _ended(self, task: "asyncio.Task[None]") -> None:
+    def _on_task_done(self, task: "asyncio.Task[None]") -> None:
         if self._task is task:
             self._task = None
         if not task.cancelled():
             task.result()
 
-    async def _first_that_answers(
+    async def _connect_first(
         self, loop: asyncio.AbstractEventLoop, targets: list[str]
     ) -> ClientConnection | None:
         """Try the targets in order; one that is slow to respond does not hold up the next."""
@@ -257,18 +257,18 @@ class Connector:
             if not ready.done():
                 ready.set_exception(ConnectionError(connection.reason))
                 ready.exception()  # not awaited if connecting fails or is cancelled first
-            self._lost(connection)
+            self._on_lost(connection)
 
-        def answered(connection: ClientConnection) -> None:
+        def on_ready(connection: ClientConnection) -> None:
             if not ready.done():
                 ready.set_result(None)
 
         connection = ClientConnection(
             _for_one_server(self._limits),
-            on_ready=answered,
+            on_ready=on_ready,
             on_lost=lost,
-            on_goaway=self._leaving,
-            on_silent=self._silent,
+            on_goaway=self._on_draining,
+            on_silent=self._on_unresponsive,
         )
         transport: asyncio.BaseTransport
         self._context = self._tls() if self._tls else None
@@ -300,7 +300,7 @@ class Connector:
         if not connection.is_usable:
             transport.abort()
         elif connection.limits.suspect_s is not None:
-            connection.listen_anew()  # else the first period lasts the handshake timeout
+            connection.restart_keepalive()  # else the first period lasts the handshake timeout
         return connection
 
     def _prepare_failover(
@@ -321,40 +321,40 @@ class Connector:
         target = self._connections.get(connection, "localhost")
         return "localhost" if target.startswith("unix:") else target
 
-    def _silent(self, connection: ClientConnection) -> None:
+    def _on_unresponsive(self, connection: ClientConnection) -> None:
         """Probe other servers when a ping is overdue: the peer is frozen or busy."""
         if connection not in self._probes and self._state is not State.SHUTDOWN:
             probe = self._probes[connection] = connection.loop.create_task(self._probe(connection))
-            probe.add_done_callback(lambda _: self._ended(self._probes.pop(connection)))
+            probe.add_done_callback(lambda _: self._on_task_done(self._probes.pop(connection)))
 
     async def _probe(self, silent: ClientConnection) -> None:
         """Abort an unresponsive connection, but only if another server responds first."""
         target = self._connections.get(silent)
         others = [each for each in self._targets.in_order() if each != target]
-        other = await self._first_that_answers(silent.loop, others)
+        other = await self._connect_first(silent.loop, others)
         if other is not None:
             other.close()
             if silent.is_silent:
                 silent.abort()
 
-    def _leaving(self, connection: ClientConnection) -> None:
+    def _on_draining(self, connection: ClientConnection) -> None:
         """Stop using a draining connection; the next call opens a new one."""
         if connection is self._connection:
             self._connection = None
-            self._enter(State.IDLE)
+            self._set_state(State.IDLE)
 
-    def _lost(self, connection: ClientConnection) -> None:
+    def _on_lost(self, connection: ClientConnection) -> None:
         """Remove a closed connection; its target is tried last for a while."""
         target = self._connections.pop(connection, None)
         if connection is self._connection:
             self._connection = None
-            self._enter(State.IDLE)
+            self._set_state(State.IDLE)
             if target is not None:
                 self._targets.failed(target)
         elif self._state is State.SHUTDOWN:
-            self._enter(State.SHUTDOWN)
+            self._set_state(State.SHUTDOWN)
 
-    def _enter(self, state: grpc.ChannelConnectivity) -> None:
+    def _set_state(self, state: grpc.ChannelConnectivity) -> None:
         if self._state is not State.SHUTDOWN:
             self._state = state
         if self._state_changed is not None:

@@ -99,19 +99,19 @@ class Context:
 
     def _send(self, raw: Any) -> None:
         """Queue one message, given as bytes or chunks; raise RpcStatus if it is too large."""
-        pieces = raw if type(raw) is list or type(raw) is tuple else (raw,)
-        size = len(raw) if pieces is not raw else sum(map(len, raw))
+        chunks = raw if type(raw) is list or type(raw) is tuple else (raw,)
+        size = len(raw) if chunks is not raw else sum(map(len, raw))
         if size > self._send_max:
             raise too_large("SERVER", "Sent", size, self._send_max)
         if not self._has_responded:
             self._respond()
         stream, head = self._stream, prefix(0, size)
         if size <= SMALL_BYTES:
-            stream.send(head + raw if pieces is not raw else b"".join((head, *pieces)))
+            stream.send(head + raw if chunks is not raw else b"".join((head, *chunks)))
             return
         stream.send(head)
-        for piece in pieces:
-            stream.send(piece)
+        for chunk in chunks:
+            stream.send(chunk)
 
     # --- status ---
 

@@ -64,7 +64,7 @@ __all__ = [
 
 Headers = Iterable[tuple[bytes, bytes]]
 
-PIECE_BYTES: Final = 256 << 10
+WRITE_CHUNK_BYTES: Final = 256 << 10
 """Maximum size of one transport write: a huge write costs TLS three times as much."""
 
 WRITE_BUFFER_BYTES: Final = 1 << 20
@@ -104,9 +104,9 @@ class Http2Connection(asyncio.Protocol):
         self._is_receiving = False
         self._is_scheduled = False
         self._is_write_paused = False
-        self._heard = False
-        self._greeted = False
-        self._asked = False
+        self._has_received = False
+        self._has_settings = False
+        self._is_ping_pending = False
         self._controls = 0.0
         self._controls_at = 0.0
         self._stalled_s = 0.0
@@ -122,10 +122,10 @@ class Http2Connection(asyncio.Protocol):
     def flushed(self) -> None:
         """Hook called after bytes were written: streams may be writable again."""
 
-    def ticked(self) -> None:
+    def on_tick(self) -> None:
         """Hook called once per keepalive period."""
 
-    def suspected(self) -> None:
+    def on_ping_overdue(self) -> None:
         """Hook called when a ping is unacknowledged after `Limits.suspect_s`."""
 
     def settings(self) -> Mapping[Setting, int]:
@@ -152,7 +152,7 @@ class Http2Connection(asyncio.Protocol):
         """Process received bytes, and send all resulting output in one write."""
         if not self.is_open:
             return
-        self._heard = True
+        self._has_received = True
         self._is_receiving = True
         try:
             self._receive(data)
@@ -190,13 +190,13 @@ class Http2Connection(asyncio.Protocol):
 
     # --- writing ---
 
-    def kick(self) -> None:
+    def schedule_flush(self) -> None:
         """Schedule one flush for everything queued in this loop iteration."""
         if not self._is_receiving and not self._is_scheduled:
             self._is_scheduled = True
             self.loop.call_soon(self.flush)
 
-    def sending(self) -> None:
+    def schedule_data_flush(self) -> None:
         """Schedule a flush of message data, and reset the ping budget: Go pings to estimate the
         BDP.
         """
@@ -213,7 +213,7 @@ class Http2Connection(asyncio.Protocol):
         engine, wrote = self.engine, False
         try:
             while not self._is_write_paused:
-                data = engine.data_to_send(PIECE_BYTES)
+                data = engine.data_to_send(WRITE_CHUNK_BYTES)
                 if not data:
                     break
                 self._transport.write(data)
@@ -221,7 +221,7 @@ class Http2Connection(asyncio.Protocol):
                 events = engine.events()
                 if events:
                     self.handle(events)
-                if len(data) < PIECE_BYTES:
+                if len(data) < WRITE_CHUNK_BYTES:
                     break
         except NGH2Error as error:
             self._fail(error)
@@ -256,7 +256,7 @@ class Http2Connection(asyncio.Protocol):
         except ConnectionStateError as error:
             log.debug("connection is closing", error=str(error))
             self.close()
-        self.kick()
+        self.schedule_flush()
 
     def _fail(self, error: NGH2Error) -> None:
         """Close after a fatal engine error, writing the GOAWAY that the engine can no
@@ -287,7 +287,7 @@ class Http2Connection(asyncio.Protocol):
         elif kind is PingReceived:
             self._count_control()
         elif kind is SettingsReceived:
-            self._greeted = True
+            self._has_settings = True
             self._count_control()
 
     def _count_control(self) -> None:
@@ -301,9 +301,9 @@ class Http2Connection(asyncio.Protocol):
     @property
     def is_silent(self) -> bool:
         """Whether nothing has arrived since our last ping."""
-        return self._asked and not self._heard
+        return self._is_ping_pending and not self._has_received
 
-    def listen_anew(self) -> None:
+    def restart_keepalive(self) -> None:
         """Start the next keepalive period now; the peer has responded in the current one."""
         if self._timer is not None:
             self._timer.cancel()
@@ -313,29 +313,29 @@ class Http2Connection(asyncio.Protocol):
         """Check the peer's liveness, once per keepalive period."""
         self._timer = None
         limits = self.limits
-        if not self._greeted or not self.is_open:
+        if not self._has_settings or not self.is_open:
             self.abort()
             return
         wait_s = limits.keepalive_s or limits.handshake_timeout_s
-        if self._heard:
-            self._heard = self._asked = self._is_suspected = False
+        if self._has_received:
+            self._has_received = self._is_ping_pending = self._is_suspected = False
         elif self._is_write_paused:
             self._stalled_s += wait_s
             if self._stalled_s >= limits.stall_timeout_s:
                 self.abort()
                 return
-        elif self._asked and limits.suspect_s is not None and not self._is_suspected:
+        elif self._is_ping_pending and limits.suspect_s is not None and not self._is_suspected:
             self._is_suspected = True
-            self.suspected()
+            self.on_ping_overdue()
             wait_s = limits.keepalive_timeout_s
-        elif self._asked:
+        elif self._is_ping_pending:
             self.abort()
             return
         elif limits.keepalive_s is not None:
-            self._asked = True
+            self._is_ping_pending = True
             self.say(partial(self.engine.ping, KEEPALIVE))
             self.flush()
             wait_s = limits.suspect_s or limits.keepalive_timeout_s
-        self.ticked()
+        self.on_tick()
         if self.is_open:
             self._timer = self.loop.call_later(wait_s, self._tick)

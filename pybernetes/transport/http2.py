@@ -126,7 +126,7 @@ class ServerStream(Stream):
     def sent(self, *, end: bool) -> None:
         """Have it written; see to the stream's end once all has gone out."""
         connection = self._connection
-        connection.sending()
+        connection.schedule_data_flush()
         if end:
             self.is_ended = True
             if not self.is_complete:
@@ -305,7 +305,7 @@ class ServerConnection(Carrier):
         if not self._streams:
             self.close()
 
-    def ticked(self) -> None:
+    def on_tick(self) -> None:
         """Drain a connection that nobody has used for long."""
         limits = self.limits
         timeout_s = limits.idle_timeout_s

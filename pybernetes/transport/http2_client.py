@@ -103,16 +103,16 @@ class ClientConnection(Carrier):
         if body is not None:
             engine.send_data(stream_id, body, end_stream=True)
             stream.is_ended = True
-        self.sending()
-        if self._asked and self._heard and self.limits.suspect_s is not None:
-            self.listen_anew()
+        self.schedule_data_flush()
+        if self._is_ping_pending and self._has_received and self.limits.suspect_s is not None:
+            self.restart_keepalive()
         return stream
 
     def _tick(self) -> None:
         self.before_tick()
         super()._tick()
 
-    def suspected(self) -> None:
+    def on_ping_overdue(self) -> None:
         """Let the connector look for another server."""
         self._on_silent(self)
 

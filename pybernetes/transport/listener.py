@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from . import activation
 from .anonymous import AnonymousConnections
-from .client_certificates import chain_of, shown_by
+from .client_certificates import chain_of, client_certificate_of
 from .key_pairs import ReloadingContext
 from .log import get_logger
 from .revocations import Revocations
@@ -59,7 +59,7 @@ async def listen(
     handshake_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Listener:
     """Bind `host:port`; connections are accepted after `start_serving`. Raises OSError."""
-    place = activation.place(address)
+    place = activation.server_arguments(address)
     if tls is None:
         loop = asyncio.get_running_loop()
         return await loop.create_server(protocol, **place, backlog=BACKLOG, start_serving=False)
@@ -167,7 +167,7 @@ class _TlsListener:
 
     def _close_if_revoked(self, tls: ssl.SSLObject, connection: socket.socket) -> None:
         assert self._revocations is not None
-        if shown_by(tls)[0] is not None and self._revocations.refuses(chain_of(tls)):
+        if client_certificate_of(tls)[0] is not None and self._revocations.refuses(chain_of(tls)):
             log.info("closing a connection: the CA of its client certificate was removed")
             _hang_up(connection)
 

@@ -6,7 +6,7 @@ from dataclasses import field
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .client_certificates import shown_by
+from .client_certificates import client_certificate_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,4 +39,6 @@ def peer_of(
     if isinstance(name, tuple) and len(name) >= 2:
         host, port = str(name[0]), name[1]
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    return Peer(address, *shown_by(transport.get_extra_info("ssl_object")), authenticated)
+    return Peer(
+        address, *client_certificate_of(transport.get_extra_info("ssl_object")), authenticated
+    )

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from .ca_bundles import CaBundle
-from .client_certificates import Judge
+from .client_certificates import ClientCertVerifier
 from .key_pairs import KeyPair
 
 
@@ -16,7 +16,7 @@ class Revocations:
         self._own = own
         self._on_removal = on_removal
         self._removals = bundle.removals()
-        self._judge: Judge | None = None
+        self._judge: ClientCertVerifier | None = None
         self._trusted = b""
         self._unfollow = bundle.follow(self._check)
         self.any = False
@@ -27,7 +27,7 @@ class Revocations:
         if self._judge is None or not self._judge.refusal(chain):
             return False
         if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since
-            self._judge, self._trusted = Judge(ca, self._own), ca
+            self._judge, self._trusted = ClientCertVerifier(ca, self._own), ca
         return bool(self._judge.refusal(chain))
 
     def close(self) -> None:
@@ -37,6 +37,6 @@ class Revocations:
     def _check(self) -> None:
         if (removals := self._bundle.removals()) != self._removals:
             ca = self._bundle.newest()
-            self._judge, self._trusted, self.any = Judge(ca, self._own), ca, True
+            self._judge, self._trusted, self.any = ClientCertVerifier(ca, self._own), ca, True
             self._removals = removals
             self._on_removal()

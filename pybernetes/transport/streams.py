@@ -58,7 +58,7 @@ class Stream:
             if end:
                 self.sent(end=True)
             else:
-                self._carrier.sending()
+                self._carrier.schedule_data_flush()
 
     def trailers(self, headers: Headers) -> None:
         """End the message with trailers, after all that is queued."""
@@ -72,7 +72,7 @@ class Stream:
 
     def sent(self, *, end: bool) -> None:
         """Have it written."""
-        self._carrier.sending()
+        self._carrier.schedule_data_flush()
         if end:
             self.is_ended = True
 
@@ -84,7 +84,7 @@ class Stream:
                 self.engine.reset_stream(self.stream_id, code)
             except ConnectionStateError as error:
                 log.debug("connection closed before the stream ended", error=str(error))
-            self._carrier.kick()
+            self._carrier.schedule_flush()
 
     def consumed(self, size: int) -> None:
         """Let the peer send as many bytes more: `size` of those we were given are dealt with."""
@@ -95,7 +95,7 @@ class Stream:
                 self.engine.acknowledge_received_data(size, self.stream_id)
             except ConnectionStateError as error:
                 log.debug("connection closed before the stream ended", error=str(error))
-            self._carrier.kick()
+            self._carrier.schedule_flush()
 
     def lost(self, error: NGH2Error) -> None:
         """Give up a stream that the engine refuses: its peer has reset it, the end will follow."""

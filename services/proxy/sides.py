@@ -35,7 +35,6 @@ class Side:
 
     __slots__ = (
         "backend",
-        "started_s",
         "bulk",
         "chooser",
         "client_ip",
@@ -47,8 +46,9 @@ class Side:
         "pipe",
         "piped",
         "shut",
-        "timed_out",
         "sock",
+        "started_s",
+        "timed_out",
         "tried",
         "up",
     )

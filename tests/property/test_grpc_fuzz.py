@@ -249,8 +249,8 @@ async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
         connection = ClientConnection(
             CLIENT_LIMITS,
             on_ready=lambda _: None,
-            on_lost=connector._lost,
-            on_goaway=connector._leaving,
+            on_lost=connector._on_lost,
+            on_goaway=connector._on_draining,
         )
         connection.connection_made(wire)
         connector._connection = connection

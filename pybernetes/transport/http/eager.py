@@ -61,21 +61,21 @@ def run(
         asyncio.tasks._leave_task(loop, stand_in)
         if caller is not None:
             asyncio.tasks._enter_task(loop, caller)
-    rest = _go_on(coroutine, awaited)
-    rest.send(None)  # a coroutine that has not started cannot catch a cancellation
-    task = tasks.create_task(rest, name=name, context=context)
+    continuation = _continue(coroutine, awaited)
+    continuation.send(None)  # a coroutine that has not started cannot catch a cancellation
+    task = tasks.create_task(continuation, name=name, context=context)
     stand_in.task = task
     if stand_in.is_cancelled:
         task.cancel()
     return task
 
 
-async def _go_on(coroutine: Coroutine[Any, Any, None], awaited: Any) -> None:
-    await _rest(coroutine, awaited)
+async def _continue(coroutine: Coroutine[Any, Any, None], awaited: Any) -> None:
+    await _drive(coroutine, awaited)
 
 
 @types.coroutine
-def _rest(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, Any, None]:
+def _drive(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, Any, None]:
     """Drive a started coroutine, beginning with the future that it is already awaiting."""
     is_first = True
     while True:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from urllib.parse import unquote
 
 from pybernetes.component.tls import TlsFiles, key_pair
-from pybernetes.transport.client_certificates import Judge
+from pybernetes.transport.client_certificates import ClientCertVerifier
 from pybernetes.transport.http.request import Headers
 from pybernetes.transport.subjects import names_of
 
@@ -21,7 +21,7 @@ class FrontProxy:
     def __init__(self, options: AuthenticationOptions, tls: TlsFiles) -> None:
         ca_file = options.requestheader_client_ca_file
         assert ca_file is not None
-        self._verifier = Judge(ca_file.read_bytes(), key_pair(tls.cert, tls.key))
+        self._verifier = ClientCertVerifier(ca_file.read_bytes(), key_pair(tls.cert, tls.key))
         self._allowed = frozenset(options.requestheader_allowed_names)
         self._names = _lower(options.requestheader_username_headers)
         self._uids = _lower(options.requestheader_uid_headers)

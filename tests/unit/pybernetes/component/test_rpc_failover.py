@@ -117,6 +117,6 @@ async def test_a_connection_gets_the_failover_limits_when_its_list_gains_a_serve
         connection = channel.connector.connection
         assert connection.limits == CLIENT_LIMITS
         file.write_text(f"{address}\n127.0.0.1:1")
-        connection.listen_anew()
+        connection.restart_keepalive()
         assert connection.limits == FAILOVER_LIMITS
     await server.drain(0)

@@ -11,7 +11,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pybernetes.component.clock import FakeClock
-from pybernetes.transport.client_certificates import JUDGED_S, Judge, shown_by
+from pybernetes.transport.client_certificates import (
+    CACHE_TTL_S,
+    ClientCertVerifier,
+    client_certificate_of,
+)
 from pybernetes.transport.key_pairs import KeyPair
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -99,7 +103,9 @@ class Server:
         self.clock = FakeClock()
         self.authority = Authority(directory, "kubernetes")
         own = self.authority.issue("server", SERVER)
-        self.judge = Judge(self.authority.file.read_bytes(), KeyPair(*own), self.clock.monotonic_s)
+        self.judge = ClientCertVerifier(
+            self.authority.file.read_bytes(), KeyPair(*own), self.clock.monotonic_s
+        )
 
     def meet(
         self,
@@ -111,7 +117,7 @@ class Server:
         session = earlier.session if earlier else None
         context = earlier.context if earlier else self._client(files, version)
         there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-        server = self.judge.asking.wrap_bio(there, back, server_side=True)
+        server = self.judge.initial_context.wrap_bio(there, back, server_side=True)
         client = context.wrap_bio(back, there, server_hostname="localhost", session=session)
         left = [client, server]
         while left:
@@ -123,7 +129,7 @@ class Server:
         client.write(b"hello")
         assert server.read() == b"hello"
         assert client.session_reused is (earlier is not None)
-        certificate, refused, refusal = shown_by(server)
+        certificate, refused, refusal = client_certificate_of(server)
         assert (refused is not None) is bool(refusal)
         if certificate is None:
             return refusal or "nobody", client
@@ -168,7 +174,7 @@ def test_a_client_is_served_whatever_it_shows(
 
 def test_a_refused_client_stays_refused_when_its_session_goes_on(tmp_path: Path) -> None:
     server = Server(tmp_path)
-    server.judge.asking.options &= ~ssl.OP_NO_TICKET
+    server.judge.initial_context.options &= ~ssl.OP_NO_TICKET
     files = server.authority.issue("late", days=-1)
     said, client = server.meet(files, ssl.TLSVersion.TLSv1_2)
     assert said == "certificate has expired"
@@ -180,6 +186,6 @@ def test_a_certificate_is_judged_again_after_a_while(server: Server) -> None:
     file, _ = server.authority.issue("often")
     der = ssl.PEM_cert_to_DER_cert(file.read_text())
     assert server.judge.refusal([der]) == ""
-    server.clock.advance(JUDGED_S + 1)
+    server.clock.advance(CACHE_TTL_S + 1)
     assert server.judge.refusal([der]) == ""
     assert server.judge.refusal([b"junk"]) == "malformed certificate"

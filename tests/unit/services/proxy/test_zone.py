@@ -11,7 +11,7 @@ from hypothesis import given, strategies
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.services.proxy.core import answers as deciding
+from pybernetes.services.proxy.core import answers as answers_module
 from pybernetes.services.proxy.core import resolvers, wire
 from pybernetes.services.proxy.core.answers import Chase, Forward, chase_response, decide
 from pybernetes.services.proxy.core.zone import Zone
@@ -28,7 +28,7 @@ def headless(name: str, **spec: Any) -> Service:
     return service(name, clusterIP="None", **spec)
 
 
-def part(of: str, *endpoints: tuple[str, str | None, bool]) -> EndpointSlice:
+def endpoint_slice(of: str, *endpoints: tuple[str, str | None, bool]) -> EndpointSlice:
     tree = {
         "metadata": {
             "name": f"{of}-a",
@@ -47,70 +47,70 @@ def part(of: str, *endpoints: tuple[str, str | None, bool]) -> EndpointSlice:
 
 
 def zone(*objects: Service | EndpointSlice) -> Zone:
-    made = Zone("cluster.local", "10.96.0.10")
-    put(made, *objects)
-    return made
+    dns_zone = Zone("cluster.local", "10.96.0.10")
+    put(dns_zone, *objects)
+    return dns_zone
 
 
-def put(known: Zone, *objects: Service | EndpointSlice) -> None:
-    slices = [one for one in objects if isinstance(one, EndpointSlice)]
-    for one in objects:
-        if isinstance(one, Service):
-            name = one.metadata.name
+def put(dns_zone: Zone, *objects: Service | EndpointSlice) -> None:
+    slices = [item for item in objects if isinstance(item, EndpointSlice)]
+    for item in objects:
+        if isinstance(item, Service):
+            name = item.metadata.name
             own = tuple(each for each in slices if each.metadata.name == f"{name}-a")
-            known.update([(("shop", name), one, own)])
+            dns_zone.update([(("shop", name), item, own)])
 
 
 DATABASE = zone(
     service("web"),
     headless("db"),
-    part("db", ("10.244.1.5", "db-0", True), ("10.244.1.6", "db-1", True)),
+    endpoint_slice("db", ("10.244.1.5", "db-0", True), ("10.244.1.6", "db-1", True)),
 )
 
 
-def ask(known: Zone, name: str, qtype: str = "A", *, edns: bool = False) -> dnslib.DNSRecord:
+def query(dns_zone: Zone, name: str, qtype: str = "A", *, edns: bool = False) -> dnslib.DNSRecord:
     question = dnslib.DNSRecord.question(name, qtype)
     if edns:
         question.add_ar(dnslib.EDNS0(udp_len=4096))
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
+    verdict = decide(dns_zone, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, bytes)
-    answer = dnslib.DNSRecord.parse(verdict)
-    assert answer.header.id == question.header.id
-    return answer
+    response = dnslib.DNSRecord.parse(verdict)
+    assert response.header.id == question.header.id
+    return response
 
 
-def answers(known: Zone, name: str, qtype: str = "A") -> list[str]:
-    return sorted(str(record.rdata) for record in ask(known, name, qtype).rr)
+def answers(dns_zone: Zone, name: str, qtype: str = "A") -> list[str]:
+    return sorted(str(record.rdata) for record in query(dns_zone, name, qtype).rr)
 
 
-def code(known: Zone, name: str, qtype: str = "A") -> str:
-    answer = ask(known, name, qtype)
-    assert not answer.rr
-    assert [record.rtype for record in answer.auth] == [dnslib.QTYPE.SOA]
-    return str(dnslib.RCODE[answer.header.rcode])
+def negative_rcode(dns_zone: Zone, name: str, qtype: str = "A") -> str:
+    response = query(dns_zone, name, qtype)
+    assert not response.rr
+    assert [record.rtype for record in response.auth] == [dnslib.QTYPE.SOA]
+    return str(dnslib.RCODE[response.header.rcode])
 
 
 @pytest.mark.parametrize("edns", [False, True])
-def test_a_service_has_its_cluster_ip(edns: bool) -> None:
-    answer = ask(DATABASE, "web.shop.svc.cluster.local", edns=edns)
-    assert [str(record.rdata) for record in answer.rr] == ["10.96.0.20"]
-    assert str(answer.rr[0].rname) == "web.shop.svc.cluster.local."
-    assert answer.header.aa
-    assert answer.header.ra
-    assert answer.header.rd
-    assert len(answer.ar) == edns
+def test_service_name_resolves_to_its_cluster_ip(edns: bool) -> None:
+    response = query(DATABASE, "web.shop.svc.cluster.local", edns=edns)
+    assert [str(record.rdata) for record in response.rr] == ["10.96.0.20"]
+    assert str(response.rr[0].rname) == "web.shop.svc.cluster.local."
+    assert response.header.aa
+    assert response.header.ra
+    assert response.header.rd
+    assert len(response.ar) == edns
 
 
-def test_the_askers_case_is_echoed() -> None:
-    answer = ask(DATABASE, "wEb.Shop.SVC.cluster.LOCAL")
-    assert answer.q.qname.label[0] == b"wEb"
-    assert [str(record.rdata) for record in answer.rr] == ["10.96.0.20"]
+def test_query_name_case_is_echoed() -> None:
+    response = query(DATABASE, "wEb.Shop.SVC.cluster.LOCAL")
+    assert response.q.qname.label[0] == b"wEb"
+    assert [str(record.rdata) for record in response.rr] == ["10.96.0.20"]
 
 
 def test_a_named_port_has_an_srv_record_with_its_address() -> None:
-    answer = ask(DATABASE, "_http._tcp.web.shop.svc.cluster.local", "SRV")
-    assert str(answer.rr[0].rdata) == "0 100 80 web.shop.svc.cluster.local."
-    assert str(answer.ar[0].rdata) == "10.96.0.20"
+    response = query(DATABASE, "_http._tcp.web.shop.svc.cluster.local", "SRV")
+    assert str(response.rr[0].rdata) == "0 100 80 web.shop.svc.cluster.local."
+    assert str(response.ar[0].rdata) == "10.96.0.20"
     assert answers(DATABASE, "_dns._udp.web.shop.svc.cluster.local", "SRV")
 
 
@@ -125,10 +125,10 @@ def test_the_name_of_a_service_has_an_srv_record_for_each_port() -> None:
     ]
 
 
-def test_a_headless_service_is_its_ready_pods() -> None:
+def test_headless_service_resolves_to_its_ready_pods() -> None:
     assert answers(DATABASE, "db.shop.svc.cluster.local") == ["10.244.1.5", "10.244.1.6"]
     assert answers(DATABASE, "db-1.db.shop.svc.cluster.local") == ["10.244.1.6"]
-    srv = ask(DATABASE, "_http._tcp.db.shop.svc.cluster.local", "SRV")
+    srv = query(DATABASE, "_http._tcp.db.shop.svc.cluster.local", "SRV")
     assert sorted(str(record.rdata) for record in srv.rr) == [
         "0 50 8080 db-0.db.shop.svc.cluster.local.",
         "0 50 8080 db-1.db.shop.svc.cluster.local.",
@@ -137,13 +137,13 @@ def test_a_headless_service_is_its_ready_pods() -> None:
 
 
 def test_a_pod_without_hostname_is_named_by_its_address() -> None:
-    known = zone(headless("db"), part("db", ("10.244.1.5", None, True)))
-    assert answers(known, "10-244-1-5.db.shop.svc.cluster.local") == ["10.244.1.5"]
+    dns_zone = zone(headless("db"), endpoint_slice("db", ("10.244.1.5", None, True)))
+    assert answers(dns_zone, "10-244-1-5.db.shop.svc.cluster.local") == ["10.244.1.5"]
 
 
 def test_pods_that_are_not_ready_have_no_name_unless_published() -> None:
-    unready = part("db", ("10.244.1.5", "db-0", False))
-    assert code(zone(headless("db"), unready), "db.shop.svc.cluster.local") == "NXDOMAIN"
+    unready = endpoint_slice("db", ("10.244.1.5", "db-0", False))
+    assert negative_rcode(zone(headless("db"), unready), "db.shop.svc.cluster.local") == "NXDOMAIN"
     published = zone(headless("db", publishNotReadyAddresses=True), unready)
     assert answers(published, "db-0.db.shop.svc.cluster.local") == ["10.244.1.5"]
 
@@ -151,8 +151,8 @@ def test_pods_that_are_not_ready_have_no_name_unless_published() -> None:
 def test_addresses_rotate() -> None:
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
     firsts = set()
-    for turn in range(4):
-        verdict = decide(DATABASE, question, by_tcp=False, rotation=turn)
+    for rotation in range(4):
+        verdict = decide(DATABASE, question, by_tcp=False, rotation=rotation)
         assert isinstance(verdict, bytes)
         firsts.add(str(dnslib.DNSRecord.parse(verdict).rr[0].rdata))
     assert firsts == {"10.244.1.5", "10.244.1.6"}
@@ -171,8 +171,8 @@ def test_addresses_rotate() -> None:
         ("10-1-2-3.shop.pod.cluster.local", "AAAA"),
     ],
 )
-def test_a_name_without_such_records_is_no_error(name: str, qtype: str) -> None:
-    assert code(DATABASE, name, qtype) == "NOERROR"
+def test_existing_name_without_that_record_type_is_noerror(name: str, qtype: str) -> None:
+    assert negative_rcode(DATABASE, name, qtype) == "NOERROR"
 
 
 @pytest.mark.parametrize(
@@ -184,35 +184,35 @@ def test_a_name_without_such_records_is_no_error(name: str, qtype: str) -> None:
         "999-1-2-3.shop.pod.cluster.local",
     ],
 )
-def test_a_name_that_is_not_there_is_an_error(name: str) -> None:
-    assert code(DATABASE, name) == "NXDOMAIN"
+def test_unknown_name_is_nxdomain(name: str) -> None:
+    assert negative_rcode(DATABASE, name) == "NXDOMAIN"
 
 
-def test_a_pod_has_a_name_made_of_its_address() -> None:
+def test_dashed_pod_ip_name_resolves() -> None:
     assert answers(DATABASE, "10-244-3-4.shop.pod.cluster.local") == ["10.244.3.4"]
 
 
-def test_addresses_have_names() -> None:
+def test_service_and_pod_ips_have_ptr_records() -> None:
     assert answers(DATABASE, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]
     names = answers(DATABASE, "6.1.244.10.in-addr.arpa", "PTR")
     assert names == ["db-1.db.shop.svc.cluster.local."]
 
 
-def test_the_domain_describes_itself() -> None:
+def test_zone_has_ns_soa_and_version_records() -> None:
     assert answers(DATABASE, "cluster.local", "NS") == ["ns.dns.cluster.local."]
     assert answers(DATABASE, "ns.dns.cluster.local") == ["10.96.0.10"]
     assert answers(DATABASE, "dns-version.cluster.local", "TXT") == ['"1.1.0"']
-    assert len(ask(DATABASE, "cluster.local", "SOA").rr) == 1
+    assert len(query(DATABASE, "cluster.local", "SOA").rr) == 1
 
 
-def test_too_many_addresses_for_a_datagram_are_asked_for_by_tcp() -> None:
-    crowd = [(f"10.244.1.{number}", None, True) for number in range(100)]
-    known = zone(headless("db"), part("db", *crowd))
+def test_oversized_udp_response_is_truncated_and_complete_over_tcp() -> None:
+    endpoints = [(f"10.244.1.{number}", None, True) for number in range(100)]
+    dns_zone = zone(headless("db"), endpoint_slice("db", *endpoints))
     for edns, count in ((False, 29), (True, 73)):  # as many as fit into 512 and 1232 bytes
-        truncated = ask(known, "db.shop.svc.cluster.local", edns=edns)
+        truncated = query(dns_zone, "db.shop.svc.cluster.local", edns=edns)
         assert (truncated.header.tc, len(truncated.rr)) == (1, count)
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
-    verdict = decide(known, question, by_tcp=True, rotation=3)
+    verdict = decide(dns_zone, question, by_tcp=True, rotation=3)
     assert isinstance(verdict, bytes)
     assert len(dnslib.DNSRecord.parse(verdict).rr) == 100
 
@@ -223,14 +223,14 @@ def test_other_names_are_forwarded() -> None:
         assert isinstance(decide(DATABASE, question, by_tcp=False, rotation=0), Forward)
 
 
-def test_an_external_name_is_followed_outside() -> None:
-    known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
+def test_external_name_target_is_resolved_upstream() -> None:
+    dns_zone = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
+    verdict = decide(dns_zone, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
-    asked = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A))
-    assert str(asked.q.qname) == "shop.example.com."
-    reply = asked.reply()
+    upstream_query = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A))
+    assert str(upstream_query.q.qname) == "shop.example.com."
+    reply = upstream_query.reply()
     reply.add_answer(*dnslib.RR.fromZone("shop.example.com 60 CNAME cdn.example.com"))
     reply.add_answer(*dnslib.RR.fromZone("cdn.example.com 60 A 192.0.2.7"))
     final = dnslib.DNSRecord.parse(chase_response(verdict, bytes(reply.pack())))
@@ -243,53 +243,55 @@ def test_an_external_name_is_followed_outside() -> None:
 
 
 @pytest.mark.parametrize(
-    ("heard", "code", "is_cut", "records"),
+    ("header_fields", "code", "is_truncated", "records"),
     [
         ({"rcode": 3}, "NXDOMAIN", 0, 1),
         ({"rcode": 2}, "SERVFAIL", 0, 1),
         ({"tc": 1}, "NOERROR", 1, 1),
     ],
 )
-def test_an_external_name_that_ends_badly_says_so(
-    heard: dict[str, int], code: str, is_cut: int, records: int
+def test_external_name_passes_on_the_upstream_rcode_and_tc_flag(
+    header_fields: dict[str, int], code: str, is_truncated: int, records: int
 ) -> None:
-    known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
+    dns_zone = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
+    verdict = decide(dns_zone, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A)).reply()
-    for name, value in heard.items():
+    for name, value in header_fields.items():
         setattr(reply.header, name, value)
     final = dnslib.DNSRecord.parse(chase_response(verdict, bytes(reply.pack())))
     assert (dnslib.RCODE[final.header.rcode], final.header.tc, len(final.rr)) == (
         code,
-        is_cut,
+        is_truncated,
         records,
     )
 
 
-def test_an_external_name_inside_the_cluster_is_answered_at_once() -> None:
+def test_external_name_inside_the_cluster_is_resolved_locally() -> None:
     alias = service("www", type="ExternalName", externalName="web.shop.svc.cluster.local")
-    known = zone(service("web"), alias)
-    found = answers(known, "www.shop.svc.cluster.local")
+    dns_zone = zone(service("web"), alias)
+    found = answers(dns_zone, "www.shop.svc.cluster.local")
     assert found == ["10.96.0.20", "web.shop.svc.cluster.local."]
-    assert answers(known, "www.shop.svc.cluster.local", "CNAME") == ["web.shop.svc.cluster.local."]
+    assert answers(dns_zone, "www.shop.svc.cluster.local", "CNAME") == [
+        "web.shop.svc.cluster.local."
+    ]
 
 
-def test_aliases_in_a_circle_fail() -> None:
-    known = zone(
+def test_external_name_loop_is_servfail() -> None:
+    dns_zone = zone(
         service("a", type="ExternalName", externalName="b.shop.svc.cluster.local"),
         service("b", type="ExternalName", externalName="a.shop.svc.cluster.local"),
     )
-    answer = ask(known, "a.shop.svc.cluster.local")
-    assert dnslib.RCODE[answer.header.rcode] == "SERVFAIL"
+    response = query(dns_zone, "a.shop.svc.cluster.local")
+    assert dnslib.RCODE[response.header.rcode] == "SERVFAIL"
 
 
 @pytest.mark.parametrize(
     "message",
     [b"", b"\0" * 11, b"\0" * 12, b"\1\2\x81\0" + b"\0" * 20, b"\1\2\0\0\0\1\0\0\0\0\0\0\xc0\x0c"],
 )
-def test_what_is_no_question_is_answered_by_an_error_or_not_at_all(message: bytes) -> None:
+def test_malformed_query_gets_formerr_or_is_dropped(message: bytes) -> None:
     verdict = decide(DATABASE, message, by_tcp=False, rotation=0)
     assert verdict is None or (isinstance(verdict, bytes) and verdict[3] & 15 == wire.FORMAT_ERROR)
 
@@ -300,7 +302,7 @@ def test_a_truncated_question_never_raises() -> None:
         decide(DATABASE, question[:length], by_tcp=False, rotation=0)
 
 
-def test_a_cut_answer_is_malformed() -> None:
+def test_truncated_response_is_malformed() -> None:
     reply = dnslib.DNSRecord.question("a.b").reply()
     reply.add_answer(*dnslib.RR.fromZone("a.b 60 CNAME c.d"))
     whole = bytes(reply.pack())
@@ -310,85 +312,93 @@ def test_a_cut_answer_is_malformed() -> None:
             wire.parse_answers(whole[:length])
 
 
-def test_the_hosts_resolvers_without_ourselves() -> None:
+def test_resolv_conf_parsing_excludes_the_cluster_dns_address() -> None:
     text = (
         "# made by hand\nnameserver 10.96.0.10\nnameserver 192.0.2.1\nnameserver ::1\nsearch a.b\n"
     )
     assert resolvers.parse(text, ["10.96.0.10"]) == ("192.0.2.1", "::1")
 
 
-def test_the_pods_of_a_service_with_a_cluster_ip_have_names_too() -> None:
-    known = zone(service("web"), part("web", ("10.244.1.5", "web-0", True)))
-    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.20"]
-    assert answers(known, "web-0.web.shop.svc.cluster.local") == ["10.244.1.5"]
-    assert answers(known, "5.1.244.10.in-addr.arpa", "PTR") == ["web-0.web.shop.svc.cluster.local."]
+def test_pods_of_a_cluster_ip_service_have_hostname_records() -> None:
+    dns_zone = zone(service("web"), endpoint_slice("web", ("10.244.1.5", "web-0", True)))
+    assert answers(dns_zone, "web.shop.svc.cluster.local") == ["10.96.0.20"]
+    assert answers(dns_zone, "web-0.web.shop.svc.cluster.local") == ["10.244.1.5"]
+    assert answers(dns_zone, "5.1.244.10.in-addr.arpa", "PTR") == [
+        "web-0.web.shop.svc.cluster.local."
+    ]
 
 
 def test_ipv6_endpoints_of_a_headless_service_have_aaaa_and_ptr_records() -> None:
-    known = zone(headless("db"), part("db", ("2001:db8::1", None, True)))
-    assert answers(known, "db.shop.svc.cluster.local", "AAAA") == ["2001:db8::1"]
-    assert code(known, "db.shop.svc.cluster.local") == "NOERROR"
+    dns_zone = zone(headless("db"), endpoint_slice("db", ("2001:db8::1", None, True)))
+    assert answers(dns_zone, "db.shop.svc.cluster.local", "AAAA") == ["2001:db8::1"]
+    assert negative_rcode(dns_zone, "db.shop.svc.cluster.local") == "NOERROR"
     reverse = IPv6Address("2001:db8::1").reverse_pointer
-    assert answers(known, reverse, "PTR") == ["2001-db8--1.db.shop.svc.cluster.local."]
+    assert answers(dns_zone, reverse, "PTR") == ["2001-db8--1.db.shop.svc.cluster.local."]
 
 
-def test_the_old_annotation_publishes_pods_that_are_not_ready() -> None:
+def test_tolerate_unready_annotation_publishes_unready_pods() -> None:
     annotations = {"service.alpha.kubernetes.io/tolerate-unready-endpoints": "true"}
     metadata = ObjectMeta(name="db", namespace="shop", annotations=annotations)
     tolerant = msgspec.structs.replace(headless("db"), metadata=metadata)
-    known = zone(tolerant, part("db", ("10.244.1.5", None, False)))
-    assert answers(known, "db.shop.svc.cluster.local") == ["10.244.1.5"]
+    dns_zone = zone(tolerant, endpoint_slice("db", ("10.244.1.5", None, False)))
+    assert answers(dns_zone, "db.shop.svc.cluster.local") == ["10.244.1.5"]
 
 
-def test_an_address_keeps_the_names_of_the_services_that_remain() -> None:
+def test_deleting_a_service_keeps_the_ptr_records_of_others() -> None:
     pod, reverse = ("10.244.1.5", "p", True), "5.1.244.10.in-addr.arpa"
-    known = zone(headless("a"), part("a", pod, pod), headless("b"), part("b", pod))
-    assert [each[:3] for each in answers(known, reverse, "PTR")] == ["p.a", "p.b"]
-    known.update([(("shop", "a"), None, ())])
-    assert answers(known, reverse, "PTR") == ["p.b.shop.svc.cluster.local."]
-    assert code(known, "a.shop.svc.cluster.local") == "NXDOMAIN"
-    known.update([(("shop", "b"), None, ())])
-    assert code(known, "shop.svc.cluster.local") == "NXDOMAIN"
+    dns_zone = zone(
+        headless("a"), endpoint_slice("a", pod, pod), headless("b"), endpoint_slice("b", pod)
+    )
+    assert [each[:3] for each in answers(dns_zone, reverse, "PTR")] == ["p.a", "p.b"]
+    dns_zone.update([(("shop", "a"), None, ())])
+    assert answers(dns_zone, reverse, "PTR") == ["p.b.shop.svc.cluster.local."]
+    assert negative_rcode(dns_zone, "a.shop.svc.cluster.local") == "NXDOMAIN"
+    dns_zone.update([(("shop", "b"), None, ())])
+    assert negative_rcode(dns_zone, "shop.svc.cluster.local") == "NXDOMAIN"
     question = bytes(dnslib.DNSRecord.question(reverse, "PTR").pack())
-    assert isinstance(decide(known, question, by_tcp=False, rotation=0), Forward)
+    assert isinstance(decide(dns_zone, question, by_tcp=False, rotation=0), Forward)
 
 
 def test_an_update_rebuilds_only_its_own_service() -> None:
-    known = zone(service("web"), service("other", clusterIP="10.96.0.21"))
+    dns_zone = zone(service("web"), service("other", clusterIP="10.96.0.21"))
     other = wire.encode_name("other.shop.svc.cluster.local")
-    before = known.lookup(other)
-    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.20"]
-    put(known, service("web", clusterIP="10.96.0.22"))
-    assert known.responses == {}
-    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.22"]
-    assert known.lookup(other) is before
+    before = dns_zone.lookup(other)
+    assert answers(dns_zone, "web.shop.svc.cluster.local") == ["10.96.0.20"]
+    put(dns_zone, service("web", clusterIP="10.96.0.22"))
+    assert dns_zone.responses == {}
+    assert answers(dns_zone, "web.shop.svc.cluster.local") == ["10.96.0.22"]
+    assert dns_zone.lookup(other) is before
 
 
 def test_the_cache_is_bounded_and_has_no_rotating_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(deciding, "RESPONSES_MAX", 3)
-    known = zone(headless("db"), part("db", ("10.244.1.5", None, True), ("10.244.1.6", None, True)))
-    ask(known, "db.shop.svc.cluster.local")
-    assert known.responses == {}
+    monkeypatch.setattr(answers_module, "RESPONSES_MAX", 3)
+    dns_zone = zone(
+        headless("db"), endpoint_slice("db", ("10.244.1.5", None, True), ("10.244.1.6", None, True))
+    )
+    query(dns_zone, "db.shop.svc.cluster.local")
+    assert dns_zone.responses == {}
     for number in range(5):
-        ask(known, f"n{number}.cluster.local")
-    assert len(known.responses) == 2
+        query(dns_zone, f"n{number}.cluster.local")
+    assert len(dns_zone.responses) == 2
 
 
-def test_a_name_that_is_too_long_for_dns_costs_only_its_own_record() -> None:
-    known = zone(
+def test_overlong_name_drops_only_its_own_record() -> None:
+    dns_zone = zone(
         service("web", ports=[{"name": "p" * 63, "port": 81}, *PORTS]),
         service("far", type="ExternalName", externalName="x" * 64 + ".example.com"),
     )
-    assert answers(known, "_http._tcp.web.shop.svc.cluster.local", "SRV")
-    assert code(known, "far.shop.svc.cluster.local") == "NXDOMAIN"
+    assert answers(dns_zone, "_http._tcp.web.shop.svc.cluster.local", "SRV")
+    assert negative_rcode(dns_zone, "far.shop.svc.cluster.local") == "NXDOMAIN"
 
 
 def test_a_response_never_exceeds_the_limit_of_tcp() -> None:
-    crowd = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
+    endpoints = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
-    verdict = decide(zone(headless("db"), part("db", *crowd)), question, by_tcp=True, rotation=0)
+    verdict = decide(
+        zone(headless("db"), endpoint_slice("db", *endpoints)), question, by_tcp=True, rotation=0
+    )
     assert isinstance(verdict, bytes)
     assert wire.TCP_BYTES_MAX - 16 < len(verdict) <= wire.TCP_BYTES_MAX
     assert wire.parse_header(verdict).is_truncated
@@ -406,13 +416,13 @@ def test_edns_echoes_the_do_bit_and_refuses_other_versions() -> None:
 
 
 def test_zone_transfers_are_refused() -> None:
-    assert ask(DATABASE, "cluster.local", "AXFR").header.rcode == wire.REFUSED
+    assert query(DATABASE, "cluster.local", "AXFR").header.rcode == wire.REFUSED
 
 
 def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() -> None:
-    known = zone(service("mail", type="ExternalName", externalName="example.com"))
+    dns_zone = zone(service("mail", type="ExternalName", externalName="example.com"))
     question = dnslib.DNSRecord.question("mail.shop.svc.cluster.local", "MX")
-    verdict = decide(known, bytes(question.pack()), by_tcp=False, rotation=0)
+    verdict = decide(dns_zone, bytes(question.pack()), by_tcp=False, rotation=0)
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.question("example.com", "MX").reply()
     reply.add_answer(*dnslib.RR.fromZone("example.com 60 MX 10 mx.example.com"))
@@ -425,11 +435,13 @@ def test_a_damaged_query_never_raises(damage: dict[int, int]) -> None:
     for name in ("10-1-2-3.shop.pod.cluster.local", "20.0.96.10.in-addr.arpa"):
         question = dnslib.DNSRecord.question(name)
         question.add_ar(dnslib.EDNS0(udp_len=4096))
-        message = bytes(damage.get(place, byte) for place, byte in enumerate(question.pack()))
+        message = bytes(damage.get(offset, byte) for offset, byte in enumerate(question.pack()))
         verdict = decide(DATABASE, message, by_tcp=False, rotation=0)
         assert not isinstance(verdict, bytes) or wire.responds_to(message, verdict)
 
 
-def test_an_endpoint_cannot_rename_a_cluster_ip() -> None:
-    known = zone(service("web"), headless("db"), part("db", ("10.96.0.20", None, True)))
-    assert answers(known, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]
+def test_endpoint_cannot_override_the_ptr_record_of_a_cluster_ip() -> None:
+    dns_zone = zone(
+        service("web"), headless("db"), endpoint_slice("db", ("10.96.0.20", None, True))
+    )
+    assert answers(dns_zone, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]

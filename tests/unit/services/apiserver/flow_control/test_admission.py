@@ -22,7 +22,7 @@ class World:
 
     def __init__(self, seats: int) -> None:
         self.control = FlowControl(seats, lambda group, plural: 950 if plural == "pods" else 0)
-        self.begun: list[str] = []
+        self.on_started: list[str] = []
         self.refused: list[str] = []
 
     async def ask(self, user: User, access: Access = POD) -> Flow:
@@ -32,7 +32,7 @@ class World:
         except TooManyRequests:
             self.refused.append(user.name)
         else:
-            self.begun.append(user.name)
+            self.on_started.append(user.name)
         return flow
 
     async def rest(self) -> None:
@@ -45,12 +45,12 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
     async with asyncio.TaskGroup() as tasks:
         flood = [tasks.create_task(world.ask(EVE)) for _ in range(1000)]
         await world.rest()
-        begun = len(world.begun)
+        begun = len(world.on_started)
         assert 0 < begun <= 10
         assert len(world.refused) == 1000 - begun - 6 * 50  # what fits into a hand of queues waits
 
         await world.ask(NODE, LEASE)
-        assert world.begun[-1] == NODE.name
+        assert world.on_started[-1] == NODE.name
         waiting = tasks.create_task(world.ask(BOB))
         await world.rest()
         assert not waiting.done()
@@ -95,7 +95,7 @@ async def test_without_priorities_reads_and_writes_have_a_limit_each() -> None:
     write = Access(verb="create", resource="pods", namespace="a")
     for access in (POD, write, POD, write, POD):
         await world.ask(BOB, access)
-    assert (len(world.begun), len(world.refused)) == (3, 2)
+    assert (len(world.on_started), len(world.refused)) == (3, 2)
 
 
 @pytest.mark.parametrize(("verb", "width"), [("get", 1), ("list", 10)])
