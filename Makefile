@@ -30,6 +30,7 @@ STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
+PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
 MYPY_WORKERS ?= auto
 
 .PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
@@ -100,13 +101,14 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 	$(CONSOLE_TOOLS)/.bin/biome check $(if $(FIX),--write) --error-on-warnings --config-path tools/console pybernetes/console/static
 	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
 
-test: setup  ## run the tests, including integration tests (LANES=5 workers)
+test: setup  ## run the quick tests, which touch every feature (LANES=5 workers)
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
-	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long and not hosts'
+	$(PYTEST_LANES) -m 'not long and not hosts'
 
 .PHONY: test-long
-test-long: setup  ## run the slow variants: more seeds, runtimes, stores and transports; needs root
-	$(BIN)/pytest -q -m long
+test-long: setup  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
+	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
+	$(PYTEST_LANES) -m 'long and not hosts'
 
 .PHONY: test-hosts
 test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu and mmdebstrap)

@@ -33,6 +33,7 @@ DURATIONS = TESTS / "durations.json"
 WORTH_NOTING_S = 1.0
 UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """What a file may take that is not in there, by its folder."""
+LONG_BY_DEFAULT = ("integration", "robustness")
 SHARED = frozenset({"pyb_cluster", "transport_clusters"})
 """Session fixtures that keep a cluster running."""
 CRASHES_SHOWN = 3
@@ -86,8 +87,12 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Leave the Docker variant of a test that is marked `any_runtime` to `make test-long`."""
-    if item.get_closest_marker("any_runtime") and item.get_closest_marker("docker"):
+    """Mark the tests that start real processes `long`, unless they are marked `quick`."""
+    if (
+        item.path.is_relative_to(TESTS)
+        and item.path.relative_to(TESTS).parts[0] in LONG_BY_DEFAULT
+        and not item.get_closest_marker("quick")
+    ):
         item.add_marker(pytest.mark.long)
 
 

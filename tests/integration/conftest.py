@@ -19,7 +19,7 @@ from tests.support.python_image import ensure_python_image
 from tests.support.requirements import require, require_runtime, unmet
 from tests.support.runtime_bench import KINDS, Bench, running
 
-RUNTIMES = ("process", pytest.param("docker", marks=pytest.mark.docker))
+RUNTIMES = ("process", pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long]))
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -6,7 +6,7 @@ from pybernetes.operations.chaos.schedule import KINDS
 from tests.support.chaos.check import CHECKERS, violations
 from tests.support.chaos.run import Plan, run
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("root")]
+pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root")]
 
 
 def test_no_invariant_is_broken(tmp_path):
@@ -18,7 +18,6 @@ def test_no_invariant_is_broken(tmp_path):
     assert result.history.entries
 
 
-@pytest.mark.long
 def test_no_invariant_is_broken_on_grpcio(tmp_path):
     result = run(Plan(seed=12, seconds=5, transport="grpcio"), tmp_path, print)
     assert violations(result.history) == {}
@@ -26,7 +25,6 @@ def test_no_invariant_is_broken_on_grpcio(tmp_path):
     assert result.history.writes
 
 
-@pytest.mark.long
 def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
     """`make chaos PLANT=I4` plants one of them alone."""
     plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS))

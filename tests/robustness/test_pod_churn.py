@@ -10,7 +10,6 @@ from tests.support.local_cluster import LocalCluster, running
 from tests.support.pod_churn import Churn
 
 
-@pytest.mark.any_runtime
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("runtime", ["process", pytest.param("docker", marks=pytest.mark.docker)])
 def test_pod_churn_with_agent_crashes_leaks_nothing(

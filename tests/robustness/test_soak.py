@@ -8,7 +8,6 @@ from tests.support.soak.judge import MEMORY
 from tests.support.soak.run import run
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl", "helm")
 @pytest.mark.timeout(600)
 def test_a_short_soak_run_passes(tmp_path: Path) -> None:

@@ -21,7 +21,6 @@ SUCCESSES_MIN = 10
 """The minimum for a meaningful run; a single member that is killed repeatedly serves few more."""
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("setpriv"),
 ]
 
@@ -64,7 +63,6 @@ async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path)
     )
 
 
-@pytest.mark.long
 @pytest.mark.needs("etcd")
 async def test_etcd_upholds_the_expected_guarantees(
     tmp_path: Path, available_faults: tuple[str, ...]

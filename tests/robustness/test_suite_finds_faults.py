@@ -8,7 +8,6 @@ import pytest
 from pybernetes.testing.robustness.run import Plan, run
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("setpriv"),
 ]
 

@@ -174,7 +174,6 @@ def fails(seed: int) -> bool:
     return False
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
 def test_simulation_detects_mutant(mutant: Mutant, monkeypatch: Patch) -> None:

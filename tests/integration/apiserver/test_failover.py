@@ -177,7 +177,6 @@ async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_p
         await client.close()
 
 
-@pytest.mark.long
 @pytest.mark.needs("etcd")
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
 async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault):

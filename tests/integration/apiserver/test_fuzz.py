@@ -6,8 +6,6 @@ PYBERNETES_FUZZ_SEED and PYBERNETES_FUZZ_S say with what and for how long.
 import os
 from pathlib import Path
 
-import pytest
-
 from tests.support.api_fuzz.__main__ import run
 from tests.support.apiserver_process import running_apiserver
 
@@ -15,7 +13,6 @@ SEED = os.environ.get("PYBERNETES_FUZZ_SEED", "1")
 SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "20"))
 
 
-@pytest.mark.slow
 def test_no_request_is_the_servers_fault(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
         report = run(server, seed=SEED, seconds=SECONDS)

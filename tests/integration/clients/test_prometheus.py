@@ -301,7 +301,6 @@ def monitor(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[list[dict[s
         small_cluster.kubectl("delete", *each.split()[:2])
 
 
-@pytest.mark.long
 def test_kubernetes_discovery_finds_every_component_and_fills_its_dashboard(
     small_cluster: LocalCluster, monitor: list[dict[str, Any]], tmp_path: Path
 ) -> None:

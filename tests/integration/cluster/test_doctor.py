@@ -121,7 +121,6 @@ def test_a_healthy_cluster_passes_and_keeps_no_objects(cluster):
     until(lambda: cluster.kubectl(*left), "")
 
 
-@pytest.mark.long
 @pytest.mark.needs("root", "nft")
 def test_up_why_and_doctor_print_the_rule_that_a_firewall_needs(lab):
     machine, outside = lab.add("laptop"), lab.add("outside")

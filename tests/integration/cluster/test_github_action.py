@@ -41,7 +41,6 @@ def test_actionlint_accepts_the_action_and_its_steps(tmp_path: Path) -> None:
 
 @pytest.mark.needs("kubectl")
 @pytest.mark.timeout(300)
-@pytest.mark.long
 def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> None:
     given = {"kubeconfig": "my $(config)", "runtime": "process", "python": sys.executable}
     inputs = {name: each["default"] for name, each in ACTION["inputs"].items()} | given

@@ -93,7 +93,6 @@ class Host:
         until(lambda: self.machine.attempt("curl", "-s", url).stdout, "hello\n")
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.needs("dockerd", "iptables", "systemd", "kubectl", "curl")
 def test_a_cluster_in_docker_works_like_any_other(lab):

@@ -249,7 +249,6 @@ def test_an_upgrade_of_one_machine_is_seamless_and_survives_failures_of_both_pro
     assert not socket_file.exists()
 
 
-@pytest.mark.long
 def test_a_hung_proxy_is_killed_and_draining_is_limited(lab):
     machine = lab.add("one")
     machine.env["PYBERNETES_PROXY_HANDOVER_DRAIN_S"] = "1"
@@ -267,7 +266,6 @@ def test_a_hung_proxy_is_killed_and_draining_is_limited(lab):
             connection.recv(1)
 
 
-@pytest.mark.long
 @pytest.mark.needs("etcdctl")
 def test_a_rolling_upgrade_fails_no_request_and_keeps_the_quorum(lab):
     cluster = HaCluster(lab, 4)

@@ -268,7 +268,6 @@ def test_what_prevents_the_start_is_named(console, kubeconfig, tmp_path) -> None
     assert "cannot reach the API server" in fails("--kubeconfig", down, "--port=0")
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl")
 async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_path, kubectl) -> None:
     cluster = LocalCluster(tmp_path / "c")

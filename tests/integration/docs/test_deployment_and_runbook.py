@@ -38,7 +38,6 @@ def states(machine):
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.long
 def test_a_cluster_is_deployed_and_machines_leave_as_documented(lab):
     deploy(lab)
     run(lab, "runbook.md", "leave")
@@ -47,7 +46,6 @@ def test_a_cluster_is_deployed_and_machines_leave_as_documented(lab):
     assert lab.machines["three"].kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_the_whole_runbook(lab):
     deploy(lab)

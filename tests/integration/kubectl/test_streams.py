@@ -114,7 +114,6 @@ def test_exec_takes_input_to_its_end(cluster: LocalCluster, env: dict[str, str])
         (("echo", "-c", "other", "--", "ls"), "container other is not valid for pod echo"),
     ],
 )
-@pytest.mark.any_runtime
 def test_what_cannot_be_is_told_before_anything_streams(
     cluster: LocalCluster, arguments: tuple[str, ...], said: str
 ) -> None:
@@ -287,7 +286,6 @@ def test_pods_and_services_are_asked_through_the_proxy(cluster: LocalCluster) ->
     assert 'no service port 81 found for service "echo"' in err
 
 
-@pytest.mark.any_runtime
 def test_kubectl_proxy_carries_bodies_and_redirections(cluster: LocalCluster) -> None:
     process = subprocess.Popen(
         ["kubectl", "proxy", "--port=0"],
@@ -333,7 +331,6 @@ def test_a_debugger_sees_the_processes_of_its_target(
     assert all(each["restartCount"] == 0 for each in pod["status"]["containerStatuses"])
 
 
-@pytest.mark.any_runtime
 def test_ephemeral_containers_stay_as_they_are(cluster: LocalCluster) -> None:
     cluster.kubectl("run", "kept", f"--image={IMAGE}", "--command", "--", "sh", "-c", "sleep 900")
     cluster.kubectl("wait", "pod/kept", "--for=condition=Ready", "--timeout=60s")
@@ -363,7 +360,6 @@ def test_ephemeral_containers_stay_as_they_are(cluster: LocalCluster) -> None:
     cluster.kubectl("delete", "pod", "kept", "--now")
 
 
-@pytest.mark.any_runtime
 def test_requests_and_limits_change_while_a_container_runs(cluster: LocalCluster) -> None:
     container = {
         "name": "main",

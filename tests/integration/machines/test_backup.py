@@ -90,7 +90,6 @@ def test_a_restore_on_a_spare_machine_fences_the_old_one_which_rejoins_with_its_
     assert len(list(old.data_dir.glob("replaced.*/pki/ca.key"))) == 1
 
 
-@pytest.mark.long
 def test_a_machine_that_joined_after_the_backup_rejoins_although_the_ca_was_rotated(lab):
     a, late, worker = lab.add("a"), lab.add("late"), lab.add("worker")
     form_cluster([a], [], NO_IMAGES)
@@ -117,7 +116,6 @@ def test_a_machine_that_joined_after_the_backup_rejoins_although_the_ca_was_rota
     assert (a.spec.backup_to, a.spec.cluster_id == late.spec.cluster_id) == ("", False)
 
 
-@pytest.mark.long
 def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
     a, b, c, late = lab.add("a"), lab.add("b"), lab.add("c", 1), lab.add("late", 1)
     worker, late_worker = lab.add("worker"), lab.add("late-worker")
@@ -155,7 +153,6 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
     assert sleepers(worker) == set()
 
 
-@pytest.mark.long
 def test_recovery_from_one_survivor_keeps_its_pods_and_fences_members_that_return(lab):
     a, b, c = lab.add("a"), lab.add("b"), lab.add("c")
     form_cluster([a, b, c], [], NO_IMAGES)
@@ -182,7 +179,6 @@ def test_recovery_from_one_survivor_keeps_its_pods_and_fences_members_that_retur
     assert (states(a), names(a)) == ({"a": "Ready", "c": "Ready"}, {"last"})
 
 
-@pytest.mark.long
 async def test_a_drill_and_a_worker_cannot_stop_the_cluster_and_a_replacement_can(lab):
     a, worker, spare = lab.add("a"), lab.add("worker"), lab.add("spare")
     form_cluster([a], [worker], NO_IMAGES)
@@ -213,7 +209,6 @@ async def test_a_drill_and_a_worker_cannot_stop_the_cluster_and_a_replacement_ca
     assert spare.spec.first_subnet == a.spec.first_subnet
 
 
-@pytest.mark.long
 @pytest.mark.needs("etcd")
 def test_a_cluster_moves_to_etcd_and_back_while_a_workers_pod_runs(lab):
     a, b, worker, host = lab.add("a"), lab.add("b"), lab.add("worker"), lab.add("host")

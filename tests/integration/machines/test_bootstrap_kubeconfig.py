@@ -125,7 +125,6 @@ def assert_proxy_can_be_revoked(one: Machine, invitation: object) -> None:
     assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
 
 
-@pytest.mark.long
 def test_a_joined_machine_renews_its_certificates(machines: tuple[Machine, Machine]) -> None:
     one, two = machines
     up(one, f"--certificate-lifetime={LIFETIME_S}s")

@@ -7,13 +7,12 @@ from tests.support.machines.chaos.run import Plan, run
 from tests.support.machines.chaos.schedule import ISOLATE, KINDS, Fault, Round, schedule
 from tests.support.machines.lab import Lab
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
+pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 
 SEED, SECONDS = 13, 12
 ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("store", ["ours", ON_ETCD])
 def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
     rounds = schedule(SEED, SECONDS, 3)
@@ -25,7 +24,6 @@ def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
     assert {name for _, name in observed.history.witnessed} == {f"members-{n}" for n in range(3)}
 
 
-@pytest.mark.long
 def test_each_check_finds_the_bug_that_was_planted_for_it(lab: Lab) -> None:
     rounds = [Round((Fault(ISOLATE, slot, 0),), 5.0, 2.0) for slot in (1, 2)]
     plan = Plan(rounds, stall_s=5, planted=tuple(CHECKERS))

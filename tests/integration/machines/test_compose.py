@@ -99,7 +99,6 @@ def container(server: str) -> str:
     return f"pybernetes-{server}-1"
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.needs("dockerd", "docker-compose", "iptables", "systemd")
 def test_compose_up_gives_three_servers_that_run_pods_and_restart_with_their_data(lab: Lab) -> None:

@@ -10,7 +10,6 @@ from tests.support.machines.lab import Lab, Machine
 from tests.support.waiting import until
 
 pytestmark = [
-    pytest.mark.long,
     pytest.mark.timeout(600),
     pytest.mark.needs("dockerd", "iptables", "systemd"),
 ]

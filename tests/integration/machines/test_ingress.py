@@ -11,7 +11,7 @@ from tests.support.waiting import until
 
 from .test_pod_network import DEVICE, balancer_address, create, paths, service, start_pod
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 WRITTEN = ("get", "ingresses,gateways,gatewayclasses,httproutes,services", "-A")
 VERSIONS = "-o=jsonpath={.items[*].metadata.resourceVersion}"

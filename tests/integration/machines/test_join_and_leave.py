@@ -151,7 +151,6 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
 
 
-@pytest.mark.long
 def test_mistakes_change_neither_cluster(lab):
     one, two, three, other = (lab.add(name) for name in ("one", "two", "three", "other"))
     form_cluster([one, two, three])
@@ -193,7 +192,6 @@ def test_mistakes_change_neither_cluster(lab):
     assert not (two.data_dir / "backup-credentials.json").exists()
 
 
-@pytest.mark.long
 def test_a_worker_whose_certificates_expired_while_it_was_off_comes_back(lab):
     server, worker = lab.add("server"), lab.add("worker")
     form_cluster([server], [worker], "--certificate-lifetime=10s")
@@ -223,7 +221,6 @@ def interrupt(machine, after_s, *arguments):
         machine.boot()
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab):
     one, two, three = (lab.add(name) for name in ("one", "two", "three"))

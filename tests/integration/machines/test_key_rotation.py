@@ -11,7 +11,7 @@ from tests.support.machines.lab import Lab
 from tests.support.machines.machine import Machine
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.long, pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("kubectl")]
 
 
 def refusal(machine: Machine, *arguments: str) -> str:

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.machines.lab import Lab, Machine
 
-pytestmark = [pytest.mark.long, pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
 
 STORE = Path(sys.executable).with_name("pybernetes-store")
 WITHIN_S = 30

@@ -117,7 +117,6 @@ def as_token(machine: Machine, token: str) -> list[str]:
     return ["--user=token"]
 
 
-@pytest.mark.long
 def test_restarts_upgrades_and_uninstall_keep_the_pods(lab: Lab) -> None:
     machine = lab.add_with_systemd("one")
     machine.pybernetes("up", RUNTIME)
@@ -200,7 +199,6 @@ def copy_installation(target: Path) -> None:
     shutil.copy(Path(sys.prefix, "pyvenv.cfg"), target)
 
 
-@pytest.mark.long
 def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     one, two = lab.add_with_systemd("one"), lab.add_with_systemd("two")
     form_cluster([one], [two])
@@ -235,7 +233,6 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     assert show(one, "ActiveState") == "active"
 
 
-@pytest.mark.long
 def test_install_and_uninstall_change_nothing_if_the_quorum_is_at_stake(lab: Lab) -> None:
     one, two, three = lab.add_with_systemd("one"), lab.add("two"), lab.add("three")
     form_cluster([one, two, three], [])

@@ -21,7 +21,7 @@ from tests.support.machines.endpoints import Endpoint
 from tests.support.paths import ROOT
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.long, pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 
 FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
 """The first has no images, PVCs or CRDs."""

@@ -139,7 +139,6 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
     assert "pybernetes" not in host.run("nft", "list", "ruleset")
 
 
-@pytest.mark.long
 def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(lab):
     host, outside = lab.add("host"), lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
@@ -163,7 +162,6 @@ def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(
     assert "pybernetes" not in host.run("iptables", "-S")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("subnet", [0, 1], ids=["direct", "vxlan"])
 def test_machines_behind_firewalls_need_only_allow_each_other(lab, subnet):
     one, two = lab.add("one"), lab.add("two", subnet)

@@ -18,7 +18,7 @@ from ..machines.test_bootstrap_kubeconfig import WAIT, machines
 
 __all__ = ["machines"]
 
-pytestmark = [pytest.mark.needs("root", "ip", "iptables", "nft", "kubectl")]
+pytestmark = pytest.mark.needs("root", "ip", "iptables", "nft", "kubectl")
 
 ROUTED = "198.51.100.7"
 """A second address of the outside world, which has a route back to the pods."""

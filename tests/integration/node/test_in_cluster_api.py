@@ -116,13 +116,11 @@ def test_the_official_client_finds_everything(cluster: LocalCluster) -> None:
     assert said.splitlines()[-1] == "system:serviceaccount:default:robot"
 
 
-@pytest.mark.any_runtime
 def test_a_pod_verifies_its_own_token(cluster: LocalCluster) -> None:
     said = run_with_libraries(cluster, "verifier", VERIFYING)
     assert said.strip() == "system:serviceaccount:default:verifier verifier"
 
 
-@pytest.mark.any_runtime
 def test_who_wants_no_token_gets_none(cluster: LocalCluster) -> None:
     path = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
     program = f"import os; print(os.path.exists({str(path)!r}))"
@@ -131,7 +129,6 @@ def test_who_wants_no_token_gets_none(cluster: LocalCluster) -> None:
     assert said.strip() == "False"
 
 
-@pytest.mark.any_runtime
 def test_a_pod_needs_its_account(cluster: LocalCluster) -> None:
     with pytest.raises(AssertionError) as refused:
         run_pod(cluster, "lost", ["true"], serviceAccountName="nobody")
@@ -141,7 +138,6 @@ def test_a_pod_needs_its_account(cluster: LocalCluster) -> None:
     ) in str(refused.value)
 
 
-@pytest.mark.any_runtime
 def test_a_pod_of_a_new_namespace_waits_for_its_account(cluster: LocalCluster) -> None:
     manifest = [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "fresh"}},

@@ -135,7 +135,6 @@ def open_files() -> list[str]:
     return sorted(os.readlink(path) for path in paths if os.path.islink(path))
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node: Config) -> None:
     def agent_of(number: int) -> Config:

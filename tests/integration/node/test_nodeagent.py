@@ -176,7 +176,6 @@ async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> No
     assert after.pod_ip == before.pod_ip != agent.pod("next").status.pod_ip
 
 
-@pytest.mark.slow
 async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await eventually(lambda: agent.ready("steady"))
@@ -201,7 +200,6 @@ async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None
     await eventually(lambda: all(map(agent.ready, names)), 60)
 
 
-@pytest.mark.slow
 async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> None:
     names = [f"done-{number}" for number in range(ADDRESSES)]
     for name in names:

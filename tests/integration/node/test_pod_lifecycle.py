@@ -166,7 +166,6 @@ def noting(name: str, **more: Any) -> Any:
     return seeing(script, name, lifecycle={"preStop": hook}, **more)
 
 
-@pytest.mark.any_runtime
 async def test_sidecars_end_last_but_hear_of_it_first(node: PodBench, tmp_path: Path) -> None:
     sidecars = [noting(name, restartPolicy="Always") for name in ("a", "b")]
     mains = [noting("main")]
@@ -195,7 +194,6 @@ async def test_hooks_run_and_one_that_fails_ends_its_container(
     await node.until(lambda: ("FailedPostStartHook", "PostStartHook failed") in node.events("bad"))
 
 
-@pytest.mark.any_runtime
 async def test_a_pod_may_begin_anew_with_all_its_containers(node: PodBench, tmp_path: Path) -> None:
     codes = {"operator": "In", "values": [42]}
     rules = [{"action": "RestartAllContainers", "exitCodes": codes}]
@@ -207,7 +205,6 @@ async def test_a_pod_may_begin_anew_with_all_its_containers(node: PodBench, tmp_
     assert (tmp_path / "inits").read_text() == "x\nx\n"
 
 
-@pytest.mark.any_runtime
 async def test_a_pod_waits_for_its_init_containers_and_says_so(node: PodBench) -> None:
     inits = [container("first", SLEEP), container("second", "true")]
     node.run("waits", "true", initContainers=inits)
@@ -223,14 +220,12 @@ async def test_a_pod_waits_for_its_init_containers_and_says_so(node: PodBench) -
     assert (status.phase, reasons) == ("Pending", ["PodInitializing"] * 2)
 
 
-@pytest.mark.any_runtime
 async def test_a_pod_has_only_so_much_time(node: PodBench) -> None:
     node.run("late", SLEEP, activeDeadlineSeconds=1)
     await node.until(lambda: node.pod("late").status.phase == "Failed")
     assert node.pod("late").status.reason == "DeadlineExceeded"
 
 
-@pytest.mark.any_runtime
 async def test_a_container_that_is_not_well_is_restarted(node: PodBench) -> None:
     env = [{"name": "ILL", "value": "yes"}]
     check = {
@@ -249,7 +244,6 @@ async def test_a_container_that_is_not_well_is_restarted(node: PodBench) -> None
     await node.until(lambda: ("Killing", why) in node.events("ill"))
 
 
-@pytest.mark.any_runtime
 async def test_a_static_pod_needs_only_its_file(node: PodBench) -> None:
     assert node.config.pod_manifest_path is not None
     file, name = node.config.pod_manifest_path / "web.yaml", f"web-{node.config.node_name}"
@@ -293,7 +287,6 @@ async def test_another_image_takes_the_place_of_one_that_runs(node: PodBench) ->
     await node.until(lambda: image_of(1) == other)
 
 
-@pytest.mark.any_runtime
 async def test_init_containers_may_write_variables_for_the_others(node: PodBench) -> None:
     def place(script: str, name: str, **more: Any) -> Any:
         return container(name, script, volumeMounts=[{"name": "work", "mountPath": "/w"}], **more)
@@ -307,7 +300,6 @@ async def test_init_containers_may_write_variables_for_the_others(node: PodBench
     assert (await node.ended("variables")).message == "42"
 
 
-@pytest.mark.any_runtime
 async def test_a_change_first_seen_in_the_response_to_a_status_update_is_acted_on(
     node: PodBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -226,7 +226,6 @@ def _storage(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-@pytest.mark.any_runtime
 def test_a_drivers_volumes_are_mounted_and_taken_away(cluster: LocalCluster, disks: Path) -> None:
     (disks / "disk").mkdir()
     common = {"accessModes": ["ReadWriteOncePod"], "storageClassName": ""}

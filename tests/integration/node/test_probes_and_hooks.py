@@ -84,7 +84,6 @@ async def test_a_server_is_ready_when_it_answers_and_restarted_when_it_is_ill(
     assert ("Unhealthy", said) in node.events("server")
 
 
-@pytest.mark.any_runtime
 async def test_hooks_ask_servers_and_take_any_answer(node: PodBench, tmp_path: Path) -> None:
     node.run("asked", **serving(tmp_path))
     await node.until(lambda: is_ready(node.pod("asked")))
@@ -117,7 +116,6 @@ while True:
 """
 
 
-@pytest.mark.any_runtime
 async def test_a_pod_is_ready_once_its_gates_are_open(node: PodBench) -> None:
     node.run("gated", SLEEP, readinessGates=[{"conditionType": "example.com/open"}])
     await node.until(lambda: conditions(node.pod("gated")).get("ContainersReady") == ("True", ""))
@@ -164,7 +162,6 @@ async def test_ephemeral_containers_join_a_pod_that_runs(node: PodBench) -> None
     assert is_ready(node.pod("debugged"))
 
 
-@pytest.mark.any_runtime
 async def test_a_pod_says_which_of_its_specs_it_follows(node: PodBench) -> None:
     node.run("followed", SLEEP)
     await node.until(lambda: is_ready(node.pod("followed")))
@@ -176,7 +173,6 @@ async def test_a_pod_says_which_of_its_specs_it_follows(node: PodBench) -> None:
     assert seen == {wanted}
 
 
-@pytest.mark.any_runtime
 async def test_an_init_container_that_fails_keeps_the_others_from_starting(node: PodBench) -> None:
     inits = [container("first", "exit 1"), container("second", "true")]
     for policy in ("Never", "Always"):
@@ -198,7 +194,6 @@ async def test_an_init_container_that_fails_keeps_the_others_from_starting(node:
         assert [each.container_id for each in pod.status.container_statuses] == [""]
 
 
-@pytest.mark.any_runtime
 async def test_what_takes_long_is_told_meanwhile(node: PodBench, tmp_path: Path) -> None:
     hook = {"exec": {"command": ["sh", "-c", "until test -f /seen/go; do sleep 0.1; done"]}}
     check = {"exec": {"command": ["sh", "-c", "! test -f /seen/ill"]}, "timeoutSeconds": 10}

@@ -196,7 +196,6 @@ async def test_what_cannot_join_says_why(no_nodes: Cluster, tmp_path: Path) -> N
         with_cluster_settings(absent)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(300)
 async def test_a_joined_node_works_during_a_ca_rotation_and_must_join_again_before_its_end(
     tmp_path: Path,

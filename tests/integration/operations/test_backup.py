@@ -94,7 +94,6 @@ def test_a_backup_brings_back_objects_keys_and_settings_also_elsewhere(tmp_path,
         assert json.loads(run(*as_before, "--raw", watch))["object"]["code"] == 410
 
 
-@pytest.mark.long
 @pytest.mark.needs("root")
 def test_a_restore_that_fills_the_disk_never_starts_and_can_be_repeated(tmp_path):
     with small_disk(tmp_path / "disk", 96) as disk:
@@ -113,7 +112,6 @@ def test_a_restore_that_fills_the_disk_never_starts_and_can_be_repeated(tmp_path
         assert len(list(cluster.data_dir.glob("replaced.*/store-3/member.json"))) == 1
 
 
-@pytest.mark.long
 def test_recovery_keeps_the_survivors_last_write_and_the_pods(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
@@ -203,7 +201,6 @@ def test_scheduled_backups_reach_s3_with_saved_credentials_and_restore_from_ther
         assert names(cluster) == {"kept"}
 
 
-@pytest.mark.long
 def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_path):
     place = tmp_path / "backups"
     with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:

@@ -68,7 +68,6 @@ def etcd_with_tls(directory):
             process.kill()
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl", "etcdctl")
 def test_the_documented_migration_to_etcd_works_and_so_does_the_way_back(tmp_path):
     page = (ROOT / "docs" / "backup.md").read_text()

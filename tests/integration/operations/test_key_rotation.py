@@ -168,7 +168,6 @@ async def test_no_request_fails_and_old_credentials_are_refused_afterwards(
         check_afterwards(cluster, old, old_token)
 
 
-@pytest.mark.long
 def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path) -> None:
     archive = tmp_path / "backup.tar.gz"
     with running(LocalCluster(tmp_path / "c")) as cluster:

@@ -158,7 +158,6 @@ class LyingKubelet(Handler):
         self.wfile.write(body)
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl", "prometheus")
 def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster")) as cluster:
@@ -190,7 +189,6 @@ def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path
             )
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl", "prometheus")
 def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster", simulated_nodes=20)) as cluster:
@@ -222,7 +220,6 @@ def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -
             prometheus.wait_for_targets(LOCAL)
 
 
-@pytest.mark.long
 @pytest.mark.needs("prometheus")
 def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
     one, two, three, worker = (lab.add(f"m{number}", number % 2) for number in (1, 2, 3, 4))

@@ -286,7 +286,6 @@ def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> No
             faults.thaw(broken.cluster.spec, name)
 
 
-@pytest.mark.long
 @pytest.mark.needs("kubectl", "prometheus")
 def test_scarce_memory_a_full_store_and_a_slow_webhook_raise_alerts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -136,7 +136,6 @@ class TestHealthy:
     def test_an_object_is_named_as_for_kubectl(self, cluster, arguments, subject):
         assert why(*arguments.split()) == f"No problems found in {subject}.\n"
 
-    @pytest.mark.long
     def test_the_guestbook_has_no_findings(self, cluster):
         run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
         assert report() == NOTHING
@@ -327,7 +326,6 @@ def test_a_cluster_that_is_down_is_an_error(cluster):
     assert "this cluster is down" in error()
 
 
-@pytest.mark.long
 def test_an_api_server_that_cannot_be_reached_is_an_error(cluster):
     cluster.down()
     message = error(f"--kubeconfig={cluster.kubeconfig}")

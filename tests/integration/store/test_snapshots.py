@@ -4,7 +4,6 @@ import time
 from pathlib import Path
 
 import grpc
-import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
@@ -98,7 +97,6 @@ def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs
         assert states(store) == {before}
 
 
-@pytest.mark.long
 def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members

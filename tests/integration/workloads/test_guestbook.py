@@ -148,7 +148,6 @@ def test_a_killed_process_is_restarted_and_only_requests_in_flight_fail(
     assert victim in names(guestbook)
 
 
-@pytest.mark.any_runtime
 def test_a_deleted_pod_is_replaced_and_no_request_fails(guestbook: LocalCluster) -> None:
     before = names(guestbook)
     victim = sorted(before)[0]
@@ -203,7 +202,6 @@ def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalC
     assert "REVISION" in history
 
 
-@pytest.mark.any_runtime
 def test_scaling_to_twenty_and_back(guestbook: LocalCluster) -> None:
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=20")
     rolled_out(guestbook)
@@ -370,7 +368,6 @@ def create_until_done(cluster: LocalCluster, name: str, *flags: str) -> None:
         assert time.monotonic() < deadline_s, done.stderr
 
 
-@pytest.mark.any_runtime
 def test_a_dead_node_is_replaced_and_adopts_its_pods_when_it_returns(
     guestbook: LocalCluster,
 ) -> None:
