@@ -23,7 +23,7 @@ def test_no_input_is_interpolated_into_a_script() -> None:
 
 
 @pytest.mark.needs("actionlint")
-def test_actionlint_accepts_the_action_and_its_steps(tmp_path: Path) -> None:
+def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None:
     """actionlint reads only workflows, so one uses the action and repeats its steps."""
     inputs = {name: {"type": "string"} for name in ACTION["inputs"]}
     use = {"uses": "./", "with": {name: it["default"] for name, it in ACTION["inputs"].items()}}
@@ -31,8 +31,8 @@ def test_actionlint_accepts_the_action_and_its_steps(tmp_path: Path) -> None:
         "on": {"workflow_call": {"inputs": inputs}},
         "jobs": {"test": {"runs-on": "ubuntu-latest", "steps": [use, *STEPS]}},
     }
-    for directory in (".git", ".github/workflows"):
-        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / ".git").mkdir()
+    shutil.copytree(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".github/workflows/test.yml").write_text(yaml.safe_dump(workflow))
     shutil.copy(ROOT / "action.yml", tmp_path)
     done = subprocess.run(["actionlint"], cwd=tmp_path, capture_output=True, text=True)
