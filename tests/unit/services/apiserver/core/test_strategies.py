@@ -1,4 +1,4 @@
-"""Every kind's rules, behind the schema's normalisation, as the shell applies them."""
+"""The strategy of each kind, applied after schema normalisation as the API server does."""
 
 import copy
 from typing import Any

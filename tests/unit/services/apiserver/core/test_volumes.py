@@ -1,4 +1,4 @@
-"""What has to be said of each volume of a pod, and of the storage behind it."""
+"""Validation of a pod's volumes and their sources."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ NOT_IQN = "must be valid format starting with iqn, eui, or naa"
 
 
 def against(*volumes: dict[str, Any]) -> list[str]:
-    """Return what is said against a pod with these volumes."""
+    """Return the validation errors of a pod with these volumes."""
     named = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
     spec = pod_template(volumes=named)["spec"]
     return create_errors("Pod", spec=spec)

@@ -1,4 +1,4 @@
-"""Controllers of pods: what their specs have to say, what stays, what reports may say."""
+"""Validation of the specs, updates and status of workload resources."""
 
 from collections.abc import Callable
 from typing import Any
@@ -15,7 +15,7 @@ CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage":
 
 
 def parts(kind: str, **spec: Any) -> Json:
-    """Return the smallest spec of a kind, changed."""
+    """Return a minimal spec of a kind, with overrides."""
     base: Json = {"selector": SELECTOR, "template": pod_template()}
     if kind == "StatefulSet":
         base["serviceName"] = "web"

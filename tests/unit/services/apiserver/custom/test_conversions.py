@@ -1,4 +1,4 @@
-"""Objects in versions that only a webhook can make."""
+"""Conversion of custom resources by a webhook."""
 
 import asyncio
 from typing import Any
@@ -28,21 +28,20 @@ NAMES = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "
 
 
 def version(name: str, field: str) -> Json:
-    """Return a version whose objects call their size so."""
+    """Return a CRD version whose size field is named `field`."""
     spec = {"type": "object", "properties": {field: {"type": "integer"}}}
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
     return {"name": name, "served": True, "storage": name == "v1", "schema": schema}
 
 
 class Renaming:
-    """A webhook that knows what the versions call things."""
+    """A fake conversion webhook that renames the size field between versions."""
 
     def __init__(self) -> None:
         self.asked: list[int] = []
         self.is_down = False
 
     async def call(self, client_config: Json, body: Json, timeout_s: float) -> Json:
-        """Convert."""
         if self.is_down:
             raise Unavailable("nobody is there")
         request = body["request"]
@@ -58,7 +57,7 @@ class Renaming:
 
 
 def served(webhook: Renaming, tasks: Any = None) -> CustomResource:
-    """Return a resource in the version that is not stored."""
+    """Return the custom resource in its non-storage version."""
     conversion = {"clientConfig": {"url": "https://x"}, "conversionReviewVersions": ["v1"]}
     spec = {
         "group": "a.b",
@@ -81,7 +80,7 @@ def served(webhook: Renaming, tasks: Any = None) -> CustomResource:
 
 
 def entry(name: str, size: int = 3) -> Entry:
-    """Return an object as caches hold it."""
+    """Return a watch cache entry."""
     metadata = {"resourceVersion": "5", "name": name}
     tree = {"kind": "Thing", "apiVersion": "a.b/v1", "metadata": metadata, "spec": {"size": size}}
     return Entry(f"/registry/a.b/things/{name}", "", orjson.dumps(tree), 5, lambda obj: {})

@@ -1,4 +1,4 @@
-"""Who floods the server waits for himself, not others for him."""
+"""API Priority and Fairness: a flooding user does not starve others."""
 
 import asyncio
 
@@ -18,7 +18,7 @@ LEASE = Access(verb="update", group="coordination.k8s.io", resource="leases", na
 
 
 class World:
-    """Requests that end when a test wants them to."""
+    """Starts requests under flow control; they finish only when a test ends them."""
 
     def __init__(self, seats: int) -> None:
         self.control = FlowControl(seats, lambda group, plural: 950 if plural == "pods" else 0)
@@ -47,7 +47,8 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
         await world.rest()
         begun = len(world.on_started)
         assert 0 < begun <= 10
-        assert len(world.refused) == 1000 - begun - 6 * 50  # what fits into a hand of queues waits
+        # six queues of 50 requests hold the waiting ones
+        assert len(world.refused) == 1000 - begun - 6 * 50
 
         await world.ask(NODE, LEASE)
         assert world.on_started[-1] == NODE.name
@@ -55,10 +56,10 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
         await world.rest()
         assert not waiting.done()
         flow = world.control.flow_of(EVE, POD)
-        for _ in range(7):  # the flood has six queues, and he has one
+        for _ in range(7):  # the flood has six queues, and Bob has one
             world.control.end(flow)
         await world.rest()
-        assert waiting.done()  # before hundreds who came before him
+        assert waiting.done()  # ahead of hundreds of earlier requests
         for each in flood:
             each.cancel()
     assert flow.level.waiting == 0
@@ -67,12 +68,12 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
 async def test_whoever_leaves_gives_up_the_place() -> None:
     world = World(1)
     flow = await world.ask(EVE)
-    await world.ask(EVE)  # on a seat of another level
+    await world.ask(EVE)  # uses a seat borrowed from another level
     async with asyncio.TaskGroup() as tasks:
         gone, left = tasks.create_task(world.ask(EVE)), tasks.create_task(world.ask(BOB))
         await world.rest()
         assert flow.level.waiting == 2
-        world.control.end(flow)  # the seat is given to one of both, who has left before he knows
+        world.control.end(flow)  # the seat may go to the request that is cancelled next
         gone.cancel()
         await world.rest()
         assert left.done()

@@ -1,4 +1,4 @@
-"""The fan-out: what is wrong with one client is no matter to the others."""
+"""Watch fan-out: one failing client does not affect the others."""
 
 import asyncio
 from typing import Any
@@ -9,7 +9,7 @@ LAST = 2 * BATCH_SIZE - 1
 
 
 class Client:
-    """One who takes what is sent, or cannot."""
+    """A fake watcher; every seventh one raises on send."""
 
     def __init__(self, served: list[int], number: int, done: asyncio.Event) -> None:
         self._served = served

@@ -1,4 +1,4 @@
-"""How extension servers learn who asks."""
+"""Identity headers for aggregated API servers."""
 
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.http.extensions import identity_of

@@ -1,4 +1,4 @@
-"""What is allowed and yet unwise is answered with a warning, in Kubernetes' words."""
+"""API warnings for valid but problematic objects, with Kubernetes' messages."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ def resource(obj: Json) -> Resource:
 
 
 def about(kind: str, **parts: Any) -> list[str]:
-    """Return what the author of a new object is warned of."""
+    """Return the warnings for a new object."""
     obj = create(kind, GROUPS.get(kind, "v1"), **parts)
     return object_warnings.of_new(resource(obj), obj)
 

@@ -1,4 +1,4 @@
-"""Options of lists and watches that go together, and those that do not."""
+"""Validation of list and watch options."""
 
 from typing import Any
 
@@ -95,7 +95,7 @@ def test_a_watch_is_refused(options: dict[str, Any], causes: list[tuple[str, str
 
 
 def told(error: Invalid, expected: list[tuple[str, str, str]]) -> list[tuple[str, str, str]]:
-    """Return the causes, their texts cut to the ends that are expected."""
+    """Return the causes, with each message cut to the length of the expected suffix."""
     return [
         (cause.field, cause.reason, cause.message[-len(text) :])
         for cause, (_, _, text) in zip(error.causes, expected, strict=True)

@@ -1,4 +1,4 @@
-"""Segments: objects in the order of their keys, and the lists that are joined from them."""
+"""Segments: entries sorted by key, from which list responses are joined."""
 
 import gzip
 from collections.abc import Mapping

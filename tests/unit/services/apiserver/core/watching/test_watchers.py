@@ -1,4 +1,4 @@
-"""The watchers of a resource: who is asked about an event, and who need not be."""
+"""The watcher index selects only the watchers that an event can affect."""
 
 from dataclasses import dataclass
 

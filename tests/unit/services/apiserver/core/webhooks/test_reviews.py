@@ -1,4 +1,4 @@
-"""What webhooks answer, and what that means."""
+"""Parsing of admission webhook responses."""
 
 import base64
 from typing import Any

@@ -1,4 +1,4 @@
-"""Quotas are charged for what is new, and say in Kubernetes' words what is too much."""
+"""Quota admission: charging of new usage, and Kubernetes' rejection messages."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -12,7 +12,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 def limits(name: str = "small", *, scopes: tuple[str, ...] = (), **hard: str) -> dict[str, Any]:
-    """A quota; `pods="1/2"` says that one of two is used, `"2"` that nobody has counted."""
+    """Return a quota; `pods="1/2"` means one of two is used, `"2"` that usage is unknown."""
     names = {key: key.replace("_", ".") for key in hard}
     amounts = {names[key]: text.rpartition("/") for key, text in hard.items()}
     status = {

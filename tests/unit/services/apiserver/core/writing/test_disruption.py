@@ -1,4 +1,4 @@
-"""Budgets are spent by evictions, and only by those that take away something that works."""
+"""Evictions and PodDisruptionBudgets (PDBs)."""
 
 from datetime import UTC, datetime
 from typing import Any

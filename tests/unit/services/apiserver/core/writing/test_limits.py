@@ -1,4 +1,4 @@
-"""LimitRanges complete containers, and say in Kubernetes' words what is out of range."""
+"""LimitRange defaulting and validation, with Kubernetes' messages."""
 
 from typing import Any
 

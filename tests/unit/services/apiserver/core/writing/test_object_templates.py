@@ -1,4 +1,4 @@
-"""Objects cast from a template: equal to the first, but for what is each one's own."""
+"""Cached object templates: instances differ only in name, UID and timestamps."""
 
 from typing import Any
 
@@ -28,7 +28,7 @@ VALUES = st.recursive(
 
 
 def made(name: str, uid: str, time: str, spec: Any, **metadata: Any) -> dict[str, Any]:
-    """Return an object as the server finishes it."""
+    """Return an object as the server stores it."""
     entry = {"manager": "m", "operation": "Update", "apiVersion": "v1", "time": time}
     own = {"name": name, "uid": uid, "creationTimestamp": time, "managedFields": [entry]}
     return {"kind": "Pod", "apiVersion": "v1", "metadata": {**metadata, **own}, "spec": spec}
@@ -48,7 +48,7 @@ def test_what_is_cast_is_what_would_have_been_made(spec: Any, note: str) -> None
     templates = ObjectTemplates()
     notes = {"annotations": {"note": note}}
     known = key("pods", sent("a", spec, **notes), "a")
-    if known is None:  # it says its name twice, or could be taken for a gap
+    if known is None:  # the name occurs twice, or the text resembles a placeholder
         return
     templates.add(known, made("a", "uid-a", TIME, spec, **notes))
     other = key("pods", sent("b", spec, **notes), "b")

@@ -1,4 +1,4 @@
-"""Patches that make nonsense of an object are refused as Kubernetes refuses them."""
+"""Errors for patches that produce an invalid object match Kubernetes."""
 
 import pytest
 
