@@ -47,7 +47,7 @@ def test_a_deployment_gets_its_defaults() -> None:
     assert obj["status"] == {}
 
 
-def test_negative_replicas_are_refused_in_kubernetes_words() -> None:
+def test_negative_replicas_have_kubernetes_error_message() -> None:
     with pytest.raises(Invalid) as caught:
         deployment(replicas=-1)
     assert caught.value.message == (
@@ -61,13 +61,13 @@ def test_a_deployments_selector_must_match_its_template() -> None:
         deployment(selector={"matchLabels": {"app": "db"}})
 
 
-def test_a_rollout_must_be_able_to_move() -> None:
+def test_max_surge_and_max_unavailable_cannot_both_be_zero() -> None:
     stuck = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 0}}
     with pytest.raises(Invalid, match="may not be 0 when `maxSurge` is 0"):
         deployment(strategy=stuck)
 
 
-def test_a_status_of_a_younger_kind_leaves_labels_alone() -> None:
+def test_status_update_of_a_newer_kind_ignores_labels() -> None:
     def label(obj: Tree) -> None:
         obj["metadata"]["labels"] = {"a": "b"}
 
@@ -77,7 +77,7 @@ def test_a_status_of_a_younger_kind_leaves_labels_alone() -> None:
     assert update(pod(), label, subresource="status")["metadata"]["labels"] == {"a": "b"}
 
 
-def test_only_a_change_of_what_is_wanted_makes_a_generation() -> None:
+def test_only_a_spec_change_increments_the_generation() -> None:
     old = deployment()
     assert update(old, lambda new: None)["metadata"]["generation"] == 1
     scaled = update(old, lambda new: new["spec"].update(replicas=5))
@@ -98,7 +98,7 @@ def test_spec_and_status_are_written_through_their_own_endpoints() -> None:
     assert (by_status["spec"]["replicas"], by_status["status"]["replicas"]) == (1, 7)
 
 
-def test_a_selector_never_changes() -> None:
+def test_deployment_selector_is_immutable() -> None:
     def change(new: Tree) -> None:
         new["spec"]["selector"]["matchLabels"] = {"app": "web", "x": "y"}
         new["spec"]["template"]["metadata"]["labels"] = {"app": "web", "x": "y"}
@@ -116,7 +116,7 @@ def test_a_new_pod_is_pending() -> None:
     assert obj["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
 
 
-def test_limits_become_requests_and_the_class_follows() -> None:
+def test_requests_default_to_limits_and_set_the_qos_class() -> None:
     limits = {"cpu": "0.5", "memory": "64Mi"}
     obj = pod(containers=[{**CONTAINER, "resources": {"limits": limits}}])
     assert obj["spec"]["containers"][0]["resources"]["requests"] == {
@@ -138,7 +138,7 @@ def test_limits_become_requests_and_the_class_follows() -> None:
         ("nginx@sha256:abc", "IfNotPresent"),
     ],
 )
-def test_only_moving_tags_are_pulled_always(image: str, policy: str) -> None:
+def test_pull_policy_defaults_to_always_for_latest_or_no_tag(image: str, policy: str) -> None:
     obj = pod(containers=[{"name": "c", "image": image}])
     assert obj["spec"]["containers"][0]["imagePullPolicy"] == policy
 
@@ -187,22 +187,22 @@ def test_only_moving_tags_are_pulled_always(image: str, policy: str) -> None:
         ),
     ],
 )
-def test_a_bad_pod_is_refused_with_the_field_named(spec: Tree, field: str, message: str) -> None:
+def test_invalid_pod_is_rejected_with_the_field_path(spec: Tree, field: str, message: str) -> None:
     with pytest.raises(Invalid) as caught:
         pod(**copy.deepcopy(spec))
     assert causes(caught) == {field: message}
 
 
-def test_a_pod_that_is_replaced_keeps_what_admission_gave_it() -> None:
-    def as_it_was_written(new: Tree) -> None:
+def test_pod_replace_keeps_the_priority_set_by_admission() -> None:
+    def drop_priority(new: Tree) -> None:
         for key in ("priority", "preemptionPolicy"):
             del new["spec"][key]
 
     old = pod(preemptionPolicy="Never", priority=7)
-    assert update(old, as_it_was_written) == old
+    assert update(old, drop_priority) == old
 
 
-def test_almost_nothing_of_a_pod_may_change() -> None:
+def test_pod_update_may_change_the_image_and_add_tolerations() -> None:
     old = pod(tolerations=[{"key": "b", "operator": "Exists"}])
 
     def image(new: Tree) -> None:
@@ -219,7 +219,7 @@ def test_almost_nothing_of_a_pod_may_change() -> None:
         update(old, lambda new: new["spec"].update(tolerations=[]))
 
 
-def test_a_pods_status_mirrors_its_address() -> None:
+def test_pod_ip_is_mirrored_into_pod_ips() -> None:
     reported = update(
         pod(),
         lambda new: new.update(status={"phase": "Running", "podIP": "10.0.0.1"}),
@@ -233,15 +233,15 @@ def test_a_pods_status_mirrors_its_address() -> None:
     }
 
 
-def test_a_report_keeps_which_generation_was_observed() -> None:
+def test_status_update_keeps_observed_generation_if_omitted() -> None:
     def report(*conditions: Tree, **observed: int) -> Tree:
         return {"phase": "Running", "conditions": list(conditions), **observed}
 
     ready = {"type": "Ready", "status": "True"}
-    seen = {**ready, "observedGeneration": 2}
+    observed_ready = {**ready, "observedGeneration": 2}
     old = update(
         pod(),
-        lambda new: new.update(status=report(seen, observedGeneration=3)),
+        lambda new: new.update(status=report(observed_ready, observedGeneration=3)),
         subresource="status",
     )
     other = {"type": "PodScheduled", "status": "True"}
@@ -249,7 +249,7 @@ def test_a_report_keeps_which_generation_was_observed() -> None:
         "status"
     ]
     assert status["observedGeneration"] == 3
-    assert status["conditions"] == [other, seen]
+    assert status["conditions"] == [other, observed_ready]
     newer = {**ready, "observedGeneration": 4}
     status = update(
         old,
@@ -259,14 +259,14 @@ def test_a_report_keeps_which_generation_was_observed() -> None:
     assert (status["observedGeneration"], status["conditions"]) == (5, [newer])
 
 
-def test_an_account_keeps_the_names_of_its_secrets_only() -> None:
+def test_service_account_keeps_only_the_names_of_its_secrets() -> None:
     secret = {"name": "key", "namespace": "other", "kind": "Secret"}
     account = create("ServiceAccount", secrets=[secret])
     assert account["secrets"] == [{"name": "key"}]
     assert update(account, lambda new: new.update(secrets=[secret])) == account
 
 
-def test_a_priority_class_stays_what_it_was_at_first() -> None:
+def test_priority_class_update_does_not_increment_the_generation() -> None:
     old = create("PriorityClass", "scheduling.k8s.io/v1", value=7)
     changed = update(old, lambda new: new.update(description="of little use"))
     assert (old["metadata"]["generation"], changed["metadata"]["generation"]) == (1, 1)
@@ -291,7 +291,7 @@ def test_pods_are_selected_by_node_and_phase() -> None:
     assert fields["metadata.namespace"] == "default"
 
 
-def test_a_service_gets_its_defaults_and_keeps_what_was_allocated() -> None:
+def test_service_update_keeps_allocated_cluster_ip_and_node_port() -> None:
     old = service(type="NodePort")
     assert old["spec"]["ports"] == [{"port": 80, "protocol": "TCP", "targetPort": 80}]
     assert old["spec"]["externalTrafficPolicy"] == "Cluster"
@@ -300,14 +300,14 @@ def test_a_service_gets_its_defaults_and_keeps_what_was_allocated() -> None:
     for port in services.ports_without_node_port(old):
         port["nodePort"] = 30080
 
-    def forget(new: Tree) -> None:
+    def drop_allocations(new: Tree) -> None:
         for key in ("clusterIP", "clusterIPs"):
             del new["spec"][key]
         new["spec"]["ports"] = [{"port": 80, "targetPort": 8080}]
 
-    kept = update(old, forget)
-    assert kept["spec"]["clusterIPs"] == ["10.96.0.7"]
-    assert kept["spec"]["ports"][0]["nodePort"] == 30080
+    updated = update(old, drop_allocations)
+    assert updated["spec"]["clusterIPs"] == ["10.96.0.7"]
+    assert updated["spec"]["ports"][0]["nodePort"] == 30080
     plain = update(old, lambda new: new["spec"].update(type="ClusterIP"))
     assert services.node_ports(plain) == []
     with pytest.raises(Invalid, match="may not change once set"):
@@ -342,7 +342,7 @@ def test_a_headless_service_needs_no_address_and_no_ports() -> None:
         ({"type": "ExternalName"}, "spec.externalName", "Required value"),
     ],
 )
-def test_a_bad_service_is_refused_with_the_field_named(
+def test_invalid_service_is_rejected_with_the_field_path(
     spec: Tree, field: str, message: str
 ) -> None:
     with pytest.raises(Invalid) as caught:
@@ -350,14 +350,14 @@ def test_a_bad_service_is_refused_with_the_field_named(
     assert causes(caught) == {field: message}
 
 
-def test_a_secrets_plain_strings_become_data() -> None:
+def test_secret_string_data_is_merged_into_data() -> None:
     obj = create("Secret", stringData={"password": "x"}, data={"user": "eQ=="})
     assert obj["data"] == {"user": "eQ==", "password": "eA=="}
     assert obj["type"] == "Opaque"
     assert "stringData" not in obj
 
 
-def test_an_immutable_config_map_stays() -> None:
+def test_immutable_config_map_and_invalid_key_are_rejected() -> None:
     old = create("ConfigMap", data={"a": "1"}, immutable=True)
     with pytest.raises(Invalid, match="field is immutable when `immutable` is set"):
         update(old, lambda new: new["data"].update(a="2"))
@@ -365,13 +365,13 @@ def test_an_immutable_config_map_stays() -> None:
         create("ConfigMap", data={"a b": "1"})
 
 
-def test_a_namespace_is_labelled_and_held() -> None:
+def test_namespace_gets_its_name_label_and_finalizer() -> None:
     obj = create("Namespace", name="team")
     assert obj["metadata"]["labels"] == {"kubernetes.io/metadata.name": "team"}
     assert obj["spec"] == {"finalizers": ["kubernetes"]}
     assert obj["status"] == {"phase": "Active"}
-    kept = update(obj, lambda new: new["spec"].update(finalizers=[]))
-    assert kept["spec"]["finalizers"] == ["kubernetes"]
+    updated = update(obj, lambda new: new["spec"].update(finalizers=[]))
+    assert updated["spec"]["finalizers"] == ["kubernetes"]
     done = update(obj, lambda new: new["spec"].update(finalizers=[]), subresource="finalize")
     assert done["spec"]["finalizers"] == []
 
@@ -394,7 +394,7 @@ def test_a_job_selects_its_own_pods_only() -> None:
         create("Job", "batch/v1", spec={"template": pod_template(restartPolicy="Always")})
 
 
-def test_an_endpoint_slices_addresses_are_of_its_type() -> None:
+def test_endpoint_slice_addresses_must_match_address_type() -> None:
     with pytest.raises(Invalid) as caught:
         create(
             "EndpointSlice",
@@ -407,7 +407,7 @@ def test_an_endpoint_slices_addresses_are_of_its_type() -> None:
     }
 
 
-def test_a_binding_keeps_its_role() -> None:
+def test_role_binding_role_ref_is_immutable() -> None:
     old = create(
         "RoleBinding",
         "rbac.authorization.k8s.io/v1",
@@ -420,7 +420,7 @@ def test_a_binding_keeps_its_role() -> None:
         update(old, lambda new: new["roleRef"].update(name="b"))
 
 
-def test_a_stateful_sets_identity_stays() -> None:
+def test_stateful_set_service_name_is_immutable() -> None:
     base = {
         "selector": {"matchLabels": {"app": "web"}},
         "template": pod_template(),
@@ -432,7 +432,7 @@ def test_a_stateful_sets_identity_stays() -> None:
         update(old, lambda new: new["spec"].update(serviceName="other"))
 
 
-def test_an_unknown_resource_has_a_strategy_too() -> None:
+def test_unknown_resource_gets_the_default_strategy() -> None:
     strategy = strategies.for_resource("example.com", "widgets")
     obj: Tree = {"metadata": {"name": "x"}, "spec": {}}
     strategy.prepare_for_create(obj, Context(now=NOW))
@@ -441,11 +441,11 @@ def test_an_unknown_resource_has_a_strategy_too() -> None:
         validation.check_create(obj, resource, strategy)
 
 
-def test_an_event_stands_where_its_object_stands_in_both_versions() -> None:
-    about = {"kind": "Pod", "name": "web", "namespace": "default"}
-    create("Event", involvedObject=about, reason="Pulled", type="Normal")
+def test_event_namespace_must_match_its_involved_object() -> None:
+    involved = {"kind": "Pod", "name": "web", "namespace": "default"}
+    create("Event", involvedObject=involved, reason="Pulled", type="Normal")
     new: Tree = {
-        "regarding": about,
+        "regarding": involved,
         "reason": "Pulled",
         "type": "Normal",
         "action": "Pulling",
@@ -457,12 +457,12 @@ def test_an_event_stands_where_its_object_stands_in_both_versions() -> None:
     event = create("Event", "events.k8s.io/v1", **copy.deepcopy(new))
     fields = strategies.for_resource("events.k8s.io", "events").selectable_fields(event)
     assert fields["regarding.name"] == "web"
-    about["namespace"] = "other"
+    involved["namespace"] = "other"
     with pytest.raises(Invalid, match=r"namespace: Invalid value: \"other\": does not match"):
-        create("Event", involvedObject=about, reason="Pulled", type="Normal")
+        create("Event", involvedObject=involved, reason="Pulled", type="Normal")
 
 
-def test_an_autoscaler_of_the_old_version_stays_of_the_old_version() -> None:
+def test_v1_hpa_is_converted_to_metrics_only_for_storage() -> None:
     obj = create(
         "HorizontalPodAutoscaler",
         "autoscaling/v1",

@@ -7,12 +7,12 @@ import pytest
 from tests.support.writes import create_errors, pod_template
 
 V = "spec.volumes[0]"
-NO_CLIMBING = "must not contain '..'"
+NO_BACKSTEPS = "must not contain '..'"
 MODE = "must be a number between 0 and 0777 (octal), both inclusive"
 NOT_IQN = "must be valid format starting with iqn, eui, or naa"
 
 
-def against(*volumes: dict[str, Any]) -> list[str]:
+def errors(*volumes: dict[str, Any]) -> list[str]:
     """Return the validation errors of a pod with these volumes."""
     named = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
     spec = pod_template(volumes=named)["spec"]
@@ -53,12 +53,12 @@ def against(*volumes: dict[str, Any]) -> list[str]:
         {},
     ],
 )
-def test_every_source_of_a_volume_is_taken(source: dict[str, Any]) -> None:
-    assert against(source) == []
+def test_every_volume_source_is_accepted(source: dict[str, Any]) -> None:
+    assert errors(source) == []
 
 
 @pytest.mark.parametrize(
-    ("source", "said"),
+    ("source", "messages"),
     [
         ({"awsElasticBlockStore": {"partition": -1}}, [
             "awsElasticBlockStore.volumeID: Required value",
@@ -78,7 +78,7 @@ def test_every_source_of_a_volume_is_taken(source: dict[str, Any]) -> None:
             "configMap.name: Required value",
             f"configMap.defaultMode: Invalid value: 512: {MODE}",
             "configMap.items[0].key: Required value",
-            f'configMap.items[0].path: Invalid value: "../a": {NO_CLIMBING}',
+            f'configMap.items[0].path: Invalid value: "../a": {NO_BACKSTEPS}',
         ]),
         ({"secret": {"items": [{"key": "k", "path": "/a", "mode": -1}, {"key": "k"}]}}, [
             "secret.secretName: Required value",
@@ -126,7 +126,7 @@ def test_every_source_of_a_volume_is_taken(source: dict[str, Any]) -> None:
         ]),
         ({"hostPath": {"path": ""}}, ["hostPath.path: Required value"]),
         ({"hostPath": {"path": "/a/../b", "type": "Pipe"}}, [
-            f'hostPath.path: Invalid value: "/a/../b": {NO_CLIMBING}',
+            f'hostPath.path: Invalid value: "/a/../b": {NO_BACKSTEPS}',
             'hostPath.type: Unsupported value: "Pipe": supported values: "", "BlockDevice", '
             '"CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"',
         ]),
@@ -155,22 +155,22 @@ def test_every_source_of_a_volume_is_taken(source: dict[str, Any]) -> None:
         ]),
     ],
 )  # fmt: skip
-def test_each_source_says_what_it_lacks(source: dict[str, Any], said: list[str]) -> None:
-    assert against(source) == [f"{V}.{each}" for each in said]
+def test_invalid_volume_source_is_rejected(source: dict[str, Any], messages: list[str]) -> None:
+    assert errors(source) == [f"{V}.{each}" for each in messages]
 
 
-def test_volumes_have_names_of_their_own() -> None:
-    assert against({"name": ""}, {"name": "a"}, {"name": "a"}) == [
+def test_volume_names_are_required_and_unique() -> None:
+    assert errors({"name": ""}, {"name": "a"}, {"name": "a"}) == [
         "spec.volumes[0].name: Required value",
         'spec.volumes[2].name: Duplicate value: "a"',
     ]
 
 
 def projected(*sources: dict[str, Any]) -> list[str]:
-    return against({"projected": {"sources": list(sources)}})
+    return errors({"projected": {"sources": list(sources)}})
 
 
-def test_projections_share_a_directory_without_conflict() -> None:
+def test_projected_sources_must_not_conflict() -> None:
     item = {"key": "k", "path": "same"}
     assert projected(
         {"secret": {"name": "s", "items": [item]}},
@@ -181,7 +181,7 @@ def test_projections_share_a_directory_without_conflict() -> None:
     ]
 
 
-def test_a_projected_token_lives_ten_minutes_at_least() -> None:
+def test_projected_token_expiration_is_at_least_ten_minutes() -> None:
     token = {"path": "token", "expirationSeconds": 600}
     assert projected({"serviceAccountToken": token}) == []
     assert projected({"serviceAccountToken": {"path": "", "expirationSeconds": 599}}) == [
@@ -192,7 +192,7 @@ def test_a_projected_token_lives_ten_minutes_at_least() -> None:
 
 
 @pytest.mark.parametrize(
-    ("bundle", "said"),
+    ("bundle", "messages"),
     [
         ({"name": "a", "path": "p"}, []),
         ({"signerName": "a.io/b", "labelSelector": {}, "path": "p"}, []),
@@ -203,25 +203,27 @@ def test_a_projected_token_lives_ten_minutes_at_least() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_trust_bundle_is_named_in_one_way(bundle: dict[str, Any], said: list[str]) -> None:
+def test_cluster_trust_bundle_needs_a_name_or_a_signer(
+    bundle: dict[str, Any], messages: list[str]
+) -> None:
     path = f"{V}.projected.sources[0].clusterTrustBundle"
     assert projected({"clusterTrustBundle": {**bundle, "optional": True}}) == [
-        f"{path}{each}" for each in said
+        f"{path}{each}" for each in messages
     ]
 
 
-def test_a_claim_made_for_a_pod_bears_its_name_and_is_nobody_elses() -> None:
+def test_ephemeral_volume_is_validated_and_its_pvc_is_reserved() -> None:
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    made = {"ephemeral": {"volumeClaimTemplate": {"spec": claim}}}
-    assert against(made) == []
-    assert against(made, {"persistentVolumeClaim": {"claimName": "web-v0"}}) == [
+    ephemeral = {"ephemeral": {"volumeClaimTemplate": {"spec": claim}}}
+    assert errors(ephemeral) == []
+    assert errors(ephemeral, {"persistentVolumeClaim": {"claimName": "web-v0"}}) == [
         'spec.volumes[1].persistentVolumeClaim.claimName: Invalid value: "web-v0": must not '
         "reference a PVC that gets created for an ephemeral volume"
     ]
     template = f"{V}.ephemeral.volumeClaimTemplate"
     named = {"ephemeral": {"volumeClaimTemplate": {"metadata": {"name": "x"}, "spec": {}}}}
-    assert against({"ephemeral": {}}) == [f"{template}: Required value"]
-    assert against(named) == [
+    assert errors({"ephemeral": {}}) == [f"{template}: Required value"]
+    assert errors(named) == [
         f"{template}.metadata.name: Forbidden: cannot be set",
         f"{template}.spec.accessModes: Required value: at least 1 access mode is required",
         f"{template}.spec.resources[storage]: Required value",

@@ -10,11 +10,11 @@ from tests.support.writes import create, create_errors, pod_template, update, up
 
 SELECTOR = {"matchLabels": {"app": "web"}}
 KINDS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
-MORE = "a valid percent string must be a numeric string followed by an ending '%'"
+NOT_PERCENT = "a valid percent string must be a numeric string followed by an ending '%'"
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
-def parts(kind: str, **spec: Any) -> Json:
+def minimal_spec(kind: str, **spec: Any) -> Json:
     """Return a minimal spec of a kind, with overrides."""
     base: Json = {"selector": SELECTOR, "template": pod_template()}
     if kind == "StatefulSet":
@@ -22,26 +22,26 @@ def parts(kind: str, **spec: Any) -> Json:
     return {**base, **spec}
 
 
-def against(kind: str, **spec: Any) -> list[str]:
-    return create_errors(kind, "apps/v1", spec=parts(kind, **spec))
+def errors(kind: str, **spec: Any) -> list[str]:
+    return create_errors(kind, "apps/v1", spec=minimal_spec(kind, **spec))
 
 
-def changed(**spec: Any) -> Callable[[Json], None]:
+def set_spec(**spec: Any) -> Callable[[Json], None]:
     return lambda new: new["spec"].update(spec)
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_pods_run_for_ever_and_are_selected(kind: str) -> None:
-    assert against(kind) == []
+def test_template_must_restart_always_and_match_the_selector(kind: str) -> None:
+    assert errors(kind) == []
     name = {"Deployment": "ReplicaSet"}.get(kind, kind)
     template = pod_template(restartPolicy="Never", activeDeadlineSeconds=5)
     path = "spec.template.spec"
-    assert against(kind, template=template) == [
+    assert errors(kind, template=template) == [
         f'{path}.restartPolicy: Unsupported value: "Never": supported values: "Always"',
         f"{path}.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in {name} is not "
         "Supported",
     ]
-    assert against(kind, selector={"matchLabels": {"app": "db"}}) == [
+    assert errors(kind, selector={"matchLabels": {"app": "db"}}) == [
         'spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match '
         "template `labels`"
     ]
@@ -51,28 +51,28 @@ def test_pods_run_for_ever_and_are_selected(kind: str) -> None:
     ("kind", "named"),
     [("Deployment", "deployment"), ("StatefulSet", "statefulset"), ("DaemonSet", "daemonset")],
 )
-def test_an_empty_selector_would_take_every_pod(kind: str, named: str) -> None:
-    [said] = against(kind, selector={})
-    assert said == f"spec.selector: Invalid value: {{}}: empty selector is invalid for {named}"
+def test_empty_selector_is_rejected(kind: str, named: str) -> None:
+    [message] = errors(kind, selector={})
+    assert message == f"spec.selector: Invalid value: {{}}: empty selector is invalid for {named}"
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "ReplicaSet", "DaemonSet"])
-def test_a_selector_stays(kind: str) -> None:
-    old = create(kind, "apps/v1", spec=parts(kind))
+def test_selector_is_immutable(kind: str) -> None:
+    old = create(kind, "apps/v1", spec=minimal_spec(kind))
     wider = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
-    [said] = update_errors(old, changed(selector=wider))
-    assert said.endswith("]}: field is immutable")
+    [message] = update_errors(old, set_spec(selector=wider))
+    assert message.endswith("]}: field is immutable")
 
 
 @pytest.mark.parametrize(
-    ("strategy", "said"),
+    ("strategy", "messages"),
     [
         ({"type": "Recreate"}, []),
         ({"type": "Recreate", "rollingUpdate": {}}, [
             ".rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'",
         ]),
         ({"rollingUpdate": {"maxSurge": "much", "maxUnavailable": "101%"}}, [
-            f'.rollingUpdate.maxSurge: Invalid value: "much": {MORE} (e.g. \'1%\',  or \'93%\', '
+            f'.rollingUpdate.maxSurge: Invalid value: "much": {NOT_PERCENT} (e.g. \'1%\',  or \'93%\', '
             "regex used for validation is '[0-9]+%')",
             '.rollingUpdate.maxUnavailable: Invalid value: "101%": must not be greater than 100%',
         ]),
@@ -85,27 +85,27 @@ def test_a_selector_stays(kind: str) -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_deployment_rolls_out_in_steps(strategy: Json, said: list[str]) -> None:
-    assert against("Deployment", strategy=strategy) == [f"spec.strategy{each}" for each in said]
+def test_deployment_strategy_is_validated(strategy: Json, messages: list[str]) -> None:
+    assert errors("Deployment", strategy=strategy) == [f"spec.strategy{each}" for each in messages]
 
 
-def test_a_deployments_numbers_make_sense() -> None:
+def test_deployment_numeric_fields_are_validated() -> None:
     numbers = {"replicas": -1, "minReadySeconds": 700, "revisionHistoryLimit": -1}
-    assert against("Deployment", **numbers) == [
+    assert errors("Deployment", **numbers) == [
         "spec.replicas: Invalid value: -1: must be greater than or equal to 0",
         "spec.revisionHistoryLimit: Invalid value: -1: must be greater than or equal to 0",
         "spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds",
     ]
 
 
-def test_annotations_of_a_deployment_make_a_generation() -> None:
-    old = create("Deployment", "apps/v1", spec=parts("Deployment"))
+def test_deployment_annotation_change_increments_the_generation() -> None:
+    old = create("Deployment", "apps/v1", spec=minimal_spec("Deployment"))
     new = update(old, lambda new: new["metadata"].update(annotations={"a": "b"}))
     assert new["metadata"]["generation"] == 2
 
 
 @pytest.mark.parametrize(
-    ("strategy", "said"),
+    ("strategy", "messages"),
     [
         ({"type": "OnDelete"}, []),
         ({"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 0}}, [
@@ -117,35 +117,39 @@ def test_annotations_of_a_deployment_make_a_generation() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_daemon_is_replaced_before_or_after(strategy: Json, said: list[str]) -> None:
-    found = against("DaemonSet", updateStrategy=strategy)
-    assert found == [f"spec.updateStrategy{each}" for each in said]
+def test_daemon_set_needs_either_max_surge_or_max_unavailable(
+    strategy: Json, messages: list[str]
+) -> None:
+    found = errors("DaemonSet", updateStrategy=strategy)
+    assert found == [f"spec.updateStrategy{each}" for each in messages]
 
 
-def test_a_daemons_templates_are_counted() -> None:
+def test_daemon_set_template_change_increments_template_generation() -> None:
     def count(obj: Json) -> tuple[int, str]:
         [number] = obj["metadata"]["annotations"].values()
         return obj["metadata"]["generation"], number
 
-    old = create("DaemonSet", "apps/v1", spec=parts("DaemonSet"))
-    new = update(old, changed(template=pod_template(hostPID=True)))
+    old = create("DaemonSet", "apps/v1", spec=minimal_spec("DaemonSet"))
+    new = update(old, set_spec(template=pod_template(hostPID=True)))
     assert (count(old), count(new)) == ((1, "1"), (2, "2"))
-    assert count(update(new, changed(minReadySeconds=5))) == (3, "2")
+    assert count(update(new, set_spec(minReadySeconds=5))) == (3, "2")
 
 
-def test_a_stateful_set_replaces_its_pods_one_by_one() -> None:
-    made = create("StatefulSet", "apps/v1", spec=parts("StatefulSet"))
-    assert made["spec"]["updateStrategy"] == {
+def test_stateful_set_update_strategy_is_defaulted() -> None:
+    created = create("StatefulSet", "apps/v1", spec=minimal_spec("StatefulSet"))
+    assert created["spec"]["updateStrategy"] == {
         "type": "RollingUpdate",
         "rollingUpdate": {"partition": 0},
     }
-    said = {"type": "RollingUpdate"}
-    made = create("StatefulSet", "apps/v1", spec=parts("StatefulSet", updateStrategy=said))
-    assert made["spec"]["updateStrategy"] == said
+    strategy = {"type": "RollingUpdate"}
+    created = create(
+        "StatefulSet", "apps/v1", spec=minimal_spec("StatefulSet", updateStrategy=strategy)
+    )
+    assert created["spec"]["updateStrategy"] == strategy
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "messages"),
     [
         ({"podManagementPolicy": "Slow"}, [
             "podManagementPolicy: Invalid value: \"Slow\": must be 'OrderedReady' or 'Parallel'",
@@ -173,25 +177,25 @@ def test_a_stateful_set_replaces_its_pods_one_by_one() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_stateful_set_is_judged(spec: Json, said: list[str]) -> None:
-    assert against("StatefulSet", **spec) == [f"spec.{each}" for each in said]
+def test_stateful_set_spec_is_validated(spec: Json, messages: list[str]) -> None:
+    assert errors("StatefulSet", **spec) == [f"spec.{each}" for each in messages]
 
 
-def test_claims_of_a_stateful_set_are_volumes_of_its_pods() -> None:
+def test_volume_claim_templates_can_be_mounted_by_the_pod_template() -> None:
     mounted = pod_template()
     mounted["spec"]["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     claims = [{"metadata": {"name": "data"}, "spec": CLAIM}]
-    assert against("StatefulSet", template=mounted) == [
+    assert errors("StatefulSet", template=mounted) == [
         'spec.template.spec.containers[0].volumeMounts[0].name: Not found: "data"'
     ]
-    spec = parts("StatefulSet", template=mounted, volumeClaimTemplates=claims)
-    made = create("StatefulSet", "apps/v1", spec=spec)
-    [claim] = made["spec"]["volumeClaimTemplates"]
+    spec = minimal_spec("StatefulSet", template=mounted, volumeClaimTemplates=claims)
+    created = create("StatefulSet", "apps/v1", spec=spec)
+    [claim] = created["spec"]["volumeClaimTemplates"]
     assert (claim["kind"], claim["status"]) == ("PersistentVolumeClaim", {"phase": "Pending"})
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
+    ("status", "messages"),
     [
         ({"replicas": 2, "readyReplicas": 2, "availableReplicas": 1}, []),
         ({"observedGeneration": -1}, [
@@ -206,15 +210,17 @@ def test_claims_of_a_stateful_set_are_volumes_of_its_pods() -> None:
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("kind", ["Deployment", "ReplicaSet"])
-def test_a_report_counts_pods_that_there_are(kind: str, status: Json, said: list[str]) -> None:
-    old = create(kind, "apps/v1", spec=parts(kind))
+def test_status_replica_counts_must_be_consistent(
+    kind: str, status: Json, messages: list[str]
+) -> None:
+    old = create(kind, "apps/v1", spec=minimal_spec(kind))
     found = update_errors(old, lambda new: new.update(status=status), subresource="status")
-    assert found == [f"status.{each}" for each in said]
+    assert found == [f"status.{each}" for each in messages]
 
 
-def test_a_replication_controller_selects_by_a_map() -> None:
-    made = create("ReplicationController", spec={"template": pod_template()})
-    assert made["spec"]["selector"] == made["metadata"]["labels"] == {"app": "web"}
+def test_replication_controller_selector_defaults_to_template_labels() -> None:
+    created = create("ReplicationController", spec={"template": pod_template()})
+    assert created["spec"]["selector"] == created["metadata"]["labels"] == {"app": "web"}
     spec = {"selector": {"app": "db"}, "replicas": -1, "template": pod_template()}
     assert create_errors("ReplicationController", spec=spec) == [
         "spec.replicas: Invalid value: -1: must be greater than or equal to 0",
@@ -223,7 +229,7 @@ def test_a_replication_controller_selects_by_a_map() -> None:
     ]
 
 
-def test_a_revision_keeps_an_object_as_it_was() -> None:
+def test_controller_revision_data_is_required_and_immutable() -> None:
     old = create("ControllerRevision", "apps/v1", data={"a": 1}, revision=1)
     assert update_errors(old, lambda new: new.update(revision=2)) == []
     assert update_errors(old, lambda new: new.update(data={"a": 2}, revision=-1)) == [

@@ -34,29 +34,33 @@ def version(name: str, field: str) -> Json:
     return {"name": name, "served": True, "storage": name == "v1", "schema": schema}
 
 
-class Renaming:
+class RenamingWebhook:
     """A fake conversion webhook that renames the size field between versions."""
 
     def __init__(self) -> None:
-        self.asked: list[int] = []
+        self.batch_sizes: list[int] = []
         self.is_down = False
 
     async def call(self, client_config: Json, body: Json, timeout_s: float) -> Json:
         if self.is_down:
             raise Unavailable("nobody is there")
         request = body["request"]
-        self.asked.append(len(request["objects"]))
+        self.batch_sizes.append(len(request["objects"]))
         fields = {"a.b/v1": "size", "a.b/v2": "length"}
-        made = []
+        converted = []
         for obj in request["objects"]:
             size = obj["spec"][fields[obj["apiVersion"]]]
             wanted = request["desiredAPIVersion"]
-            made.append({**obj, "apiVersion": wanted, "spec": {fields[wanted]: size, "x": 1}})
-        result = {"uid": request["uid"], "convertedObjects": made, "result": {"status": "Success"}}
+            converted.append({**obj, "apiVersion": wanted, "spec": {fields[wanted]: size, "x": 1}})
+        result = {
+            "uid": request["uid"],
+            "convertedObjects": converted,
+            "result": {"status": "Success"},
+        }
         return {**body, "response": result}
 
 
-def served(webhook: Renaming, tasks: Any = None) -> CustomResource:
+def served(webhook: RenamingWebhook, tasks: Any = None) -> CustomResource:
     """Return the custom resource in its non-storage version."""
     conversion = {"clientConfig": {"url": "https://x"}, "conversionReviewVersions": ["v1"]}
     spec = {
@@ -86,8 +90,8 @@ def entry(name: str, size: int = 3) -> Entry:
     return Entry(f"/registry/a.b/things/{name}", "", orjson.dumps(tree), 5, lambda obj: {})
 
 
-def test_a_list_is_converted_at_once_and_its_objects_only_once() -> None:
-    webhook = Renaming()
+def test_list_is_converted_in_one_batch_and_results_are_cached() -> None:
+    webhook = RenamingWebhook()
     things, found = served(webhook), [entry("a"), entry("b")]
 
     async def run() -> None:
@@ -95,13 +99,13 @@ def test_a_list_is_converted_at_once_and_its_objects_only_once() -> None:
         await ensure_converted([*found, entry("c")], things)
 
     asyncio.run(run())
-    assert webhook.asked == [2, 1]
+    assert webhook.batch_sizes == [2, 1]
     read = orjson.loads(versions.json_of(found[0], things))
     assert (read["apiVersion"], read["spec"]) == ("a.b/v2", {"length": 3})  # pruned
 
 
-def test_a_write_waits_for_every_object_that_it_needs() -> None:
-    webhook = Renaming()
+def test_write_waits_for_each_conversion_that_it_needs() -> None:
+    webhook = RenamingWebhook()
     things = served(webhook)
 
     def write() -> Json:
@@ -110,21 +114,21 @@ def test_a_write_waits_for_every_object_that_it_needs() -> None:
 
     stored = asyncio.run(run_decision(write))
     assert (stored["apiVersion"], stored["spec"]) == ("a.b/v1", {"size": 4})
-    assert webhook.asked == [1, 1]
+    assert webhook.batch_sizes == [1, 1]
 
 
-def test_a_webhook_that_does_not_answer_is_told_of() -> None:
-    webhook = Renaming()
+def test_webhook_failure_is_reported() -> None:
+    webhook = RenamingWebhook()
     webhook.is_down = True
     things = served(webhook)
-    with pytest.raises(Unexplained) as refused:
+    with pytest.raises(Unexplained) as raised:
         asyncio.run(run_decision(lambda: versions.from_storage(entry("a").tree(), things)))
     why = "conversion webhook for a.b/v1, Kind=Thing failed: nobody is there"
-    assert refused.value.message == why
+    assert raised.value.message == why
 
 
-def test_fields_are_selected_as_the_callers_version_calls_them() -> None:
-    things, wanted = served(Renaming()), fields.parse("spec.length=3")
+def test_field_selector_applies_to_the_requested_version() -> None:
+    things, wanted = served(RenamingWebhook()), fields.parse("spec.length=3")
 
     def length(obj: Json) -> dict[str, str]:
         return {"spec.length": str(obj["spec"].get("length"))}
@@ -135,13 +139,13 @@ def test_fields_are_selected_as_the_callers_version_calls_them() -> None:
     small, same, large = entry("a"), entry("a"), entry("a", size=4)
     asyncio.run(ensure_converted([small, same, large], things))
 
-    def told(type_: str, now: Entry, before: Entry | None = None) -> str:
-        seen = chosen.seen(Delivery(type_, now, before))
-        return "" if seen is None else seen.type
+    def event_type(type_: str, now: Entry, before: Entry | None = None) -> str:
+        delivery = chosen.seen(Delivery(type_, now, before))
+        return "" if delivery is None else delivery.type
 
-    assert [told(type_, small) for type_ in ("ADDED", "DELETED")] == ["ADDED", "DELETED"]
-    assert [told(type_, large) for type_ in ("ADDED", "DELETED")] == ["", ""]
-    assert told("MODIFIED", same, small) == "MODIFIED"
-    assert told("MODIFIED", small, large) == "ADDED"
-    assert told("MODIFIED", large, small) == "DELETED"
-    assert told("MODIFIED", large, large) == ""
+    assert [event_type(type_, small) for type_ in ("ADDED", "DELETED")] == ["ADDED", "DELETED"]
+    assert [event_type(type_, large) for type_ in ("ADDED", "DELETED")] == ["", ""]
+    assert event_type("MODIFIED", same, small) == "MODIFIED"
+    assert event_type("MODIFIED", small, large) == "ADDED"
+    assert event_type("MODIFIED", large, small) == "DELETED"
+    assert event_type("MODIFIED", large, large) == ""

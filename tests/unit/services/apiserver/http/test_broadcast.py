@@ -24,7 +24,7 @@ class Client:
             self._done.set()
 
 
-async def test_who_cannot_be_told_does_not_hold_up_the_rest() -> None:
+async def test_failing_watcher_does_not_block_the_others() -> None:
     failures: list[Any] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: failures.append(context["exception"]))

@@ -4,7 +4,7 @@ from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.http.extensions import identity_of
 
 
-def test_a_user_fits_into_headers_whatever_the_keys_are() -> None:
+def test_user_is_encoded_in_x_remote_headers_with_escaped_extra_keys() -> None:
     user = User("ann", ("a", "b"), "7", (("example.com/100% sure", ("yes", "no")),))
     assert identity_of(user) == [
         ("X-Remote-User", "ann"),

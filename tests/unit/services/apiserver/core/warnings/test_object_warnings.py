@@ -22,30 +22,30 @@ def resource(obj: Json) -> Resource:
     return Resource(group, version, obj["kind"], f"{obj['kind'].lower()}s", namespaced=True)
 
 
-def about(kind: str, **parts: Any) -> list[str]:
+def warnings_of(kind: str, **parts: Any) -> list[str]:
     """Return the warnings for a new object."""
     obj = create(kind, GROUPS.get(kind, "v1"), **parts)
     return object_warnings.of_new(resource(obj), obj)
 
 
-def about_pod(**spec: Any) -> list[str]:
-    return about("Pod", spec=pod_template(**spec)["spec"])
+def pod_warnings(**spec: Any) -> list[str]:
+    return warnings_of("Pod", spec=pod_template(**spec)["spec"])
 
 
 def container(name: str = "c", **parts: Any) -> Json:
     return {"name": name, "image": "a", **parts}
 
 
-def test_an_ordinary_pod_gives_no_cause_for_concern() -> None:
+def test_ordinary_objects_have_no_warnings() -> None:
     port = {"containerPort": 80, "protocol": "TCP"}
     ports = [port, port | {"protocol": "UDP"}]
-    assert about_pod(containers=[container(ports=ports, env=[{"name": "A"}])]) == []
-    assert about("Node", spec={"podCIDR": "10.0.0.0/24"}) == []
-    assert about("ConfigMap") == []
+    assert pod_warnings(containers=[container(ports=ports, env=[{"name": "A"}])]) == []
+    assert warnings_of("Node", spec={"podCIDR": "10.0.0.0/24"}) == []
+    assert warnings_of("ConfigMap") == []
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ({"nodeSelector": {"beta.kubernetes.io/os": "linux"}}, [
             'spec.nodeSelector[beta.kubernetes.io/os]: deprecated since v1.14; use '
@@ -92,48 +92,50 @@ def test_an_ordinary_pod_gives_no_cause_for_concern() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_what_is_odd_about_a_pod_is_named(spec: Json, said: list[str]) -> None:
-    assert about_pod(**spec) == said
+def test_questionable_pod_fields_get_warnings(spec: Json, expected: list[str]) -> None:
+    assert pod_warnings(**spec) == expected
 
 
-def test_a_variable_may_build_on_its_former_self() -> None:
-    def again(value: str) -> list[str]:
+def test_duplicate_env_var_warns_unless_it_extends_the_previous() -> None:
+    def redefine(value: str) -> list[str]:
         env = [{"name": "A", "value": "a"}, {"name": "A", "value": value}]
-        return about_pod(containers=[container(env=env)])
+        return pod_warnings(containers=[container(env=env)])
 
     hides = 'hides previous definition of "A", which may be dropped when using apply'
-    assert again("$(A)b") == []
-    assert again("b") == again("$(A)") == [f"{C}[0].env[1]: {hides}"]
+    assert redefine("$(A)b") == []
+    assert redefine("b") == redefine("$(A)") == [f"{C}[0].env[1]: {hides}"]
 
 
-def test_containers_share_their_ports() -> None:
+def test_duplicate_or_ambiguous_container_ports_get_warnings() -> None:
     http = {"name": "http", "containerPort": 80}
     both = [container("a", ports=[http]), container("b", ports=[http])]
-    assert about_pod(containers=both) == [
+    assert pod_warnings(containers=both) == [
         f"{C}[1].ports[0]: duplicate port definition with {C}[0].ports[0]",
         f'{C}[1].ports[0]: duplicate port name "http" with {C}[0].ports[0], services and probes '
         f"that select ports by name will use {C}[0].ports[0]",
     ]
     on_host = [{"containerPort": 80}, {"containerPort": 80, "hostPort": 80}]
-    assert about_pod(containers=[container(ports=on_host)]) == [
+    assert pod_warnings(containers=[container(ports=on_host)]) == [
         f"{C}[0].ports[1]: overlapping port definition with {C}[0].ports[0]"
     ]
     at = {"containerPort": 80, "hostPort": 80, "hostIP": "1.2.3.4"}
-    assert about_pod(containers=[container(ports=[on_host[1], at])]) == [
+    assert pod_warnings(containers=[container(ports=[on_host[1], at])]) == [
         f"{C}[0].ports[1]: dangerously ambiguous port definition with {C}[0].ports[0]"
     ]
-    assert about_pod(containers=[container(ports=[{"containerPort": 80, "hostIP": "::1"}])]) == [
+    assert pod_warnings(containers=[container(ports=[{"containerPort": 80, "hostIP": "::1"}])]) == [
         f"{C}[0].ports[0]: hostIP set without hostPort: "
         "{Name: HostPort:0 ContainerPort:80 Protocol:TCP HostIP:::1}"
     ]
 
 
-def test_files_of_a_volume_hide_each_other() -> None:
+def test_overlapping_volume_paths_get_warnings() -> None:
     items = [{"key": "a", "path": "dir/"}, {"key": "b", "path": "dir/b"}, {"key": "c", "path": "e"}]
-    alone = {"name": "v", "configMap": {"name": "c", "items": items}}
+    config_map_volume = {"name": "v", "configMap": {"name": "c", "items": items}}
     token = {"serviceAccountToken": {"path": "dir"}}
     sources = [token, {"secret": {"name": "s", "items": items[1:]}}]
-    assert about_pod(volumes=[alone, {"name": "p", "projected": {"sources": sources}}]) == [
+    assert pod_warnings(
+        volumes=[config_map_volume, {"name": "p", "projected": {"sources": sources}}]
+    ) == [
         'volume "v" (ConfigMap "c"): overlapping paths: "dir/b" with "dir"',
         'volume "p" (Projected): overlapping paths: "dir/b" (Secret "s") with "dir" '
         "(ServiceAccountToken)",
@@ -146,21 +148,21 @@ def test_annotations_that_became_fields_are_deprecated() -> None:
         "seccomp.security.alpha.kubernetes.io/pod": "runtime/default",
     }
     metadata = {"annotations": annotations}
-    assert about("Pod", metadata=metadata, spec=pod_template()["spec"]) == [
+    assert warnings_of("Pod", metadata=metadata, spec=pod_template()["spec"]) == [
         "metadata.annotations[security.alpha.kubernetes.io/sysctls]: non-functional in v1.11+; use "
         'the "sysctls" field instead',
         f"metadata.annotations[seccomp.security.alpha.kubernetes.io/pod]: {USE_FIELD}",
     ]
-    classed = {"name": "a", "annotations": {"kubernetes.io/ingress.class": "nginx"}}
+    ingress_metadata = {"name": "a", "annotations": {"kubernetes.io/ingress.class": "nginx"}}
     ingresses = Resource("networking.k8s.io", "v1", "Ingress", "ingresses", namespaced=True)
-    assert object_warnings.of_new(ingresses, {"metadata": classed}) == [
+    assert object_warnings.of_new(ingresses, {"metadata": ingress_metadata}) == [
         'annotation "kubernetes.io/ingress.class" is deprecated, '
         "please use 'spec.ingressClassName' instead"
     ]
 
 
-def test_names_that_make_odd_hostnames_are_discouraged() -> None:
-    [found] = about("Pod", name="a.b", spec=pod_template()["spec"])
+def test_pod_name_that_is_not_a_dns_label_gets_a_warning() -> None:
+    [found] = warnings_of("Pod", name="a.b", spec=pod_template()["spec"])
     assert found.startswith(
         "metadata.name: this is used in the Pod's hostname, which can result in surprising "
         "behavior; a DNS label is recommended: [must not contain dots]"
@@ -171,24 +173,24 @@ def workload(**spec: Any) -> Json:
     return {"selector": {"matchLabels": {"app": "web"}}, "template": pod_template(), **spec}
 
 
-def test_a_template_is_looked_at_when_it_is_new() -> None:
+def test_template_warnings_appear_on_create_and_spec_change() -> None:
     template = pod_template(terminationGracePeriodSeconds=-1)
-    said = (
+    expected = (
         "spec.template.spec.terminationGracePeriodSeconds: must be >= 0; negative values are "
         "invalid and will be treated as 1"
     )
     old = create("Deployment", "apps/v1", spec=workload(template=template))
-    assert object_warnings.of_write(resource(old), old, None) == [said]
+    assert object_warnings.of_write(resource(old), old, None) == [expected]
     same = update(old, lambda new: new["metadata"].update(labels={"a": "b"}))
     assert object_warnings.of_write(resource(old), same, old) == []
-    more = update(old, lambda new: new["spec"].update(replicas=2))
-    assert object_warnings.of_write(resource(old), more, old) == [said]
+    scaled = update(old, lambda new: new["spec"].update(replicas=2))
+    assert object_warnings.of_write(resource(old), scaled, old) == [expected]
 
 
-def test_a_stateful_set_that_keeps_every_revision_is_unusual() -> None:
+def test_stateful_set_warns_of_negative_revision_history_limit() -> None:
     claims = [{"metadata": {"name": "a"}, "spec": CLAIM}]
     spec = workload(serviceName="web", revisionHistoryLimit=-1, volumeClaimTemplates=claims)
-    assert about("StatefulSet", spec=spec) == [
+    assert warnings_of("StatefulSet", spec=spec) == [
         "spec.volumeClaimTemplates[0].resources.requests[storage]: fractional byte value "
         '"1500m" is invalid, must be an integer',
         "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value "
@@ -197,7 +199,7 @@ def test_a_stateful_set_that_keeps_every_revision_is_unusual() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ({"clusterIP": "None"}, []),
         ({"clusterIP": "None", "externalIPs": ["1.2.3.4"], "sessionAffinity": "ClientIP"}, [
@@ -213,18 +215,18 @@ def test_a_stateful_set_that_keeps_every_revision_is_unusual() -> None:
         ]),
     ],
 )  # fmt: skip
-def test_a_service_says_things_in_vain(spec: Json, said: list[str]) -> None:
-    assert about("Service", spec={"ports": [{"port": 80}], **spec}) == said
+def test_ignored_service_fields_get_warnings(spec: Json, expected: list[str]) -> None:
+    assert warnings_of("Service", spec={"ports": [{"port": 80}], **spec}) == expected
 
 
-def test_a_volume_of_old_times_is_deprecated() -> None:
+def test_deprecated_pv_source_and_recycle_policy_get_warnings() -> None:
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "capacity": {"storage": "1Gi"},
         "persistentVolumeReclaimPolicy": "Recycle",
         "rbd": {"monitors": ["m"], "image": "i"},
     }
-    assert about("PersistentVolume", spec=spec) == [
+    assert warnings_of("PersistentVolume", spec=spec) == [
         "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, "
         "the recommended approach is to use dynamic provisioning.",
         "spec.rbd: deprecated in v1.28, non-functional in v1.31+",

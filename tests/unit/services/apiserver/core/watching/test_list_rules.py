@@ -25,7 +25,7 @@ MATCH, FORBIDDEN, UNSUPPORTED = (
         {"match": "NotOlderThan", "version": "0"},
     ],
 )
-def test_a_list_may_be_asked_for(options: dict[str, Any]) -> None:
+def test_valid_list_options_are_accepted(options: dict[str, Any]) -> None:
     check_list(**LIST | options)
 
 
@@ -54,16 +54,18 @@ def test_a_list_may_be_asked_for(options: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_a_list_is_refused(options: dict[str, Any], causes: list[tuple[str, str, str]]) -> None:
+def test_invalid_list_options_are_rejected(
+    options: dict[str, Any], causes: list[tuple[str, str, str]]
+) -> None:
     with pytest.raises(Invalid, match='ListOptions.meta.k8s.io "" is invalid') as caught:
         check_list(**LIST | options)
-    assert told(caught.value, causes) == causes
+    assert cause_suffixes(caught.value, causes) == causes
 
 
 @pytest.mark.parametrize(
     "options", [{}, {"match": "NotOlderThan", "send_initial_events": False}, {"continue_": "x"}]
 )
-def test_a_watch_may_be_asked_for(options: dict[str, Any]) -> None:
+def test_valid_watch_options_are_accepted(options: dict[str, Any]) -> None:
     check_watch(**WATCH | options)
 
 
@@ -88,13 +90,17 @@ def test_a_watch_may_be_asked_for(options: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_a_watch_is_refused(options: dict[str, Any], causes: list[tuple[str, str, str]]) -> None:
+def test_invalid_watch_options_are_rejected(
+    options: dict[str, Any], causes: list[tuple[str, str, str]]
+) -> None:
     with pytest.raises(Invalid) as caught:
         check_watch(**WATCH | options)
-    assert told(caught.value, causes) == causes
+    assert cause_suffixes(caught.value, causes) == causes
 
 
-def told(error: Invalid, expected: list[tuple[str, str, str]]) -> list[tuple[str, str, str]]:
+def cause_suffixes(
+    error: Invalid, expected: list[tuple[str, str, str]]
+) -> list[tuple[str, str, str]]:
     """Return the causes, with each message cut to the length of the expected suffix."""
     return [
         (cause.field, cause.reason, cause.message[-len(text) :])

@@ -34,7 +34,7 @@ def keys_below(found: Segments, prefix: str, after: str = "") -> list[str]:
     st.sampled_from(["/registry/pods/", "/registry/pods/a/", "/registry/pods/ab/", "/x/"]),
     st.one_of(st.just(""), KEYS),
 )
-def test_whatever_is_put_and_removed_lies_there_in_order(
+def test_puts_and_removes_match_a_sorted_model(
     first: list[str], writes: list[tuple[bool, str]], prefix: str, after: str
 ) -> None:
     found = Segments([entry(key) for key in first], length=4)
@@ -56,13 +56,13 @@ def test_whatever_is_put_and_removed_lies_there_in_order(
         assert (only.revision if only else None) == model.get(key)
 
 
-def test_a_list_that_was_begun_stays_as_it_was() -> None:
+def test_list_in_progress_is_isolated_from_writes() -> None:
     found = Segments([entry(f"/registry/pods/a/{n:03}") for n in range(300)])
-    begun = list(found.below("/registry/pods/"))
-    before = [segment.joined(STORED_JSON) for segment in begun]
+    listed = list(found.below("/registry/pods/"))
+    before = [segment.joined(STORED_JSON) for segment in listed]
     for n in range(0, 300, 2):
         found.remove(f"/registry/pods/a/{n:03}")
-    assert [segment.joined(STORED_JSON) for segment in begun] == before
+    assert [segment.joined(STORED_JSON) for segment in listed] == before
     assert found.count("/registry/pods/") == 150
 
 
@@ -81,6 +81,6 @@ def test_the_size_is_known_before_anything_is_joined() -> None:
 
 
 @given(st.lists(st.binary(max_size=400), max_size=6))
-def test_pieces_deflated_apart_are_one_gzip_file(pieces: list[bytes]) -> None:
-    made = b"".join(deflate.joined([deflate.piece(piece) for piece in pieces]))
-    assert gzip.decompress(made) == b"".join(pieces)
+def test_separately_deflated_pieces_join_into_one_gzip_stream(pieces: list[bytes]) -> None:
+    compressed = b"".join(deflate.joined([deflate.piece(piece) for piece in pieces]))
+    assert gzip.decompress(compressed) == b"".join(pieces)

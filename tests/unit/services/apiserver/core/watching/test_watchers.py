@@ -9,7 +9,7 @@ from pybernetes.services.apiserver.core.watching.watchers import Watchers
 
 
 @dataclass(eq=False)
-class One:
+class FakeWatcher:
     selection: Selection
 
 
@@ -18,48 +18,51 @@ def pod(name: str, node: str = "") -> Entry:
     return Entry(f"/registry/pods/default/{name}", "default", raw, 1, lambda _: {"node": node})
 
 
-def on(node: str) -> Selection:
+def on_node(node: str) -> Selection:
     return Selection(by_fields=fields.parse(f"node={node}"))
 
 
-def concerned(watchers: Watchers[One], *states: Entry | None) -> set[Selection]:
+def matching_selections(watchers: Watchers[FakeWatcher], *states: Entry | None) -> set[Selection]:
     return {group.selection for group in watchers.concerned(*states)}
 
 
-def test_only_the_two_nodes_of_a_moved_pod_are_asked() -> None:
-    watchers: Watchers[One] = Watchers()
+def test_moved_pod_matches_only_the_watchers_of_its_two_nodes() -> None:
+    watchers: Watchers[FakeWatcher] = Watchers()
     for number in range(100):
-        watchers.add(One(on(f"node-{number}")))
-    assert concerned(watchers, pod("a", "node-7"), pod("a", "node-9")) == {
-        on("node-7"),
-        on("node-9"),
+        watchers.add(FakeWatcher(on_node(f"node-{number}")))
+    assert matching_selections(watchers, pod("a", "node-7"), pod("a", "node-9")) == {
+        on_node("node-7"),
+        on_node("node-9"),
     }
 
 
-def test_who_insists_on_nothing_is_always_asked() -> None:
-    watchers: Watchers[One] = Watchers()
+def test_watcher_without_an_equality_selector_always_matches() -> None:
+    watchers: Watchers[FakeWatcher] = Watchers()
     negated = Selection(by_fields=fields.parse("node!=node-1"))
     labelled = Selection(by_labels=labels.parse("app=web"))
     for selection in (negated, labelled, Selection(), Selection(namespace="other")):
-        watchers.add(One(selection))
-    assert concerned(watchers, None, pod("a")) == {negated, labelled, Selection()}
+        watchers.add(FakeWatcher(selection))
+    assert matching_selections(watchers, None, pod("a")) == {negated, labelled, Selection()}
 
 
-def test_equal_selections_are_worked_out_once() -> None:
-    watchers: Watchers[One] = Watchers()
-    equal = [One(Selection(namespace="default")) for _ in range(5)]
+def test_equal_selections_share_one_group() -> None:
+    watchers: Watchers[FakeWatcher] = Watchers()
+    equal = [FakeWatcher(Selection(namespace="default")) for _ in range(5)]
     for watcher in equal:
         watchers.add(watcher)
     (group,) = watchers.concerned(pod("a"))
     assert list(group.watchers.values()) == equal
 
 
-def test_who_has_left_is_not_asked() -> None:
-    watchers: Watchers[One] = Watchers()
-    named, all_of_them = One(Selection(namespace="default", name="a")), One(Selection())
-    for watcher in (named, all_of_them):
+def test_removed_watcher_does_not_match() -> None:
+    watchers: Watchers[FakeWatcher] = Watchers()
+    named, unfiltered = (
+        FakeWatcher(Selection(namespace="default", name="a")),
+        FakeWatcher(Selection()),
+    )
+    for watcher in (named, unfiltered):
         watchers.add(watcher)
         watchers.remove(watcher)
         watchers.remove(watcher)
-    assert concerned(watchers, pod("a")) == set()
+    assert matching_selections(watchers, pod("a")) == set()
     assert list(watchers) == []

@@ -13,17 +13,17 @@ PATCH = base64.b64encode(b'[{"op": "remove", "path": "/a"}]').decode()
 
 
 def read(response: Any, *, version: str = "v1", is_mutating: bool = True) -> reviews.Verdict:
-    answer = {**ENVELOPE, "response": response}
-    return reviews.verdict(version, "1", answer, is_mutating=is_mutating)
+    review = {**ENVELOPE, "response": response}
+    return reviews.verdict(version, "1", review, is_mutating=is_mutating)
 
 
-def test_an_answer_is_read() -> None:
-    said = read({"uid": "1", "allowed": True, "patch": PATCH, "patchType": "JSONPatch"})
-    assert (said.is_allowed, said.patch) == (True, [{"op": "remove", "path": "/a"}])
+def test_v1_and_v1beta1_responses_are_parsed() -> None:
+    verdict = read({"uid": "1", "allowed": True, "patch": PATCH, "patchType": "JSONPatch"})
+    assert (verdict.is_allowed, verdict.patch) == (True, [{"op": "remove", "path": "/a"}])
     old = reviews.verdict(
         "v1beta1", "1", {"response": {"allowed": True, "patch": PATCH}}, is_mutating=True
     )
-    assert old.patch == said.patch
+    assert old.patch == verdict.patch
 
 
 @pytest.mark.parametrize(
@@ -39,12 +39,12 @@ def test_an_answer_is_read() -> None:
         ({"uid": "1", "patch": PATCH}, False, "validating webhook may not return response.patch"),
     ],
 )
-def test_answers_that_cannot_be_right(response: Any, is_mutating: bool, expected: str) -> None:
+def test_invalid_responses_are_rejected(response: Any, is_mutating: bool, expected: str) -> None:
     with pytest.raises(ValueError, match=expected):
         read(response, is_mutating=is_mutating)
 
 
-def test_another_kind_is_no_answer() -> None:
+def test_response_without_the_admission_review_kind_is_rejected() -> None:
     with pytest.raises(ValueError, match="expected webhook response of admission.k8s.io/v1, Kind"):
         reviews.verdict("v1", "1", {"response": {"uid": "1"}}, is_mutating=True)
 
@@ -57,7 +57,7 @@ def test_another_kind_is_no_answer() -> None:
         ({"reason": "Forbidden", "code": 200}, ": Forbidden", 400),
     ],
 )
-def test_refusals_say_who_refuses(status: Json, message: str, code: int) -> None:
+def test_denial_names_the_webhook(status: Json, message: str, code: int) -> None:
     error = reviews.refusal("a.b.c", status)
     text = 'admission webhook "a.b.c" denied the request'
     assert error.message == (f"{text} {message}" if not status else f"{text}{message}")

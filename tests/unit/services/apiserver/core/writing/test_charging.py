@@ -32,7 +32,7 @@ def used(*charged: dict[str, Any]) -> list[dict[str, str]]:
     return [found["status"]["used"] for found in charged]
 
 
-def test_every_quota_that_is_concerned_is_charged() -> None:
+def test_every_matching_quota_is_charged() -> None:
     quotas = [
         limits(pods="1/2", requests_cpu="500m/1"),
         limits(services="0/1"),
@@ -64,10 +64,10 @@ def test_every_quota_that_is_concerned_is_charged() -> None:
         (limits(pods="2"), pod(), "status unknown for quota: small, resources: pods"),
     ],
 )
-def test_refusals_name_the_quota(quota: dict[str, Any], new: dict[str, Any], text: str) -> None:
-    with pytest.raises(charging.RefusedError) as refused:
+def test_rejection_names_the_quota(quota: dict[str, Any], new: dict[str, Any], text: str) -> None:
+    with pytest.raises(charging.RefusedError) as raised:
         charging.charge([quota], PODS, new, None, NOW)
-    assert str(refused.value) == text
+    assert str(raised.value) == text
 
 
 def test_an_update_is_charged_for_what_it_adds() -> None:
@@ -75,22 +75,22 @@ def test_an_update_is_charged_for_what_it_adds() -> None:
         return {"metadata": {}, "spec": {"type": type_, "ports": [{"port": 80}]}}
 
     quotas = [limits(services="1/1", services_nodeports="0/1")]
-    now, before = service("NodePort"), service("ClusterIP")
-    [charged] = charging.charge(quotas, SERVICES, now, before, NOW)
+    node_port, cluster_ip = service("NodePort"), service("ClusterIP")
+    [charged] = charging.charge(quotas, SERVICES, node_port, cluster_ip, NOW)
     assert charged["status"]["used"] == {"services": "1", "services.nodeports": "1"}
-    assert charging.charge(quotas, SERVICES, before, now, NOW) == []
+    assert charging.charge(quotas, SERVICES, cluster_ip, node_port, NOW) == []
 
 
-def test_a_pod_that_enters_a_scope_is_charged_for_as_a_whole() -> None:
+def test_pod_that_enters_a_scope_is_charged_in_full() -> None:
     quotas = [limits(scopes=("Terminating",), pods="0/1"), limits("all", pods="1/1")]
     charged = charging.charge(quotas, PODS, pod(activeDeadlineSeconds=9), pod(), NOW)
     assert used(*charged) == [{"pods": "1"}]
 
 
-def test_what_has_grown_already_is_charged_even_beyond_the_limit() -> None:
-    def claim(held: str) -> dict[str, Any]:
+def test_pvc_status_growth_is_charged_even_beyond_the_limit() -> None:
+    def claim(allocated: str) -> dict[str, Any]:
         spec = {"resources": {"requests": {"storage": "1Gi"}}}
-        status = {"allocatedResources": {"storage": held}}
+        status = {"allocatedResources": {"storage": allocated}}
         return {"metadata": {}, "spec": spec, "status": status}
 
     quotas = [limits(requests_storage="1Gi/1Gi")]
@@ -99,7 +99,7 @@ def test_what_has_grown_already_is_charged_even_beyond_the_limit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("verb", "which", "subresource", "concerned"),
+    ("verb", "resource", "subresource", "expected"),
     [
         ("create", PODS, "", True),
         ("create", ("", "events"), "", False),
@@ -112,7 +112,7 @@ def test_what_has_grown_already_is_charged_even_beyond_the_limit() -> None:
         ("delete", PODS, "", False),
     ],
 )
-def test_only_writes_that_may_take_more_are_looked_at(
-    verb: str, which: tuple[str, str], subresource: str, concerned: bool
+def test_only_writes_that_can_increase_usage_are_checked(
+    verb: str, resource: tuple[str, str], subresource: str, expected: bool
 ) -> None:
-    assert charging.concerns(verb, which, subresource) is concerned
+    assert charging.concerns(verb, resource, subresource) is expected

@@ -35,20 +35,20 @@ def test_a_running_pod_is_marked_and_gets_its_grace_period() -> None:
     assert outcome.obj["metadata"]["deletionGracePeriodSeconds"] == 30
 
 
-def test_a_pod_that_no_node_runs_goes_at_once() -> None:
+def test_unscheduled_terminal_or_force_deleted_pod_is_removed_at_once() -> None:
     assert isinstance(decide(pod(node="")), Remove)
     assert isinstance(decide(pod(phase="Succeeded")), Remove)
     assert isinstance(decide(pod(), gracePeriodSeconds=0), Remove)
 
 
-def test_a_second_deletion_hastens_but_never_delays() -> None:
+def test_second_delete_can_only_shorten_the_grace_period() -> None:
     first = decide(pod())
     assert isinstance(first, Mark)
     assert decide(first.obj) == Keep()
     assert decide(first.obj, gracePeriodSeconds=60) == Keep()
-    hastened = decide(first.obj, gracePeriodSeconds=5)
-    assert isinstance(hastened, Mark)
-    assert hastened.obj["metadata"]["deletionTimestamp"] == "2026-01-02T03:04:10Z"
+    shortened = decide(first.obj, gracePeriodSeconds=5)
+    assert isinstance(shortened, Mark)
+    assert shortened.obj["metadata"]["deletionTimestamp"] == "2026-01-02T03:04:10Z"
     assert isinstance(decide(first.obj, gracePeriodSeconds=0), Remove)
 
 
@@ -60,7 +60,7 @@ def test_finalizers_hold_an_object_until_the_last_is_gone() -> None:
     assert deletion.is_removable(outcome.obj, POD_RULES)
 
 
-def test_an_ordinary_object_goes_at_once_unless_dependents_go_first() -> None:
+def test_object_is_removed_at_once_unless_foreground_or_orphan() -> None:
     obj = {"metadata": {"name": "a", "uid": "u1"}}
     resource = Resource("", "v1", "ConfigMap", "configmaps", True)
     assert deletion.decide(obj, {}, PLAIN_RULES, resource, NOW) == Remove(obj)
@@ -89,7 +89,7 @@ def test_a_namespace_terminates_until_its_contents_are_gone() -> None:
     assert deletion.is_removable(outcome.obj, rules)
 
 
-def test_preconditions_protect_the_successor_of_the_same_name() -> None:
+def test_uid_precondition_protects_a_recreated_object() -> None:
     with pytest.raises(Conflict, match="UID in precondition: u0"):
         decide(pod(), preconditions={"uid": "u0"})
 

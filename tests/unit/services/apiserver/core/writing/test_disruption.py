@@ -28,29 +28,29 @@ def pod(ready: str = "True", phase: str = "Running") -> dict[str, Any]:
     return {"metadata": {"name": "p"}, "status": {"phase": phase, "conditions": conditions}}
 
 
-def test_an_eviction_takes_one_disruption_and_leaves_its_name() -> None:
+def test_eviction_decrements_disruptions_allowed_and_records_the_pod() -> None:
     status = disruption.spend(budget(2), "p", NOW, BUDGETS)["status"]
     assert status["disruptionsAllowed"] == 1
     assert status["disruptedPods"] == {"p": "2026-01-01T00:00:00Z"}
 
 
-def test_a_spent_budget_says_how_many_it_needs_and_not_when_to_come_back() -> None:
-    with pytest.raises(TooManyRequests) as refused:
+def test_exhausted_pdb_reports_healthy_counts_without_retry_after() -> None:
+    with pytest.raises(TooManyRequests) as raised:
         disruption.spend(budget(0, desiredHealthy=3, currentHealthy=2), "p", NOW, BUDGETS)
-    assert refused.value.retry_after_s == 0
-    [cause] = refused.value.details["causes"]
+    assert raised.value.retry_after_s == 0
+    [cause] = raised.value.details["causes"]
     assert (
         cause["message"] == "The disruption budget guard needs 3 healthy pods and has 2 currently"
     )
 
 
-def test_a_budget_that_nobody_has_counted_yet_is_worth_another_try() -> None:
-    with pytest.raises(TooManyRequests) as refused:
+def test_pdb_with_stale_observed_generation_sets_retry_after() -> None:
+    with pytest.raises(TooManyRequests) as raised:
         disruption.spend(budget(2, observedGeneration=0), "p", NOW, BUDGETS)
-    assert refused.value.retry_after_s == disruption.RETRY_S
+    assert raised.value.retry_after_s == disruption.RETRY_S
 
 
-def test_a_budget_below_zero_or_with_too_many_names_lets_nobody_go() -> None:
+def test_negative_budget_or_too_many_disrupted_pods_is_forbidden() -> None:
     with pytest.raises(Forbidden, match="disruptions allowed is negative"):
         disruption.spend(budget(-1), "p", NOW, BUDGETS)
     names = {f"p{number}": "2026-01-01T00:00:00Z" for number in range(2001)}
@@ -58,7 +58,7 @@ def test_a_budget_below_zero_or_with_too_many_names_lets_nobody_go() -> None:
         disruption.spend(budget(1, disruptedPods=names), "p", NOW, BUDGETS)
 
 
-def test_pods_that_serve_nobody_cost_nothing() -> None:
+def test_pending_or_unready_pods_can_bypass_the_pdb() -> None:
     assert disruption.is_free(pod(phase="Pending"))
     assert not disruption.is_free(pod())
     enough = budget(desiredHealthy=1, currentHealthy=1)
@@ -71,34 +71,38 @@ def test_pods_that_serve_nobody_cost_nothing() -> None:
 
 
 def cause_of(status: dict[str, Any]) -> str:
-    with pytest.raises(TooManyRequests) as refused:
+    with pytest.raises(TooManyRequests) as raised:
         disruption.spend(budget(0, **status), "p", NOW, BUDGETS)
-    [cause] = refused.value.details["causes"]
+    [cause] = raised.value.details["causes"]
     text: str = cause["message"]
     return text.removeprefix("The disruption budget guard ")
 
 
-def test_a_refusal_gives_the_reason_that_can_be_trusted() -> None:
-    said = {"type": "DisruptionAllowed", "status": "False"}
-    failed = [{**said, "reason": "SyncFailed", "message": "no scale"}]
-    refuses = "does not allow evicting pods currently"
-    assert cause_of({"conditions": failed}) == f"{refuses} because it failed sync: no scale"
+def test_rejection_cause_reflects_the_pdb_condition() -> None:
+    condition = {"type": "DisruptionAllowed", "status": "False"}
+    failed = [{**condition, "reason": "SyncFailed", "message": "no scale"}]
+    message = "does not allow evicting pods currently"
+    assert cause_of({"conditions": failed}) == f"{message} because it failed sync: no scale"
     enough = {"currentHealthy": 3, "desiredHealthy": 2}
-    assert cause_of(enough) == refuses
-    other = [{**said, "reason": "Frozen", "message": "not today"}]
-    assert cause_of({**enough, "conditions": other}) == f"{refuses} (Frozen): not today"
+    assert cause_of(enough) == message
+    other = [{**condition, "reason": "Frozen", "message": "not today"}]
+    assert cause_of({**enough, "conditions": other}) == f"{message} (Frozen): not today"
 
 
-def test_who_spends_the_last_disruption_says_that_none_is_left() -> None:
-    [said] = disruption.spend(budget(1), "p", NOW, BUDGETS)["status"]["conditions"]
-    assert (said["status"], said["reason"], said["message"]) == ("False", "InsufficientPods", "")
-    assert said["observedGeneration"] == 1
+def test_last_disruption_sets_disruption_allowed_to_false() -> None:
+    [condition] = disruption.spend(budget(1), "p", NOW, BUDGETS)["status"]["conditions"]
+    assert (condition["status"], condition["reason"], condition["message"]) == (
+        "False",
+        "InsufficientPods",
+        "",
+    )
+    assert condition["observedGeneration"] == 1
 
 
-def test_only_the_pod_that_is_meant_is_marked() -> None:
-    there = pod()
-    there["metadata"] |= {"uid": "u", "resourceVersion": "7"}
-    marked = disruption.marked(there, disruption.pinned({}, there), PODS, NOW)
+def test_disruption_target_is_set_only_if_preconditions_hold() -> None:
+    existing = pod()
+    existing["metadata"] |= {"uid": "u", "resourceVersion": "7"}
+    marked = disruption.marked(existing, disruption.pinned({}, existing), PODS, NOW)
     assert marked["status"]["conditions"][1] == {
         "type": "DisruptionTarget",
         "status": "True",
@@ -108,4 +112,4 @@ def test_only_the_pod_that_is_meant_is_marked() -> None:
     }
     for other in ({"uid": "v"}, {"resourceVersion": "6"}):
         with pytest.raises(Conflict):
-            disruption.marked(there, {"preconditions": other}, PODS, NOW)
+            disruption.marked(existing, {"preconditions": other}, PODS, NOW)

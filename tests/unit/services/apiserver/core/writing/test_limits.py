@@ -8,20 +8,20 @@ from pybernetes.machinery.quota import CLAIMS, PODS
 from pybernetes.services.apiserver.core.writing import limits
 
 
-def ranged(type_: str = "Container", **parts: dict[str, str]) -> dict[str, Any]:
+def limit_range(type_: str = "Container", **parts: dict[str, str]) -> dict[str, Any]:
     return {"spec": {"limits": [{"type": type_, **parts}]}}
 
 
-def pod(requests: dict[str, str], most: dict[str, str]) -> dict[str, Any]:
-    resources = {"requests": requests, "limits": most}
+def pod(requests: dict[str, str], limit_values: dict[str, str]) -> dict[str, Any]:
+    resources = {"requests": requests, "limits": limit_values}
     containers = [{"name": name, "resources": resources} for name in ("a", "b")]
     return {"metadata": {}, "spec": {"containers": containers, "overhead": {"cpu": "9"}}}
 
 
-def test_containers_get_what_they_do_not_say() -> None:
+def test_containers_get_default_requests_and_limits() -> None:
     new = {"metadata": {}, "spec": {"containers": [{"name": "a"}]}}
     default = {"cpu": "200m", "memory": "1Gi"}
-    limits.complete(new, [ranged(default=default, defaultRequest={"cpu": "100m"})])
+    limits.complete(new, [limit_range(default=default, defaultRequest={"cpu": "100m"})])
     [container] = new["spec"]["containers"]
     assert container["resources"] == {"requests": {"cpu": "100m"}, "limits": default}
     assert new["metadata"]["annotations"] == {
@@ -30,10 +30,10 @@ def test_containers_get_what_they_do_not_say() -> None:
     }
 
 
-def test_who_states_a_limit_requests_as_much() -> None:
+def test_explicit_limit_becomes_the_request() -> None:
     resources = {"limits": {"cpu": "2"}}
     new = {"metadata": {}, "spec": {"containers": [{"name": "a", "resources": resources}]}}
-    limits.complete(new, [ranged(defaultRequest={"cpu": "1"})])
+    limits.complete(new, [limit_range(defaultRequest={"cpu": "1"})])
     assert resources == {"limits": {"cpu": "2"}, "requests": {"cpu": "2"}}
     assert new["metadata"] == {}
 
@@ -42,28 +42,28 @@ def test_who_states_a_limit_requests_as_much() -> None:
     ("found", "text"),
     [
         (
-            ranged(min={"cpu": "1"}),
+            limit_range(min={"cpu": "1"}),
             "minimum cpu usage per Container is 1, but request is 500m",
         ),
         (
-            ranged(min={"memory": "1"}),
+            limit_range(min={"memory": "1"}),
             "minimum memory usage per Container is 1.  No request is specified",
         ),
-        (ranged(max={"cpu": "1"}), "maximum cpu usage per Container is 1, but limit is 2"),
+        (limit_range(max={"cpu": "1"}), "maximum cpu usage per Container is 1, but limit is 2"),
         (
-            ranged(max={"memory": "1"}),
+            limit_range(max={"memory": "1"}),
             "maximum memory usage per Container is 1.  No limit is specified",
         ),
         (
-            ranged(maxLimitRequestRatio={"cpu": "3"}),
+            limit_range(maxLimitRequestRatio={"cpu": "3"}),
             "cpu max limit to request ratio per Container is 3, but provided ratio is 4.000000",
         ),
         (
-            ranged(maxLimitRequestRatio={"memory": "3"}),
+            limit_range(maxLimitRequestRatio={"memory": "3"}),
             "memory max limit to request ratio per Container is 3, "
             "but no request is specified or request is 0",
         ),
-        (ranged("Pod", max={"cpu": "3"}), "maximum cpu usage per Pod is 3, but limit is 4"),
+        (limit_range("Pod", max={"cpu": "3"}), "maximum cpu usage per Pod is 3, but limit is 4"),
     ],
 )
 def test_pods_out_of_range_are_refused(found: dict[str, Any], text: str) -> None:
@@ -71,9 +71,9 @@ def test_pods_out_of_range_are_refused(found: dict[str, Any], text: str) -> None
     assert limits.problems(PODS, new, [found, found]) == [text]
 
 
-def test_claims_are_judged_by_what_they_request() -> None:
+def test_pvc_storage_request_is_checked_against_the_range() -> None:
     claim = {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}
-    found = ranged("PersistentVolumeClaim", min={"storage": "1Gi"}, max={"storage": "1Gi"})
+    found = limit_range("PersistentVolumeClaim", min={"storage": "1Gi"}, max={"storage": "1Gi"})
     text = "maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi"
     assert limits.problems(CLAIMS, claim, [found]) == [text]
     assert limits.problems(PODS, pod({}, {}), [found]) == []

@@ -58,7 +58,7 @@ def test_a_new_object_has_no_resource_version_yet() -> None:
         meta.prepare_metadata_for_create(stored(), PODS, "default", NOW, SequentialIds())
 
 
-def test_a_stale_update_is_a_conflict_in_kubernetes_words() -> None:
+def test_stale_update_is_a_conflict_with_kubernetes_message() -> None:
     new = stored(resourceVersion="6")
     with pytest.raises(Conflict) as caught:
         meta.prepare_metadata_for_update(
@@ -70,23 +70,23 @@ def test_a_stale_update_is_a_conflict_in_kubernetes_words() -> None:
     )
 
 
-def test_version_zero_is_none() -> None:
+def test_resource_version_zero_is_treated_as_unset() -> None:
     new = stored(resourceVersion="0")
     meta.prepare_metadata_for_update(new, stored(), DEPLOYMENTS, name="web", namespace="default")
     assert new["metadata"]["resourceVersion"] == stored()["metadata"]["resourceVersion"]
-    made = stored(resourceVersion="0")
-    meta.prepare_metadata_for_create(made, PODS, "default", NOW, SequentialIds())
-    assert "resourceVersion" not in made["metadata"]
+    created = stored(resourceVersion="0")
+    meta.prepare_metadata_for_create(created, PODS, "default", NOW, SequentialIds())
+    assert "resourceVersion" not in created["metadata"]
 
 
-def test_an_update_keeps_what_only_the_server_sets() -> None:
+def test_update_keeps_server_managed_metadata() -> None:
     new = {"metadata": {"name": "web", "labels": {"a": "b"}, "creationTimestamp": "1999"}}
     old = stored(deletionTimestamp="2026-01-01T01:00:00Z", deletionGracePeriodSeconds=30)
     meta.prepare_metadata_for_update(new, old, PODS, name="web", namespace="default")
     assert new["metadata"] == {**old["metadata"], "labels": {"a": "b"}}
 
 
-def test_an_update_must_be_of_the_object_that_the_url_names() -> None:
+def test_update_name_must_match_the_url() -> None:
     with pytest.raises(BadRequest, match=r"name of the object \(web\) does not match the name on"):
         meta.prepare_metadata_for_update(
             stored(), stored(), PODS, name="other", namespace="default"
@@ -114,13 +114,15 @@ def test_a_replaced_object_is_a_conflict_by_uid() -> None:
         ),
     ],
 )
-def test_bad_metadata_is_named(metadata: dict[str, Any], field: str, message: str) -> None:
+def test_invalid_metadata_is_rejected_with_the_field_path(
+    metadata: dict[str, Any], field: str, message: str
+) -> None:
     causes = list(meta.validate_metadata(stored(**metadata), PODS, Strategy()))
     assert [cause.field for cause in causes] == [field]
     assert causes[0].message.startswith(message)
 
 
-def test_nothing_may_be_added_to_hold_a_dying_object() -> None:
+def test_finalizers_cannot_be_added_to_a_terminating_object() -> None:
     old = stored(deletionTimestamp="2026-01-01T01:00:00Z", finalizers=["a.io/x"])
     new = stored(deletionTimestamp="2026-01-01T01:00:00Z", finalizers=["a.io/x", "a.io/y"])
     (cause,) = meta.validate_metadata_update(new, old, Strategy())

@@ -27,70 +27,70 @@ VALUES = st.recursive(
 )
 
 
-def made(name: str, uid: str, time: str, spec: Any, **metadata: Any) -> dict[str, Any]:
+def stored(name: str, uid: str, time: str, spec: Any, **metadata: Any) -> dict[str, Any]:
     """Return an object as the server stores it."""
     entry = {"manager": "m", "operation": "Update", "apiVersion": "v1", "time": time}
     own = {"name": name, "uid": uid, "creationTimestamp": time, "managedFields": [entry]}
     return {"kind": "Pod", "apiVersion": "v1", "metadata": {**metadata, **own}, "spec": spec}
 
 
-def sent(name: str, spec: Any, **metadata: Any) -> bytes:
+def request_body(name: str, spec: Any, **metadata: Any) -> bytes:
     return orjson.dumps({"metadata": {"name": name, **metadata}, "spec": spec})
 
 
-def key(circumstances: Any, text: bytes, name: str) -> Key | None:
+def key(context: Any, text: bytes, name: str) -> Key | None:
     nameless = without_name(text, name)
-    return None if nameless is None else (circumstances, nameless)
+    return None if nameless is None else (context, nameless)
 
 
 @given(spec=VALUES, note=st.text(max_size=9))
-def test_what_is_cast_is_what_would_have_been_made(spec: Any, note: str) -> None:
+def test_cached_template_equals_normal_create(spec: Any, note: str) -> None:
     templates = ObjectTemplates()
     notes = {"annotations": {"note": note}}
-    known = key("pods", sent("a", spec, **notes), "a")
-    if known is None:  # the name occurs twice, or the text resembles a placeholder
+    cache_key = key("pods", request_body("a", spec, **notes), "a")
+    if cache_key is None:  # the name occurs twice, or the text resembles a placeholder
         return
-    templates.add(known, made("a", "uid-a", TIME, spec, **notes))
-    other = key("pods", sent("b", spec, **notes), "b")
+    templates.add(cache_key, stored("a", "uid-a", TIME, spec, **notes))
+    other = key("pods", request_body("b", spec, **notes), "b")
     if other is None:
         return
     template = templates.get(other)
     assert template is not None
-    assert orjson.loads(template.instantiate("b", "uid-b", LATER)) == made(
+    assert orjson.loads(template.instantiate("b", "uid-b", LATER)) == stored(
         "b", "uid-b", LATER, spec, **notes
     )
 
 
-def test_an_object_that_says_its_name_twice_is_like_no_other() -> None:
-    assert key("pods", sent("a", {}, labels={"pod": "a"}), "a") is None
-    assert key("pods", sent("a", {}, labels={"pod": "b"}), "a") is not None
+def test_object_that_repeats_its_name_is_not_cached() -> None:
+    assert key("pods", request_body("a", {}, labels={"pod": "a"}), "a") is None
+    assert key("pods", request_body("a", {}, labels={"pod": "b"}), "a") is not None
 
 
-def test_what_could_be_taken_for_a_gap_is_left_alone() -> None:
-    assert key("pods", sent("a", "\0name"), "a") is None
-    assert key("pods", sent("a", "\\u0000name"), "a") is None
+def test_text_that_resembles_a_placeholder_is_not_cached() -> None:
+    assert key("pods", request_body("a", "\0name"), "a") is None
+    assert key("pods", request_body("a", "\\u0000name"), "a") is None
 
 
-def test_nothing_is_cast_for_other_circumstances_or_a_doubtful_name() -> None:
+def test_template_is_not_used_for_another_context_or_unusual_name() -> None:
     templates = ObjectTemplates()
-    known = key(("pods", 7), sent("a", {}), "a")
-    assert known is not None
-    templates.add(known, made("a", "uid-a", TIME, {}), ["beware"])
-    template = templates.get(known)
+    cache_key = key(("pods", 7), request_body("a", {}), "a")
+    assert cache_key is not None
+    templates.add(cache_key, stored("a", "uid-a", TIME, {}), ["beware"])
+    template = templates.get(cache_key)
     assert template is not None
     assert template.warnings == ("beware",)
-    elsewhere = key(("pods", 8), sent("b", {}), "b")
-    assert elsewhere is not None
-    assert templates.get(elsewhere) is None
+    other_key = key(("pods", 8), request_body("b", {}), "b")
+    assert other_key is not None
+    assert templates.get(other_key) is None
     for name in ("Not_a_name", "dotted.name", "x" * 64):
-        assert key("pods", sent(name, {}), name) is None
+        assert key("pods", request_body(name, {}), name) is None
 
 
-def test_who_brings_accounts_of_its_fields_is_like_no_other() -> None:
-    assert key("pods", sent("a", {}, managedFields=[{"time": TIME}]), "a") is None
+def test_object_with_managed_fields_is_not_cached() -> None:
+    assert key("pods", request_body("a", {}, managedFields=[{"time": TIME}]), "a") is None
 
 
-def test_only_what_was_sent_recently_is_worth_a_template() -> None:
+def test_only_recently_repeated_bodies_get_a_template() -> None:
     templates = ObjectTemplates()
     assert [templates.is_repeated(text) for text in (b"a", b"b", b"a")] == [False, False, True]
     assert not any(templates.is_repeated(b"%d" % number) for number in range(TEMPLATES_MAX))

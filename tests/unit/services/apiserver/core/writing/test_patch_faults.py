@@ -5,7 +5,7 @@ import pytest
 from pybernetes.services.apiserver.core.writing import patch_errors
 
 
-def test_the_refusal_blames_the_patch_and_no_object() -> None:
+def test_error_names_the_patch_not_the_object() -> None:
     error = patch_errors.refusal('{"a":1}', "oops")
     assert error.message == ' "" is invalid: patch: Invalid value: "{\\"a\\":1}": oops'
     assert error.to_status()["details"] == {
@@ -20,7 +20,7 @@ def test_the_refusal_blames_the_patch_and_no_object() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "wanted", "said"),
+    ("given", "wanted", "expected"),
     [
         ("number", "string", "cannot convert int64 to string"),
         ("number 3", "string", "cannot convert int64 to string"),
@@ -31,9 +31,9 @@ def test_the_refusal_blames_the_patch_and_no_object() -> None:
         ("string", "v1.PodSpec", "cannot restore struct from: string"),
     ],
 )
-def test_a_strategic_merge_words_wrong_types_its_own_way(
-    given: str, wanted: str, said: str
+def test_strategic_merge_type_errors_use_converter_messages(
+    given: str, wanted: str, expected: str
 ) -> None:
     why = f"json: cannot unmarshal {given} into Go struct field A.b of type {wanted}"
-    assert patch_errors.converted(why) == said
+    assert patch_errors.converted(why) == expected
     assert patch_errors.converted("something else") == "something else"
