@@ -1,7 +1,6 @@
 """An in-memory fake runtime with the same contract, for tests and for thousands of nodes.
 
-What runs lives in a World, which outlives the runtimes that look at it as a machine outlives the
-agents that run on it.
+Container state lives in a World, which outlives its runtimes as a host outlives its agents.
 """
 
 import asyncio
@@ -44,15 +43,15 @@ KILLED, TERMINATED = 137, 143
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """What a pretended container does."""
+    """The behaviour of a fake container."""
 
     lasts_s: float | None = None
-    """None: until it is stopped."""
+    """None runs until stopped."""
     exit_code: int = 0
     output: bytes = b""
     heeds_sigterm: bool = True
     fails: str = ""
-    """Why it cannot even be started."""
+    """If set, the container fails to start with this message."""
 
 
 def _for_ever(_config: ContainerConfig) -> Program:
@@ -61,7 +60,7 @@ def _for_ever(_config: ContainerConfig) -> Program:
 
 @dataclass(slots=True)
 class _Run:
-    """One run, and its end."""
+    """The state of one fake container run."""
 
     seen: ContainerRun
     program: Program
@@ -76,7 +75,7 @@ class _Pod:
 
 
 class World:
-    """A pretended machine; `program_of` says what each container does."""
+    """A fake host; `program_of` returns each container's behaviour."""
 
     def __init__(self, program_of: Callable[[ContainerConfig], Program] = _for_ever) -> None:
         self.program_of = program_of
@@ -97,23 +96,19 @@ class FakeRuntime(ContainerRuntime):
         self._world = world or World()
 
     async def start(self, on_change: OnChange) -> None:
-        """Tell `on_change` what changes from now on."""
         self._world.on_change = on_change
 
     async def run_events(self) -> None:
-        """Wait for nothing: each container's end is told as it comes."""
+        """Block forever; exits are reported by timer callbacks."""
         await asyncio.get_running_loop().create_future()
 
     async def close(self) -> None:
-        """Stop looking; what runs goes on."""
         self._world.on_change = lambda _uid: None
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left."""
         return set(self._world.pods)
 
     async def inspect(self, uid: str) -> Observed:
-        """Return what there is of a pod."""
         pod = self._world.pods.get(uid)
         if pod is None:
             return Observed()
@@ -123,13 +118,11 @@ class FakeRuntime(ContainerRuntime):
         )
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        """Note what the pod's containers share."""
         self._world.pods.setdefault(config.uid, _Pod()).sandbox = config
 
     async def start_container(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> None:
-        """Begin to pretend. Raises StartError."""
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
@@ -162,7 +155,6 @@ class FakeRuntime(ContainerRuntime):
             run.timer = loop.call_later(program.lasts_s, self._end, uid, run, program.exit_code)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        """End a container as SIGTERM would, or SIGKILL after `grace_s` seconds."""
         run = self._running(uid, name)
         if run is None:
             return
@@ -176,7 +168,6 @@ class FakeRuntime(ContainerRuntime):
             self._end(uid, run, KILLED)
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        """Note other limits of a running container. Raises StartError."""
         run = self._running(uid, name)
         if run is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
@@ -184,38 +175,33 @@ class FakeRuntime(ContainerRuntime):
         self._world.on_change(uid)
 
     async def release_network(self, uid: str) -> None:
-        """Forget the sandbox, and keep what has run."""
         if (pod := self._world.pods.get(uid)) is not None:
             pod.sandbox = None
 
     async def remove_sandbox(self, uid: str) -> None:
-        """End and forget everything of a pod."""
         pod = self._world.pods.get(uid)
         for name in list(pod.runs) if pod else ():
             await self.stop_container(uid, name, 0)
         self._world.pods.pop(uid, None)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return nothing: what only pretends writes nothing."""
         return {}
 
     async def images(self) -> list[Image]:
-        """Return none: whatever image a container has, it is there."""
+        """Return no images; every image counts as present."""
         return []
 
     async def remove_image(self, id: str) -> None:
-        """Remove nothing."""
+        """Do nothing."""
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
-        """Return none: its images are empty."""
         return ()
 
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield what a run has said, or its last `tail` lines; with `follow`, wait for its end."""
         pod = self._world.pods.get(uid)
         for run in pod.runs.get(name, ()) if pod else ():
             if run.seen.attempt == attempt:
@@ -229,19 +215,19 @@ class FakeRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> "FakeExec":
-        """Pretend to run a command: it echoes its words and its input."""
+        """Start a fake command that echoes its arguments and its input."""
         if self._running(uid, name) is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return FakeExec(command, stdin=stdin)
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> "FakeExec":
-        """Pretend to join a container: it echoes its name and the input."""
+        """Start a fake attach session that echoes the container's name and its input."""
         if self._running(uid, name) is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return FakeExec([name], stdin=stdin)
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        """Connect to a port of this machine: a pretended pod is nowhere else."""
+        """Connect to a port on the host's loopback address."""
         if uid not in self._world.pods:
             raise ConnectionRefusedError("the pod sandbox no longer exists")
         return await localhost.dial_first(("127.0.0.1",), port)
@@ -268,7 +254,7 @@ class FakeRuntime(ContainerRuntime):
 
 
 class FakeExec:
-    """A command that echoes: first its words, then its input until that ends."""
+    """A fake command that prints its arguments and then echoes its input until EOF."""
 
     def __init__(self, command: Sequence[str], *, stdin: bool) -> None:
         self._input: asyncio.Queue[bytes | None] = asyncio.Queue(64)
@@ -276,25 +262,21 @@ class FakeExec:
         self._has_input = stdin
 
     async def write(self, data: bytes) -> None:
-        """Send to its standard input."""
         await self._input.put(data)
 
     async def close_stdin(self) -> None:
-        """End its standard input."""
         await self._input.put(None)
 
     def resize(self, width: int, height: int) -> None:
-        """Take note of nothing: there is no terminal."""
+        """Do nothing: there is no terminal."""
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        """Yield what it says until it has ended."""
         yield "stdout", self._first
         while self._has_input and (data := await self._input.get()) is not None:
             yield "stdout", data
 
     async def wait(self) -> int:
-        """Return its exit code."""
         return 0
 
     async def close(self) -> None:
-        """Release nothing: nothing is held."""
+        """Do nothing."""

@@ -1,7 +1,7 @@
 """Connects to localhost inside a network namespace.
 
-A socket belongs to the namespace in which it was made, wherever it is used later: so a thread
-enters the namespace, makes the socket, and ends.
+A socket stays in the namespace in which it was created. So a temporary thread enters the namespace,
+creates the socket, and exits.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ async def dial(
 
 
 async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
-    """Connect to a port at the first of several addresses that answers. Raises OSError."""
+    """Connect to a port at the first address that accepts. Raises OSError."""
     failure = OSError("no address")
     for host in hosts:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -50,7 +50,7 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
 
 
 async def connected(made: socket.socket, host: str, port: int) -> socket.socket:
-    """Return the socket connected; close it when that fails."""
+    """Connect a socket and return it; close it on failure."""
     made.setblocking(False)
     is_connected = False
     try:
@@ -69,7 +69,7 @@ def socket_inside(namespace: Path, family: int) -> socket.socket:
 
 
 def _socket_inside(namespace: Path, family: int) -> socket.socket:
-    """Runs in a thread of its own, which ends in the namespace."""
+    """Run in a dedicated thread, which stays in the namespace."""
     with namespace.open() as file:
         if _libc.setns(file.fileno(), CLONE_NEWNET) != 0:
             number = ctypes.get_errno()

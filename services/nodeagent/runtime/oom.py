@@ -3,11 +3,11 @@
 from pathlib import Path
 
 CAP_SYS_RESOURCE = 1 << 24
-"""Without it a program may only be made likelier to be ended than whoever starts it."""
+"""Without this capability, a process can only raise its inherited oom_score_adj."""
 
 
 def attainable(score: int) -> int:
-    """Return a score, or the lowest that this machine lets its root give: a container's may not."""
+    """Clamp a score to the lowest value that the agent may set, as in a container."""
     status = dict(
         line.split(":\t", 1) for line in Path("/proc/self/status").read_text().splitlines()
     )

@@ -20,7 +20,7 @@ from . import pause
 from .engine import BAD_REQUEST, CONFLICT, NOT_FOUND, Docker, DockerError
 
 PULL_TIMEOUT = aiohttp.ClientTimeout(total=None, sock_read=300.0)
-"""How long the engine may say nothing; it tells of every layer's progress."""
+"""Idle timeout of a pull; the engine streams progress for every layer."""
 
 
 OVERLAY = "overlay2"
@@ -28,19 +28,18 @@ OVERLAY = "overlay2"
 
 
 class DockerImages:
-    """What the engine has, and what it gets."""
+    """Image operations on the Docker engine."""
 
     def __init__(self, docker: Docker) -> None:
         self._docker = docker
         self._pullable: dict[str, str] = {}
-        """By id, what the status of a container calls its image; an id is one for ever."""
+        """Cached `imageID` values for container statuses, by the immutable image ID."""
 
     async def list(self) -> list[Image]:
-        """Return the images that are here."""
         return [_image(each) for each in await self._docker.images.list()]
 
     async def remove(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
+        """Remove an image unless a container uses it."""
         try:
             await self._docker.images.delete(id)
         except DockerError as error:
@@ -48,7 +47,7 @@ class DockerImages:
                 raise
 
     async def find_image(self, name: str) -> Image | None:
-        """Return the image of this name, if it is there."""
+        """Look up an image by name."""
         try:
             return _image(await self._docker.images.inspect(name))
         except DockerError as error:
@@ -59,7 +58,7 @@ class DockerImages:
         return None
 
     async def pull_image(self, config: ContainerConfig) -> Image:
-        """Get a container's image from its registry. Raises StartError with what that said."""
+        """Pull a container's image. Raises StartError with the engine's error."""
         try:
             reference = parse(config.image)
         except ValueError as error:
@@ -75,9 +74,9 @@ class DockerImages:
         )
 
     async def layers(self, id: str, copies: Path) -> Sequence[Path]:
-        """Return where an image's layers are, the top first. Raises StartError.
+        """Return an image's layer directories, topmost first. Raises StartError.
 
-        If the engine names no directories, as with the containerd image store, the image is
+        If the engine exposes no directories, as with the containerd image store, the image is
         unpacked below `copies`.
         """
         driver = (await self._docker.images.inspect(id)).get("GraphDriver") or {}
@@ -105,7 +104,7 @@ class DockerImages:
             finally:
                 archive.unlink(missing_ok=True)
             found = store.find(name)
-            assert found is not None  # `load` has named it so
+            assert found is not None  # `load` has just tagged it
         return [store.layer(each) for each in found.layers]
 
     async def _export(self, id: str, path: Path) -> None:
@@ -116,16 +115,16 @@ class DockerImages:
                     await in_thread(file.write, data)
 
     async def called(self, id: str) -> str:
-        """Return what the status of a container calls its image, as Kubernetes' tools know it."""
+        """Return the `imageID` for a container status, in the format of cri-dockerd."""
         if id not in self._pullable:
             digests: Sequence[str] = ()
-            with suppress(DockerError):  # it was removed, although it is used
+            with suppress(DockerError):  # the image was removed while in use
                 digests = (await self._docker.images.inspect(id))["RepoDigests"] or ()
             self._pullable[id] = f"docker-pullable://{digests[0]}" if digests else f"docker://{id}"
         return self._pullable[id]
 
     async def ensure_pause(self) -> None:
-        """Make the image of sandboxes, unless it is there."""
+        """Load the pause image unless it is present."""
         if await self.find_image(pause.IMAGE):
             return
         query = self._docker._query(
@@ -137,11 +136,11 @@ class DockerImages:
         )
         async with query as answer, answer:
             said = await answer.text()
-        if not await self.find_image(pause.IMAGE):  # the status was sent before the work began
+        if not await self.find_image(pause.IMAGE):  # the HTTP status is sent before the load starts
             raise OSError(f"Docker cannot load {pause.IMAGE}: {said.strip()}")
 
     async def _pull(self, name: str, registry: str, login: Login | None) -> str:
-        """Let the engine pull; return why that failed, or nothing."""
+        """Pull an image; return the error message, or "" on success."""
         headers = {"X-Registry-Auth": _header(registry, login)} if login else {}
         query = self._docker._query(
             "images/create",
@@ -152,7 +151,7 @@ class DockerImages:
         )
         try:
             async with query as answer, answer:
-                async for line in answer.content:  # its status was sent before the pull began
+                async for line in answer.content:  # the HTTP status is sent before the pull starts
                     if error := pull_error(orjson.loads(line)):
                         return error
         except DockerError as error:
@@ -173,7 +172,7 @@ def _header(registry: str, login: Login) -> str:
 
 
 def _image(told: dict[str, Any]) -> Image:
-    """Return an image as the agent knows it; those without a name have none."""
+    """Convert Docker's image JSON to an Image, dropping `<none>` names."""
     names = (*(told["RepoTags"] or ()), *(told["RepoDigests"] or ()))
     return Image(
         id=told["Id"],

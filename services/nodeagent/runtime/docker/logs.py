@@ -1,8 +1,8 @@
 """Parses Docker's timestamped log stream into lines.
 
-Without a terminal each message is a frame (stream, three zero bytes, length, content). With one,
-the messages simply follow one another. A line that is longer than PIECE_BYTES comes as several.
-Source: Docker Engine API, "Attach to a container", stream format; moby, daemon/logger/copier.go.
+Without a TTY, each message is a frame (stream, three zero bytes, length, content). With a TTY,
+messages are unframed. A line longer than PIECE_BYTES is split into several messages. Source: Docker
+Engine API, "Attach to a container", stream format; moby, daemon/logger/copier.go.
 """
 
 from collections.abc import Iterator
@@ -15,20 +15,20 @@ PIECE_BYTES = 16 << 10
 
 
 class LogParser:
-    """Turns the engine's bytes, however they are cut, into lines."""
+    """An incremental parser of the log stream."""
 
     def __init__(self, *, tty: bool) -> None:
         self._tty = tty
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> Iterator[LogLine]:
-        """Yield what is complete."""
+        """Add data and yield the complete messages."""
         self._buffer += data
         while (found := self._next()) is not None:
             yield found
 
     def end(self) -> Iterator[LogLine]:
-        """Yield what was said last, without a line end."""
+        """Yield the final message if it has no newline."""
         if self._tty and self._buffer:
             yield _line("stdout", bytes(self._buffer))
             self._buffer.clear()
@@ -46,8 +46,8 @@ class LogParser:
         return _line(stream, self._take(size)[HEAD_BYTES:])
 
     def _tty_message_bytes(self) -> int:
-        """Return the length of the first message; 0 while it is not whole."""
-        begin = self._buffer.find(b" ") + 1  # behind its time
+        """Return the length of the first message; 0 if it is incomplete."""
+        begin = self._buffer.find(b" ") + 1  # after the timestamp
         end = begin + PIECE_BYTES
         size = self._buffer.find(b"\n", begin, end) + 1
         return size or (end if begin and len(self._buffer) >= end else 0)

@@ -1,8 +1,7 @@
 """The pause image for Docker pod sandboxes: one program of a few bytes that waits forever.
 
-Made here, so that a sandbox needs no registry. Where a pod's containers see each other's programs,
-it is the first of them, and becomes the parent of those that lost theirs: it says that it does not
-want to hear of children, so that the kernel lets them go when they end.
+It is generated here so that a sandbox needs no registry. In a shared PID namespace it is PID 1 and
+inherits orphaned processes; it ignores SIGCHLD so that the kernel reaps them.
 """
 
 import hashlib
@@ -24,8 +23,8 @@ _CODE = {
     "x86_64": (
         62,
         bytes.fromhex(
-            "6a006a006a006a01"  # push 0, 0, 0, 1: ignore it, without flags
-            "bf110000004889e631d241ba08000000b80d0000000f05"  # rt_sigaction(SIGCHLD, it, 0, 8)
+            "6a006a006a006a01"  # push 0, 0, 0, 1: SIG_IGN, no flags
+            "bf110000004889e631d241ba08000000b80d0000000f05"  # rt_sigaction(SIGCHLD, act, 0, 8)
             "b8220000000f05ebf7"  # pause(); jump back
         ),
     ),
@@ -33,9 +32,9 @@ _CODE = {
         183,
         struct.pack(
             "<16I",
-            *(0xD2800020, 0xA9BE7FE0, 0xA9017FFF),  # store 1, 0, 0, 0: ignore it, without flags
+            *(0xD2800020, 0xA9BE7FE0, 0xA9017FFF),  # store 1, 0, 0, 0: SIG_IGN, no flags
             *(0xD2800220, 0x910003E1, 0xD2800002),
-            *(0xD2800103, 0xD28010C8, 0xD4000001),  # rt_sigaction(SIGCHLD, it, 0, 8)
+            *(0xD2800103, 0xD28010C8, 0xD4000001),  # rt_sigaction(SIGCHLD, act, 0, 8)
             *(0xD2800000, 0xD2800001, 0xD2800002, 0xD2800003),
             *(0xD2800928, 0xD4000001, 0x17FFFFFA),  # ppoll(0, 0, 0, 0); branch back
         ),

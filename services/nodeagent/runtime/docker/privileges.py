@@ -9,7 +9,7 @@ from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security
 
 
 def privileges(security: Security, seccomp: str) -> dict[str, Any]:
-    """Return the part of a HostConfig; `seccomp` is the text of a profile of the node's own."""
+    """Return the security part of a HostConfig; `seccomp` is a Localhost profile's JSON."""
     options = ["no-new-privileges"] if security.no_new_privileges else []
     if security.seccomp == UNCONFINED:
         options.append("seccomp=unconfined")

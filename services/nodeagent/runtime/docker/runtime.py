@@ -1,8 +1,8 @@
 """The Docker runtime.
 
-A pod is a sandbox container that waits for ever and owns network, IPC and host name; the pod's
-containers join it. Labels say what is whose, so a restarted agent finds everything. All node
-agents of a cluster share one Docker network, and each gives out the addresses of its own /24.
+A pod is a pause container that owns the network, IPC and hostname, which the pod's containers join.
+Labels record ownership, so a restarted agent finds its containers. All node agents of a cluster
+share one Docker network, and each allocates addresses from its own /24.
 """
 
 import asyncio
@@ -73,16 +73,16 @@ from .trees import (
 
 RECONNECT_S = 0.5
 STOP_MARGIN_S = 10.0
-"""How long the engine may take beyond the grace to say that a container has ended."""
+"""How long to wait for the engine to report a container's exit after SIGKILL."""
 DEEP_READ_ONLY_SINCE = 25
-"""Version of the engine that can make what is mounted below a volume read-only, too."""
+"""The first engine version that supports recursive read-only mounts."""
 KEPT_RUNS = 2
 
 log = get_logger("docker-runtime")
 
 
 class DockerRuntime(ContainerRuntime):
-    """Sandboxes and containers of one node, kept by a Docker engine."""
+    """Runs one node's sandboxes and containers in a Docker engine."""
 
     name = "docker"
 
@@ -99,11 +99,11 @@ class DockerRuntime(ContainerRuntime):
 
     @staticmethod
     async def answers() -> bool:
-        """Say whether an engine responds that this runtime can use."""
+        """Return whether a usable engine responds."""
         return (await detect_runtime()).runtime == "docker"
 
     async def start(self, on_change: OnChange) -> None:
-        """Make the network and the sandbox image, unless they are there. Raises UnusableEngine."""
+        """Create the network and the pause image if they are missing. Raises UnusableEngine."""
         self._on_change = on_change
         version, engine = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
@@ -116,14 +116,14 @@ class DockerRuntime(ContainerRuntime):
         self.uses_pod_cgroups = self._sandboxes.takes_groups = engine["CgroupDriver"] == "cgroupfs"
         self._sandboxes.has_users = has_users
         folder = Path(engine["DockerRootDir"])
-        self.folder = folder if await in_thread(folder.is_dir) else None  # it may be elsewhere
+        self.folder = folder if await in_thread(folder.is_dir) else None  # may be on another host
         await ensure_network(self._docker, self._config, major)
         node = network.within(self._config.node_ip, self._config.cluster_cidr)
         await in_thread(network.ensure_bridge, self._config.bridge, node)
         await self._images.ensure_pause()
 
     async def run_events(self) -> None:
-        """Follow the engine's events for ever, through its restarts too."""
+        """Watch the engine's events until cancelled, reconnecting after restarts."""
         while True:
             try:
                 await self._follow_events()
@@ -133,10 +133,10 @@ class DockerRuntime(ContainerRuntime):
             await asyncio.sleep(RECONNECT_S)
 
     async def _follow_events(self) -> None:
-        """Tell of each change until the engine goes; every pod gets a look at the beginning."""
+        """Report changes until the stream ends; every pod is reported once at the start."""
         filters = {"label": pairs(ours(self._config)), "type": ["container"]}
         query = self._docker._query("events", params={"filters": orjson.dumps(filters).decode()})
-        async with query as answer, answer:  # the first does not close what it gives
+        async with query as answer, answer:  # the query does not close its response
             self.fault = ""
             for uid in await self.pods():
                 self._on_change(uid)
@@ -147,16 +147,13 @@ class DockerRuntime(ContainerRuntime):
                     self._on_change(uid)
 
     async def close(self) -> None:
-        """Stop looking; what runs goes on."""
         await self._docker.close()
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left here."""
         found = {each["Labels"][POD] for each in await self._containers.list({})}
         return found | self._files.pods()
 
     async def inspect(self, uid: str) -> Observed:
-        """Return what there is of a pod."""
         sandbox: Sandbox | None = None
         runs: dict[str, list[ContainerRun]] = {}
         for each in await self._containers.list({POD: uid}):
@@ -175,7 +172,7 @@ class DockerRuntime(ContainerRuntime):
         return Observed(sandbox, ordered)
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        """Start the container that the others join; ends those that had joined a dead one."""
+        """Start the pause container, first stopping the containers of a dead sandbox."""
         found = await self._containers.list({POD: config.uid})
         before = [each for each in found if is_sandbox(each)]
         for each in before:
@@ -189,7 +186,6 @@ class DockerRuntime(ContainerRuntime):
     async def start_container(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> None:
-        """Pull the image if need be, and start a run. Raises StartError."""
         pod = self._files.load(uid)
         refuse_apparmor(config)
         seccomp = seccomp_text(self._config, config.security.seccomp)
@@ -216,12 +212,11 @@ class DockerRuntime(ContainerRuntime):
             log_links.renew(log_link, file, symbolic=True)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        """Its stop signal, SIGKILL after `grace_s` seconds; returns when it has ended."""
         for each in await self._containers.list({POD: uid, NAME: name}):
             if each["State"] not in ("running", "paused", "restarting"):
                 continue
             container = self._docker.containers.container(each["Id"])
-            with suppress(DockerError):  # it has ended, or is gone
+            with suppress(DockerError):  # already exited or removed
                 if grace_s > 0:
                     wanted = (await container.show())["Config"].get("StopSignal")
                     await container.kill(signal=wanted or "SIGTERM")
@@ -234,11 +229,10 @@ class DockerRuntime(ContainerRuntime):
                     await container.wait()
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        """Give a running container other limits. Raises StartError when the engine refuses."""
         container = await self._containers.running(uid, name)
         tree = limits_of(limits)
         before = (await self._containers.show(container))["HostConfig"]
-        if before["NanoCpus"]:  # which exclude a quota
+        if before["NanoCpus"]:  # NanoCpus and CpuQuota are mutually exclusive
             tree["NanoCpus"] = limits.cpu_milli * NANOS_PER_MILLI
             del tree["CpuQuota"], tree["CpuPeriod"]
         path = f"containers/{container}/update"
@@ -248,18 +242,16 @@ class DockerRuntime(ContainerRuntime):
             raise StartError("ResizeError", error.message) from error
 
     async def release_network(self, uid: str) -> None:
-        """Remove the sandbox of a pod whose containers have all ended; they and their logs stay."""
         await self._sandboxes.remove(uid)
 
     async def remove_sandbox(self, uid: str) -> None:
-        """End and remove everything of a pod, its logs too."""
         for each in await self._containers.list({POD: uid}):
             await self._containers.remove(each["Id"])
         await self._sandboxes.remove(uid)
         await in_thread(self._files.remove, uid)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return what each container of a pod keeps on disk; of logs what we may see."""
+        """Return each container's disk usage; logs count only if they are readable."""
         found: dict[str, Storage] = {}
         for each in await self._containers.list({POD: uid}, with_sizes=True):
             if name := each["Labels"].get(NAME):
@@ -271,20 +263,18 @@ class DockerRuntime(ContainerRuntime):
         return found
 
     async def images(self) -> list[Image]:
-        """Return the images that are here. Raises ConnectionError while there is a `fault`."""
         try:
             return await self._images.list()
         except (DockerError, aiohttp.ClientError) as error:
             raise ConnectionError(str(error)) from error
 
     async def remove_image(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
         await self._images.remove(id)
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
-        """Return an image's layers; a container that never starts keeps them for the pod."""
+        """Return an image's layers; a container that is never started pins them for the pod."""
         image = await ensure_image(self._images, config, tell)
         labels = labels_of(self._config, uid) | {NAME: f"{config.name}.image", ATTEMPT: "0"}
         tree: dict[str, Any] = {"Image": image.id, "Cmd": ["none"], "Labels": labels}
@@ -299,7 +289,6 @@ class DockerRuntime(ContainerRuntime):
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield a run's output, or its last `tail` pieces; with `follow`, until it has ended."""
         for each in await self._containers.list({POD: uid, NAME: name, ATTEMPT: str(attempt)}):
             parser = LogParser(tty=(await self._containers.show(each["Id"]))["Config"]["Tty"])
             params = {"stdout": "1", "stderr": "1", "timestamps": "1", "follow": str(int(follow))}
@@ -315,7 +304,6 @@ class DockerRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> DockerExec:
-        """Start a command inside a running container. Raises StartError."""
         container = self._docker.containers.container(await self._containers.running(uid, name))
         try:
             made = await container.exec(
@@ -328,7 +316,6 @@ class DockerRuntime(ContainerRuntime):
         return session
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> DockerAttach:
-        """Join a running container's streams from now on. Raises StartError."""
         container = self._docker.containers.container(await self._containers.running(uid, name))
         stream = container.attach(stdin=stdin, stdout=True, stderr=True, detach_keys=DETACH_KEYS)
         session = DockerAttach(container, stream, DockerError)
@@ -339,11 +326,10 @@ class DockerRuntime(ContainerRuntime):
         return session
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
         return await self._sandboxes.dial(uid, port)
 
     async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
-        """Remove runs older than the one before the run that begins, and what was begun of it."""
+        """Remove all runs but the previous one, and any leftover of the new attempt."""
         found = await self._containers.list({POD: uid, NAME: config.name})
         found.sort(key=lambda each: int(each["Labels"][ATTEMPT]))
         for each in found:
@@ -352,7 +338,7 @@ class DockerRuntime(ContainerRuntime):
 
 
 async def cleanup(config: Config) -> None:
-    """End and remove all pods of this node, and the network with its last container."""
+    """Remove all pods of this node, and the network if no container remains in it."""
     async with connect() as docker:
         for each in await find(docker, ours(config)):
             with suppress(DockerError):

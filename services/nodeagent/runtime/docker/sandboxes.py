@@ -20,26 +20,26 @@ from .trees import NAME, POD, sandbox_tree
 
 
 class DockerSandboxes:
-    """Those of one node."""
+    """The sandboxes of one node."""
 
     def __init__(self, config: Config, containers: DockerContainers, files: SandboxFiles) -> None:
         self._config = config
         self._containers = containers
         self._files = files
         self.takes_groups = False
-        """Otherwise systemd makes the control groups, and wants to be asked for them."""
+        """False with the systemd cgroup driver, which does not accept our cgroup paths."""
         self.has_users = False
-        """Whether the engine gives containers users of their own."""
+        """Whether the engine has user namespace remapping."""
 
     async def observe(self, uid: str, listed: Mapping[str, Any]) -> Sandbox | None:
-        """Return a sandbox that the engine lists, if it runs and its network was finished."""
+        """Return the Sandbox for a list entry, if it runs and its network setup finished."""
         if listed["State"] != "running":
             return None
         mode = listed["HostConfig"]["NetworkMode"]
         created = datetime.fromtimestamp(listed["Created"], UTC)
         if mode == "host":
             return Sandbox(self._config.node_ip, created)
-        if mode != "none":  # an earlier version of ours let the engine fill it
+        if mode != "none":  # an older release let the engine configure the network
             endpoint = listed["NetworkSettings"]["Networks"][mode]
             return Sandbox(str(endpoint["IPAddress"]), created)
         if not await in_thread(network.is_joined, network.interface_of(uid)):
@@ -47,7 +47,7 @@ class DockerSandboxes:
         return Sandbox(self._files.load(uid).ip, created)
 
     async def create(self, pod: SandboxConfig, before: Iterable[Mapping[str, Any]]) -> None:
-        """Start the container that the others join, in place of those `before`; or StartError."""
+        """Start the pause container, replacing those in `before`. Raises StartError."""
         if not (pod.host_users or self.has_users):
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
@@ -80,7 +80,7 @@ class DockerSandboxes:
             )
 
     async def remove(self, uid: str) -> None:
-        """End and remove a pod's; the containers that had joined it stay."""
+        """Remove a pod's sandbox; its other containers are kept."""
         await in_thread(network.leave_namespace, network.interface_of(uid))
         for each in await self._of(uid):
             await self._containers.remove(each["Id"])
@@ -101,5 +101,5 @@ class DockerSandboxes:
 
 
 def is_sandbox(listed: Mapping[str, Any]) -> bool:
-    """Say whether a container that the engine lists is a sandbox."""
+    """Return whether a container list entry is a sandbox."""
     return NAME not in listed["Labels"]

@@ -18,12 +18,15 @@ from .privileges import privileges
 
 CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
 NAME, ATTEMPT = "pybernetes.container", "pybernetes.attempt"
-"""Labels; a sandbox has no container's name. Nodes of two clusters may have the same name, so what
-is ours carries our cluster's label too: the name of its network."""
+"""Label keys; a sandbox has no container name.
+
+Nodes of two clusters may share a name, so everything also has a cluster label, whose value is the
+name of the cluster's network.
+"""
 PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
-"""The engine's default is rprivate, except for its own directories, where it refuses that."""
+"""The engine defaults to rprivate, but rejects an explicit rprivate for its own directories."""
 PAUSE_OOM_SCORE = -998
-"""A pod without its sandbox is dead: it goes last. Source: kubelet, pkg/kubelet/qos/policy.go."""
+"""A pod dies with its sandbox, so it is killed last. Source: kubelet, pkg/kubelet/qos/policy.go."""
 NANOS_PER_MILLI = 1_000_000
 
 
@@ -33,7 +36,7 @@ def ours(config: Config) -> dict[str, str]:
 
 
 def pairs(labels: Mapping[str, str]) -> list[str]:
-    """Return labels as a filter has them."""
+    """Format labels as `key=value` filter strings."""
     return [f"{key}={value}" for key, value in labels.items()]
 
 
@@ -43,11 +46,11 @@ def labels_of(node: Config, uid: str) -> dict[str, str]:
 
 
 def sandbox_tree(node: Config, config: SandboxConfig) -> dict[str, Any]:
-    """Return the engine's description of what a pod's containers join.
+    """Return the create request for a pod's pause container.
 
-    Its network is an empty namespace, which we join to the bridge in a millisecond. The engine
-    would start a program of its own for that, and take longer than for all the rest of a pod. Its
-    own program does two system calls: a filter would take longer to load than they to be made.
+    It gets an empty network namespace, which the agent connects to the bridge in a millisecond; the
+    engine would start a helper process for that and take longer than the rest of the pod's start.
+    It runs without seccomp, since it makes only two system calls and a filter is slow to load.
     """
     return {
         "Image": pause.IMAGE,
@@ -78,10 +81,7 @@ def container_tree(
     image_user: str,
     seccomp: str,
 ) -> dict[str, Any]:
-    """Return the engine's description of a run.
-
-    `seccomp` is the text of a profile of the node's own.
-    """
+    """Return the create request for a container; `seccomp` is a Localhost profile's JSON."""
     sandbox = f"container:{node.node_name}-{pod.uid}"
     sees_others = pod.host_pid or pod.share_processes
     tree: dict[str, Any] = {
@@ -138,13 +138,13 @@ def _mount(bound: BoundMount) -> dict[str, Any]:
 
 
 def log_config(settings: Settings) -> dict[str, Any]:
-    """Return how long a container's log gets, and how many of its files are kept."""
+    """Return the LogConfig, with the size and number of rotated files."""
     size, files = settings.container_log_max_size, settings.container_log_max_files
     return {"Type": "json-file", "Config": {"max-size": f"{size:d}", "max-file": f"{files}"}}
 
 
 def limits_of(limits: Limits) -> dict[str, int]:
-    """Return limits as the engine wants them; its `NanoCpus` end at the machine's processors."""
+    """Convert limits to HostConfig fields; `NanoCpus` cannot exceed the host's CPU count."""
     values = container_values(limits)
     return {
         "CpuShares": values.shares or 0,
@@ -166,13 +166,13 @@ def _limits(host: Mapping[str, Any]) -> Limits:
 
 
 def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
-    """Return a run as the agent observes it."""
+    """Convert a container's inspect output to a ContainerRun."""
     labels, state = details["Config"]["Labels"], details["State"]
     is_running = state["Status"] in ("running", "paused", "restarting")
     code = 0 if is_running else int(state["ExitCode"])
     reason = "OOMKilled" if state.get("OOMKilled") else "Error" if code else "Completed"
     started, finished = state["StartedAt"], state["FinishedAt"]
-    if state["Status"] == "created":  # it has an error, and no times
+    if state["Status"] == "created":  # it failed to start, so it has no timestamps
         code, reason = START_ERROR_CODE, START_ERROR
         started = finished = details["Created"]
     return ContainerRun(

@@ -15,28 +15,25 @@ CLOSE_S = 1.0
 
 
 class ProcessAttach:
-    """Somebody at a container's streams; leaving does not end the container."""
+    """An attach session; closing it does not stop the container."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def write(self, data: bytes) -> None:
-        """Send to its standard input; returns when it may take more."""
         for start in range(0, len(data), CHUNK_BYTES):
             await self._tell(STDIN, data[start : start + CHUNK_BYTES])
 
     async def close_stdin(self) -> None:
-        """End its standard input, if its spec has `stdinOnce`; otherwise detach."""
+        """Close standard input if the container has `stdinOnce`; otherwise detach."""
         await self._tell(CLOSE, b"")
 
     def resize(self, width: int, height: int) -> None:
-        """Tell its terminal, if it has one, its size in characters."""
         if not self._writer.is_closing():
             self._writer.write(HEAD.pack(RESIZE, 4) + struct.pack(">HH", height, width))
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        """Yield (`stdout` or `stderr`, data) until it has ended."""
         with suppress(asyncio.IncompleteReadError, ConnectionError):
             while True:
                 kind, size = HEAD.unpack(await self._reader.readexactly(HEAD.size))
@@ -44,11 +41,11 @@ class ProcessAttach:
                 yield ("stderr" if kind == STDERR else "stdout"), data
 
     async def wait(self) -> int:
-        """Return 0: how the container ended is in the pod's status."""
+        """Return 0: the container's exit code is reported in the pod's status."""
         return 0
 
     async def close(self) -> None:
-        """Leave."""
+        """Detach."""
         self._writer.close()
         with suppress(ConnectionError, TimeoutError):
             async with asyncio.timeout(CLOSE_S):
@@ -62,9 +59,9 @@ class ProcessAttach:
 
 
 async def attach(directory: Path, *, stdin: bool) -> ProcessAttach:
-    """Connect to the shim of the run in `directory`. Raises StartError when it has ended."""
+    """Connect to the shim of the run in `directory`. Raises StartError if it has exited."""
     try:
-        # The path may be longer than a socket's address can be; that of a descriptor is not.
+        # The path may exceed the length limit of a socket address, so go through a descriptor.
         descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
         try:
             path = f"/proc/self/fd/{descriptor}/attach"

@@ -14,13 +14,13 @@ from .seccomp import compiled, runtime_default
 
 PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
 ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
-"""What other engines load for their containers; we bring none of our own."""
+"""The default profiles that other engines load; this runtime ships none."""
 
 
 def confinement(
     node: Config, sandbox: dict[str, Any], config: ContainerConfig, image_user: str = ""
 ) -> dict[str, Any]:
-    """Return what the shim is told. Raises StartError for what may not be, or not on this node."""
+    """Return the security fields of the shim's spec. Raises StartError if not allowed."""
     security = config.security
     known = {each.name for each in fields(SandboxConfig)} & sandbox.keys()
     refuse_root(SandboxConfig(**{name: sandbox[name] for name in known}), config, image_user)
@@ -45,7 +45,7 @@ def confinement(
 
 
 def _apparmor(wanted: str) -> str:
-    """Return the name of a loaded profile; empty: none. Raises StartError."""
+    """Resolve an AppArmor profile to a loaded name; empty if unconfined. Raises StartError."""
     if wanted != RUNTIME_DEFAULT:
         return "" if wanted == UNCONFINED else wanted
     loaded = PROFILES.read_text().split() if PROFILES.exists() else []

@@ -16,21 +16,21 @@ from .shims import Answer
 
 CHUNK_BYTES = 1 << 16
 QUEUE_CHUNKS_MAX = 64
-"""Output that the client has not taken yet; the command waits when it is full."""
+"""Output chunks buffered for the client; the command blocks when the queue is full."""
 
 END_OF_INPUT = b"\x04"
-"""What a terminal takes for the end of its input."""
+"""The terminal's EOF character, Ctrl-D."""
 
 TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
-"""Requests to a terminal's device, of Linux: (un)lock the other side, and open it."""
+"""Linux ioctls on a PTY master: unlock the peer, and open it."""
 
 Chunk = tuple[str, bytes] | None
 Start = Callable[..., Awaitable[Answer]]
-"""Starts the command with `descriptors` for its input, output and errors."""
+"""Starts the command with `descriptors` as its stdin, stdout and stderr."""
 
 
 class Output:
-    """One stream of a command, read as it comes."""
+    """One output stream of a command."""
 
     def __init__(self, reader: asyncio.StreamReader, transport: asyncio.ReadTransport) -> None:
         self.reader = reader
@@ -38,7 +38,7 @@ class Output:
 
     @staticmethod
     async def of(file: BinaryIO) -> "Output":
-        """Read from a file, and close it in the end."""
+        """Wrap a pipe or PTY, taking ownership of the file."""
         reader = asyncio.StreamReader()
         transport, _ = await asyncio.get_running_loop().connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), file
@@ -47,7 +47,7 @@ class Output:
 
 
 class ProcessExec:
-    """One command; its output has to be read for it to go on."""
+    """An exec session; the command blocks unless its output is consumed."""
 
     def __init__(
         self, shim: Answer, outputs: Mapping[str, Output], stdin: int | None, *, is_terminal: bool
@@ -59,14 +59,13 @@ class ProcessExec:
         self._is_terminal = is_terminal
 
     async def write(self, data: bytes) -> None:
-        """Send to its standard input; returns when it may take more. What has ended takes none."""
+        """Write to standard input; the data is dropped if the command has exited."""
         with suppress(BrokenPipeError):
             while data and self._stdin is not None:
                 written = await asyncio.to_thread(os.write, self._stdin, data)
                 data = data[written:]
 
     async def close_stdin(self) -> None:
-        """End its standard input."""
         if self._is_terminal:
             await self.write(END_OF_INPUT)
         elif self._stdin is not None:
@@ -74,13 +73,11 @@ class ProcessExec:
             self._stdin = None
 
     def resize(self, width: int, height: int) -> None:
-        """Tell its terminal, if it has one, its size in characters."""
         if self._is_terminal and self._stdin is not None:
             size = struct.pack("HHHH", height, width, 0, 0)
             fcntl.ioctl(self._stdin, termios.TIOCSWINSZ, size)
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        """Yield (`stdout` or `stderr`, data) until it has ended."""
         queue: asyncio.Queue[Chunk] = asyncio.Queue(QUEUE_CHUNKS_MAX)
         async with asyncio.TaskGroup() as tasks:
             pumps = [
@@ -91,21 +88,19 @@ class ProcessExec:
                 for _ in self._outputs:
                     while (chunk := await queue.get()) is not None:
                         yield chunk
-            except GeneratorExit:  # nobody listens any more
+            except GeneratorExit:  # the consumer has stopped reading
                 for pump in pumps:
                     pump.cancel()
                 return
 
     async def wait(self) -> int:
-        """Return its exit code."""
-        # More than once, perhaps: what has been read is not read again.
+        # May be called repeatedly, so the bytes already read are kept.
         self._said += await self._code.read()
         return int(self._said or KILLED)
 
     async def close(self) -> None:
-        """End it if it still runs, and release what it holds."""
         try:
-            self._shim.close()  # with whoever asked for it, it ends
+            self._shim.close()  # the shim kills the command when this connection closes
         finally:
             for output in self._outputs.values():
                 output.transport.close()
@@ -119,13 +114,13 @@ async def _pump(name: str, reader: asyncio.StreamReader, queue: asyncio.Queue[Ch
         while data := await reader.read(CHUNK_BYTES):
             await queue.put((name, data))
     except OSError as error:
-        if error.errno != errno.EIO:  # how a terminal says that its other side has closed
+        if error.errno != errno.EIO:  # EIO means that the PTY's other side has closed
             raise
     await queue.put(None)
 
 
 async def start_exec(start: Start, *, terminals: Path | None, stdin: bool) -> ProcessExec:
-    """Start a command, with a terminal if `terminals`, a device, makes one."""
+    """Start a command, with a TTY if `terminals` is the path of a ptmx device."""
     if terminals is not None:
         return await _with_terminal(start, terminals)
     return await _with_pipes(start, stdin)
@@ -163,9 +158,9 @@ async def _with_terminal(start: Start, terminals: Path) -> ProcessExec:
 
 
 def _open_terminal(terminals: Path) -> tuple[int, int]:
-    """Return both sides of a new terminal.
+    """Open a new PTY and return (master, peer).
 
-    `openpty` would make one of this machine's, whose name no program in a container finds.
+    `openpty` would allocate one on the host, whose name the container could not resolve.
     """
     ours = os.open(terminals, os.O_RDWR | os.O_NOCTTY)
     try:

@@ -1,9 +1,9 @@
 """The process runtime's on-disk state of each pod, enough to recover after a crash.
 
-pods/UID/sandbox.json             the pod's network
-pods/UID/{netns,ipcns,userns}     its namespaces of network, IPC and users, held by mounts
-pods/UID/shm/                     memory that its containers share, at /dev/shm
-pods/UID/containers/NAME/ATTEMPT/ spec.json, state.json, exit.json, log, scratch/
+- `pods/UID/sandbox.json`: the pod's network
+- `pods/UID/{netns,ipcns,userns}`: bind mounts of its network, IPC and user namespaces
+- `pods/UID/shm/`: the /dev/shm that its containers share
+- `pods/UID/containers/NAME/ATTEMPT/`: spec.json, state.json, exit.json, log, scratch/
 """
 
 import json
@@ -45,27 +45,27 @@ class RunFiles:
 
     @property
     def log(self) -> Path:
-        """Where its output goes."""
+        """The path of the container's log."""
         return self.path / "log"
 
     def spec(self) -> dict[str, Any]:
-        """Return how it was started."""
+        """Return the contents of spec.json."""
         return _read(self.path / "spec.json") or {}
 
     def state(self) -> dict[str, Any] | None:
-        """Return its pids and start; None when it never ran."""
+        """Return the PIDs and start time from state.json; None if the run never started."""
         return _read(self.path / "state.json")
 
     def is_running(self) -> bool:
-        """Say whether its shim, and so its program, is alive."""
+        """Return whether the run's shim, and therefore its process, is alive."""
         state = self.state()
         if state is None or (self.path / "exit.json").exists():
             return False
-        is_of_now = state.get("boot", _boot()) == _boot()  # earlier versions did not note it
+        is_of_now = state.get("boot", _boot()) == _boot()  # older releases did not record it
         return is_of_now and start_time(state["shim"]) == str(state["shim_started"])
 
     def run(self) -> ContainerRun | None:
-        """Return the run as the agent observes it; None when it never ran, or is being removed."""
+        """Return the observed run; None if it never started or is being removed."""
         state, spec = self.state(), self.spec()
         if state is None or not spec:
             return None
@@ -108,7 +108,7 @@ class RunFiles:
         _write(self.path / "state.json", state)
 
     def note_limits(self, limits: Limits) -> None:
-        """Note what its control group has been set to since it began."""
+        """Record the limits after a resize."""
         _write(self.path / "spec.json", {**self.spec(), "limits": asdict(limits)})
 
 
@@ -120,28 +120,28 @@ class PodFiles:
 
     @property
     def netns(self) -> Path:
-        """The file that holds the pod's network namespace."""
+        """The bind mount of the pod's network namespace."""
         return self.path / "netns"
 
     @property
     def ipcns(self) -> Path:
-        """The file that holds the namespace of its messages and shared memory."""
+        """The bind mount of the pod's IPC namespace."""
         return self.path / "ipcns"
 
     @property
     def userns(self) -> Path:
-        """The file that holds the namespace of its users, if it has one."""
+        """The bind mount of the pod's user namespace, if it has one."""
         return self.path / "userns"
 
     @property
     def shm(self) -> Path:
-        """What its containers have at /dev/shm."""
+        """The directory that the containers mount at /dev/shm."""
         return self.path / "shm"
 
     def sandbox(self) -> dict[str, Any] | None:
-        """Return what the sandbox was made with; None unless it is whole.
+        """Return the contents of sandbox.json; None unless the sandbox is intact.
 
-        After a restart of the machine its namespaces are gone, and only the files are left.
+        After a reboot, its namespaces are gone and only the files remain.
         """
         content = _read(self.path / "sandbox.json")
         if content is None:
@@ -158,16 +158,16 @@ class PodFiles:
         return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
 
     def pause(self) -> int | None:
-        """Return the shim of the first of the processes that its containers share, if they do."""
+        """Return the PID of the pause process's shim, if the pod shares a PID namespace."""
         pause = (_read(self.path / "sandbox.json") or {}).get("pause")
         return int(pause["shim"]) if pause else None
 
     def save_sandbox(self, content: dict[str, Any]) -> None:
-        """Note that the sandbox is whole."""
+        """Write sandbox.json, which marks the sandbox as complete."""
         _write(self.path / "sandbox.json", content)
 
     def forget_sandbox(self) -> None:
-        """Note that there is no sandbox any more."""
+        """Remove sandbox.json."""
         (self.path / "sandbox.json").unlink(missing_ok=True)
 
     def runs(self, name: str) -> list[RunFiles]:
@@ -177,11 +177,11 @@ class PodFiles:
         return [RunFiles(directory / str(attempt)) for attempt in attempts]
 
     def new_run(self, name: str, attempt: int, spec: dict[str, Any]) -> RunFiles:
-        """Make the directory of a run; older ones than the one before are removed."""
+        """Create the directory of a run, and remove all runs but the previous one."""
         for old in self.runs(name)[: -KEPT_RUNS + 1]:
             remove(old.path)
         path = self.path / "containers" / name / str(attempt)
-        if path.exists():  # of an attempt that never ran
+        if path.exists():  # left by an attempt that never started
             remove(path)
         (path / "scratch").mkdir(parents=True)
         _write(path / "spec.json", {**spec, "scratch": str(path / "scratch")})
@@ -193,7 +193,7 @@ class PodFiles:
             yield from self.runs(container)
 
     def storage(self) -> dict[str, Storage]:
-        """Return what each container keeps on disk."""
+        """Return the disk usage of each container."""
         found: dict[str, Storage] = {}
         for run in self.all_runs():
             before = found.get(run.path.parent.name, Storage())
@@ -203,7 +203,7 @@ class PodFiles:
         return found
 
     def observe(self) -> Observed:
-        """Return what there is of the pod."""
+        """Return the pod's observed state."""
         sandbox = self.sandbox()
         runs: dict[str, list[ContainerRun]] = {}
         for files in self.all_runs():
@@ -218,12 +218,12 @@ class PodFiles:
 
 @lru_cache(maxsize=1)
 def _boot() -> str:
-    """Return which of its starts the machine is in."""
+    """Return the host's boot ID."""
     return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
 def _names(directory: Path) -> list[str]:
-    """Return what is in a directory; nothing when it is not there, or no longer."""
+    """List a directory; empty if it does not exist."""
     try:
         return os.listdir(directory)
     except FileNotFoundError:
@@ -231,7 +231,7 @@ def _names(directory: Path) -> list[str]:
 
 
 def _microseconds(stamp: str) -> str:
-    """Cut a stamp's nanoseconds to what datetime can hold."""
+    """Truncate a timestamp to the microsecond precision of datetime."""
     return stamp[:26] + "+00:00"
 
 

@@ -1,7 +1,7 @@
 """Reads or follows the log that a shim writes.
 
-The shim moves a full log to `log.1`, that one to `log.2` and so on, and begins anew. A reader keeps
-open what it reads, so that it misses nothing of a file that was moved meanwhile.
+The shim rotates a full log to `log.1`, that to `log.2`, and so on. A reader keeps its files open,
+so it misses nothing when they are rotated.
 """
 
 import asyncio
@@ -15,21 +15,21 @@ from ..protocol import LogLine
 from .files import RunFiles
 
 POLL_S = 0.1
-"""How soon a follower sees a new line; the file system tells nobody who reads it."""
+"""Poll interval when following a log; no file notification is used."""
 CHUNK_BYTES = 1 << 16
 
 
 async def read_log(
     files: RunFiles, *, follow: bool, tail: int | None = None
 ) -> AsyncGenerator[LogLine, None]:
-    """Yield the pieces of a log, or its last `tail`; with `follow`, until the run has ended."""
+    """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
     with closing(LogReader(files.log, tail)) as reader:
         if not follow:
             for piece in reader.read(reader.present_bytes):
                 yield piece
             return
         while True:
-            is_running = files.is_running()  # asked first: after its end nothing is written
+            is_running = files.is_running()  # checked first, so that no output is missed
             for piece in reader.read():
                 yield piece
             if not is_running:
@@ -38,15 +38,15 @@ async def read_log(
 
 
 class LogReader:
-    """Reads on and on, whatever is moved."""
+    """Reads a log across rotations."""
 
     def __init__(self, path: Path, tail: int | None = None) -> None:
         self._path = path
-        self._begun = b""  # of a line that is not written whole yet
+        self._begun = b""  # an incomplete last line
         self._files = self._open()
-        """What is being read, and what comes after it."""
+        """The file being read, followed by the newer ones."""
         self.present_bytes = 0
-        """How much there was to read when this reader was made."""
+        """The number of bytes that were available when the reader was created."""
         for file in reversed(self._files):
             end = os.fstat(file.fileno()).st_size
             if tail is not None:
@@ -54,12 +54,11 @@ class LogReader:
             self.present_bytes += end - file.tell()
 
     def close(self) -> None:
-        """Close what is open."""
         for file in self._files:
             file.close()
 
     def read(self, bytes_max: int | None = None) -> Iterator[LogLine]:
-        """Yield what has come; no more than `bytes_max` of it, for a writer may never rest."""
+        """Yield the available lines; `bytes_max` bounds the read if the writer never pauses."""
         while data := self._read(CHUNK_BYTES if bytes_max is None else min(CHUNK_BYTES, bytes_max)):
             if bytes_max is not None:
                 bytes_max -= len(data)
@@ -67,11 +66,11 @@ class LogReader:
             yield from map(_parse, whole)
 
     def _read(self, size: int) -> bytes:
-        """Return what comes next, from whichever file; nothing at the end of the last."""
+        """Read the next bytes, moving on to newer files; empty at the end of the log."""
         if not self._files:
             self._files = self._open()
         while self._files:
-            # A file that has been moved is whole: look first, and read then.
+            # A rotated file is complete, so check for rotation before reading.
             is_last = len(self._files) == 1 and not self._was_moved(self._files[0])
             data = self._files[0].read(size)
             if data or is_last or not size:
@@ -83,13 +82,13 @@ class LogReader:
     def _was_moved(self, file: BinaryIO) -> bool:
         try:
             return not os.path.samestat(os.fstat(file.fileno()), self._path.stat())
-        except FileNotFoundError:  # moved, but nothing is there to go on with
+        except FileNotFoundError:  # rotated, but the new file does not exist yet
             return False
 
     def _open(self, after: BinaryIO | None = None) -> list[BinaryIO]:
-        """Open all files that are there, oldest first, or those that were begun after one."""
+        """Open the log's files, oldest first; with `after`, only the newer ones."""
         found: list[BinaryIO] = []
-        # The newest first: what is moved meanwhile is found twice, and nothing is left out.
+        # Newest first, so that a concurrent rotation yields a duplicate instead of a gap.
         for path in self._paths():
             try:
                 file = path.open("rb")
@@ -105,7 +104,7 @@ class LogReader:
         return found[::-1]
 
     def _paths(self) -> list[Path]:
-        """Return where there may be files of this log, the newest first."""
+        """Return the candidate paths of the log's files, newest first."""
         try:
             numbers = [path.suffix[1:] for path in self._path.parent.glob("log.*")]
         except FileNotFoundError:
@@ -115,7 +114,7 @@ class LogReader:
 
 
 def _skip_all_but(lines: int, file: BinaryIO, position: int) -> int:
-    """Go to where the last `lines` before a position begin; return how many there are."""
+    """Seek to the start of the last `lines` lines before `position`; return the count found."""
     ends_left = lines + 1
     while position > 0:
         size = min(CHUNK_BYTES, position)

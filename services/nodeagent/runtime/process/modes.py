@@ -14,10 +14,10 @@ TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 def rootless_mode(
     config: ContainerConfig, restriction: Restriction | None, *, has_own_root: bool
 ) -> str:
-    """Return `plain` where the machine's files are enough, and what can be had otherwise.
+    """Return the isolation mode: `plain` if no namespaces are needed, else `root` or `user`.
 
-    Differs: a container for which they are enough goes without its account's token. Raises
-    StartError for one that wants more than this agent may do.
+    Differs: a `plain` container gets no service account token. Raises StartError for a container
+    that needs more than this agent is allowed to do.
     """
     if config.security.privileged and not is_root():
         text = f"container {config.name} is privileged, which a rootless node does not support"
@@ -44,5 +44,5 @@ def refuse(feature: str, restriction: Restriction | None) -> None:
 
 
 def is_dispensable(mount: BoundMount) -> bool:
-    """Say whether a container does without a mount where there are none."""
+    """Return whether a mount may be skipped when mounting is not possible."""
     return mount.optional or mount.target == TOKEN_PATH

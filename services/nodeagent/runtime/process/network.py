@@ -1,9 +1,8 @@
 """Pod networking of the process runtime: one bridge per cluster, one network namespace per pod.
 
-Every MAC address follows from what has it, the bridge's from its name and a pod's from its IP
-address: those who remember an address of one that came again still reach it.
-
-Everything here blocks, for milliseconds; the runtime calls it in a thread.
+MAC addresses are deterministic: the bridge's derives from its name and a pod's from its IP address,
+so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds; the runtime
+calls it in a thread.
 """
 
 import ctypes
@@ -27,7 +26,7 @@ CLONE_NEWNET = 0x40000000
 MS_BIND = 4096
 MNT_DETACH = 2
 BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
-"""What MAC addresses begin with; both are locally administered."""
+"""MAC address prefixes; both are locally administered."""
 LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0.1/16")
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -38,27 +37,27 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 
 
 def within(address: str, cidr: str) -> IPv4Interface:
-    """Return an address with the prefix of the network that it is in."""
+    """Combine an address with the prefix length of its network."""
     return IPv4Interface((address, IPv4Network(cidr).prefixlen))
 
 
 def ensure_bridge(name: str, node: IPv4Interface) -> None:
-    """Make the bridge, or find it; give it the address of a node."""
+    """Create the bridge if it is missing, and add a node's address to it."""
     with Netlink() as links:
         index = links.index(name)
         if index is None:
             with suppress(FileExistsError):  # another node of this cluster was faster
                 links.add_bridge(name, _bridge_mac(name))
             index = _there(links, name)
-        # A bridge that was never given a MAC address takes the lowest of its ports', another one
-        # whenever a pod comes or goes. One that is found keeps what its pods know.
+        # Without an explicit MAC address, a bridge uses the lowest of its ports', which changes as
+        # pods come and go. Pin the current one, which existing pods have cached.
         links.set_hardware_address(index, links.hardware_address(index))
         links.filter_bridge(index)  # for NetworkPolicy, and replies to the proxy's connections
         links.set_up(index)
         with suppress(FileExistsError):
             links.add_address(index, node)
-    with suppress(OSError):  # not ours to write in a container, where it hardly matters
-        Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for nodes elsewhere
+    with suppress(OSError):  # read-only in a container, where it hardly matters
+        Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for remote nodes
         Path(f"/proc/sys/net/ipv4/neigh/{name}/proxy_delay").write_text("0")  # or up to 0.8 s
     is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
     if is_on_host and BRIDGE_FILTER.exists():
@@ -85,7 +84,8 @@ def remove_bridge(name: str, node: IPv4Interface) -> None:
         if index is None:
             return
         if node in links.addresses(index):
-            with suppress(OSError):  # else other nodes' addresses may go with the first one
+            # or removing the primary address also removes other nodes' addresses
+            with suppress(OSError):
                 Path(f"/proc/sys/net/ipv4/conf/{name}/promote_secondaries").write_text("1")
             links.remove_address(index, node)
         if not links.addresses(index):
@@ -96,7 +96,7 @@ def remove_bridge(name: str, node: IPv4Interface) -> None:
 def create_namespace(
     path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
 ) -> None:
-    """Make a network namespace held by the file `path`, joined to the bridge by `interface`."""
+    """Create a network namespace, bind-mounted at `path` and attached to the bridge."""
     path.touch()
     in_own_thread(_create, path, pod, IPv4Address(gateway), bridge, interface, machine)
 
@@ -104,22 +104,22 @@ def create_namespace(
 def join_namespace(
     path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
 ) -> None:
-    """Join a network namespace that somebody else made to the bridge by `interface`.
+    """Attach an existing network namespace to the bridge through `interface`.
 
-    That one is up once all is done. May be repeated: what is there of an earlier time goes.
+    The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
     leave_namespace(interface)
     in_own_thread(_join, path, pod, IPv4Address(gateway), bridge, interface, machine)
 
 
 def leave_namespace(interface: str) -> None:
-    """Undo `join_namespace`, and what is there of one that was cut short."""
+    """Undo `join_namespace`, even a partial one."""
     with Netlink() as links:
         _remove_link(links, interface)
 
 
 def is_joined(interface: str) -> bool:
-    """Say whether a pod's network is whole."""
+    """Return whether a pod's network setup is complete."""
     with Netlink() as links:
         return links.is_up(interface)
 
@@ -130,9 +130,9 @@ def interface_of(uid: str) -> str:
 
 
 def remove_namespace(path: Path, interface: str) -> None:
-    """Undo `create_namespace`, and what is there of one that was cut short.
+    """Undo `create_namespace`, even a partial one.
 
-    It is unmounted first: after a crash, a mounted one counts as a working sandbox.
+    It is unmounted first: after a crash, a mounted namespace counts as a working sandbox.
     """
     with ExitStack() as held:
         with suppress(FileNotFoundError):
@@ -146,20 +146,20 @@ def remove_namespace(path: Path, interface: str) -> None:
 def _create(
     path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
 ) -> None:
-    """Runs in a thread of its own, which enters the new namespace and ends in it."""
+    """Run in a dedicated thread, which stays in the new namespace."""
     with Netlink() as outside:
         _unshare(path, CLONE_NEWNET, "net")
         _connect(outside, path, pod, gateway, bridge, interface, machine)
 
 
 def unshare_to(path: Path, kind: int, name: str) -> None:
-    """Make a namespace of a kind, such as `ipc`, held by a file."""
+    """Create a namespace of a type such as `ipc`, and bind-mount it at `path`."""
     path.touch()
     in_own_thread(_unshare, path, kind, name)
 
 
 def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
-    """Do something within namespaces that files hold; raise the OSError that it raised."""
+    """Call `work` inside the namespaces at `paths`, propagating its OSError."""
 
     def enter() -> None:
         for path in paths:
@@ -171,7 +171,7 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 
 
 def _unshare(path: Path, kind: int, name: str) -> None:
-    """Runs in a thread of its own, which ends in the new namespace."""
+    """Run in a dedicated thread, which stays in the new namespace."""
     _check(_libc.unshare(kind), "unshare")
     source = f"/proc/self/task/{threading.get_native_id()}/ns/{name}"
     _check(
@@ -183,7 +183,7 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 def _join(
     path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, name: str, machine: str
 ) -> None:
-    """Runs in a thread of its own, which enters the namespace and ends in it."""
+    """Run in a dedicated thread, which stays in the namespace."""
     with Netlink() as outside:
         with path.open() as namespace:
             _check(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"setns {path}")
@@ -199,10 +199,10 @@ def _connect(
     interface: str,
     machine: str,
 ) -> None:
-    """Join the namespace that this thread is in to the bridge; `outside` is where that one is.
+    """Attach this thread's namespace to the bridge; `outside` is in the bridge's namespace.
 
-    With the address of a `machine` that others may join, the pod's routes leave room for VXLAN from
-    the start. The interface keeps its MTU: a bridge silently drops what one port cannot receive.
+    If a `machine` address is given, the pod's routes reserve the VXLAN overhead from the start. The
+    interface keeps its MTU, because a bridge silently drops frames that a port cannot receive.
     """
     mtu_bytes = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
     with path.open() as namespace:
@@ -227,7 +227,7 @@ def _bridge_mac(name: str) -> bytes:
 
 
 def _there(links: Netlink, name: str) -> int:
-    """Return the number of a link that has to be there. Raises OSError."""
+    """Return the index of a link that must exist. Raises OSError."""
     index = links.index(name)
     if index is None:
         raise OSError(errno.ENODEV, f"interface {name} is gone")
@@ -235,7 +235,7 @@ def _there(links: Netlink, name: str) -> int:
 
 
 def _remove_link(links: Netlink, name: str) -> None:
-    """Remove a link unless it is gone, or just going."""
+    """Remove a link, ignoring one that is already removed."""
     index = links.index(name)
     if index is not None:
         try:
@@ -250,7 +250,7 @@ def _passing_rule(bridge: str) -> tuple[str, ...]:
 
 
 def _let_pass(bridge: str) -> None:
-    """Let pods reach each other where another engine makes the machine drop what it forwards."""
+    """Allow traffic between pods, in case another engine has set the FORWARD policy to DROP."""
     iptables = shutil.which("iptables")
     if iptables is None:
         return
@@ -263,7 +263,7 @@ def _let_pass(bridge: str) -> None:
 
 
 def _forget_passing(bridge: str) -> None:
-    """Undo `_let_pass`, as often as it was done."""
+    """Remove all copies of the rule that `_allow_forwarding` added."""
     iptables = shutil.which("iptables")
     if iptables is None:
         return
