@@ -25,7 +25,7 @@ from .extension import Extension
 from .http.serve import Drain, serve
 from .node import private_dirs
 from .node.addresses import AddressPool
-from .node.credentials import credentials_of, renewal_loop
+from .node.credentials import credentials_of, renew_certs
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
@@ -117,9 +117,7 @@ async def start(
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
-    tasks.create_task(
-        renewal_loop(credentials, config, client, channel, clock), name="certificates"
-    )
+    tasks.create_task(renew_certs(credentials, config, client, channel, clock), name="certificates")
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
 

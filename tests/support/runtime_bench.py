@@ -50,7 +50,7 @@ for number in range(10**9):
 PROGRAMS = {
     "for-ever": (
         ["sh", "-c", "trap '' TERM; echo hello; exec sleep 1000"],
-        Program(output=b"hello\n", heeds_sigterm=False),
+        Program(output=b"hello\n", exits_on_sigterm=False),
     ),
     "says": (["sh", "-c", "printf 'hello\\nbye'; exit 3"], Program(0.05, 3, b"hello\nbye")),
     "answers": (["sh", "-c", "while read line; do echo got $line; done"], Program()),

@@ -92,7 +92,7 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
     return await bootstrap_credentials(config, clock, kubeconfig_path)
 
 
-async def renewal_loop(
+async def renew_certs(
     credentials: Credentials,
     config: Config,
     client: ObjectsClient,

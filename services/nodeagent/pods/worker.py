@@ -153,9 +153,9 @@ class PodWorker:
         )
         self.update(msgspec.structs.replace(self._pod, metadata=meta))
 
-    def fail(self, why: PodFailure) -> None:
+    def fail(self, failure: PodFailure) -> None:
         """Terminate the pod and mark it Failed, as for an eviction."""
-        self._pod_failure = why
+        self._pod_failure = failure
         self._poked.set()
         self._interrupt()
 
@@ -184,7 +184,7 @@ class PodWorker:
                     if plan is None or plan.steps:
                         continue  # interrupted, or steps were performed: sync again before waiting
                     if plan.finished:
-                        self.terminated.set()  # also if it was deleted before reporting a terminal phase
+                        self.terminated.set()  # also if deleted before a terminal phase
                         return
                     await self._wait(plan)
             finally:
@@ -409,11 +409,11 @@ class PodWorker:
             self._actions.event(self._pod, each.container, each.type, each.reason, each.message)
         self._adopt(await self._reporter.report(inputs, plan))
 
-    async def _reject(self, why: Refusal) -> None:
+    async def _reject(self, rejection: Refusal) -> None:
         """Report the pod as rejected by admission."""
-        status = rejected_status(self._pod, why, self._clock.now())
+        status = rejected_status(self._pod, rejection, self._clock.now())
         self._adopt(await self._reporter.write_status(self._pod, status))
-        self._actions.event(self._pod, "", "Warning", why.reason, why.message)
+        self._actions.event(self._pod, "", "Warning", rejection.reason, rejection.message)
 
     def _adopt(self, written: Pod) -> None:
         """Adopt the pod returned by a status write, unless a newer version has arrived."""

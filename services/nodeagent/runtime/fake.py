@@ -49,12 +49,12 @@ class Program:
     """None runs until stopped."""
     exit_code: int = 0
     output: bytes = b""
-    heeds_sigterm: bool = True
+    exits_on_sigterm: bool = True
     fails: str = ""
     """If set, the container fails to start with this message."""
 
 
-def _for_ever(_config: ContainerConfig) -> Program:
+def _run_forever(_config: ContainerConfig) -> Program:
     return Program()
 
 
@@ -62,7 +62,7 @@ def _for_ever(_config: ContainerConfig) -> Program:
 class _Run:
     """The state of one fake container run."""
 
-    seen: ContainerRun
+    state: ContainerRun
     program: Program
     ended: asyncio.Event = field(default_factory=asyncio.Event)
     timer: asyncio.TimerHandle | None = None
@@ -77,7 +77,7 @@ class _Pod:
 class World:
     """A fake host; `program_of` returns each container's behaviour."""
 
-    def __init__(self, program_of: Callable[[ContainerConfig], Program] = _for_ever) -> None:
+    def __init__(self, program_of: Callable[[ContainerConfig], Program] = _run_forever) -> None:
         self.program_of = program_of
         self.pods: dict[str, _Pod] = {}
         self.on_change: OnChange = lambda _uid: None
@@ -114,7 +114,7 @@ class FakeRuntime(ContainerRuntime):
             return Observed()
         return Observed(
             sandbox=Sandbox(pod.sandbox.ip) if pod.sandbox else None,
-            runs={name: tuple(run.seen for run in runs) for name, runs in pod.runs.items()},
+            runs={name: tuple(run.state for run in runs) for name, runs in pod.runs.items()},
         )
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
@@ -146,7 +146,7 @@ class FakeRuntime(ContainerRuntime):
         del runs[:-KEPT_RUNS]
         if program.fails:
             self._end(uid, run, START_ERROR_CODE)
-            run.seen = replace(run.seen, reason=START_ERROR, message=program.fails)
+            run.state = replace(run.state, reason=START_ERROR, message=program.fails)
             raise StartError("RunContainerError", program.fails)
         if program.lasts_s == 0:
             self._end(uid, run, program.exit_code)
@@ -158,7 +158,7 @@ class FakeRuntime(ContainerRuntime):
         run = self._running(uid, name)
         if run is None:
             return
-        if grace_s > 0 and run.program.heeds_sigterm:
+        if grace_s > 0 and run.program.exits_on_sigterm:
             self._end(uid, run, TERMINATED)
             return
         try:
@@ -171,7 +171,7 @@ class FakeRuntime(ContainerRuntime):
         run = self._running(uid, name)
         if run is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
-        run.seen = replace(run.seen, limits=limits)
+        run.state = replace(run.state, limits=limits)
         self._world.on_change(uid)
 
     async def release_network(self, uid: str) -> None:
@@ -204,8 +204,8 @@ class FakeRuntime(ContainerRuntime):
     ) -> AsyncGenerator[LogLine, None]:
         pod = self._world.pods.get(uid)
         for run in pod.runs.get(name, ()) if pod else ():
-            if run.seen.attempt == attempt:
-                stamp = run.seen.started_at.strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+            if run.state.attempt == attempt:
+                stamp = run.state.started_at.strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
                 lines = run.program.output.splitlines(keepends=True)
                 for line in lines if tail is None else lines[max(0, len(lines) - tail) :]:
                     yield LogLine(stamp, "stdout", line)
@@ -235,15 +235,15 @@ class FakeRuntime(ContainerRuntime):
     def _running(self, uid: str, name: str) -> _Run | None:
         pod = self._world.pods.get(uid)
         runs = pod.runs.get(name) if pod else None
-        return runs[-1] if runs and runs[-1].seen.phase is Phase.RUNNING else None
+        return runs[-1] if runs and runs[-1].state.phase is Phase.RUNNING else None
 
     def _end(self, uid: str, run: _Run, code: int) -> None:
         if run.ended.is_set():
             return
         if run.timer is not None:
             run.timer.cancel()
-        run.seen = replace(
-            run.seen,
+        run.state = replace(
+            run.state,
             phase=Phase.EXITED,
             finished_at=self._clock.now(),
             exit_code=code,

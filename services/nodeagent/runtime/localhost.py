@@ -15,7 +15,7 @@ from ..uninterrupted import in_own_thread
 
 CLONE_NEWNET = 0x40000000
 FAMILIES = {"127.0.0.1": socket.AF_INET, "::1": socket.AF_INET6}
-CONNECT_S = 10.0
+CONNECT_TIMEOUT_S = 10.0
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -30,8 +30,8 @@ async def dial(
     failure = OSError("no address of localhost")
     for host, family in FAMILIES.items():
         try:
-            made = await asyncio.to_thread(create or socket_inside, namespace, family)
-            return await connected(made, host, port)
+            sock = await asyncio.to_thread(create or socket_inside, namespace, family)
+            return await connected(sock, host, port)
         except OSError as error:
             failure = failure if host == "::1" else error
     raise failure
@@ -49,18 +49,18 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
     raise failure
 
 
-async def connected(made: socket.socket, host: str, port: int) -> socket.socket:
+async def connected(sock: socket.socket, host: str, port: int) -> socket.socket:
     """Connect a socket and return it; close it on failure."""
-    made.setblocking(False)
+    sock.setblocking(False)
     is_connected = False
     try:
-        async with asyncio.timeout(CONNECT_S):
-            await asyncio.get_running_loop().sock_connect(made, (host, port))
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            await asyncio.get_running_loop().sock_connect(sock, (host, port))
         is_connected = True
     finally:
         if not is_connected:
-            made.close()
-    return made
+            sock.close()
+    return sock
 
 
 def socket_inside(namespace: Path, family: int) -> socket.socket:

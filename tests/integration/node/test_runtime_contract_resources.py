@@ -133,7 +133,7 @@ async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Ben
 @pytest.mark.parametrize("bench", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
 async def test_containers_outside_the_pod_cgroup_are_added_up(bench, tmp_path):
     """That is where the systemd cgroup driver puts them."""
-    bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.takes_groups = False
+    bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.accepts_cgroup_parent = False
     bench.groups.memory_bytes -= MIB  # a reserve
     await bench.begin(IDLE, Limits())
     known = {bench.uid: await bench.runtime.inspect(bench.uid)}.get

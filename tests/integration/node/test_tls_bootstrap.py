@@ -25,7 +25,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.certificates import CLIENT, SERVING
 from pybernetes.services.nodeagent.node.credentials import (
     credentials_of,
-    renewal_loop,
+    renew_certs,
     with_cluster_settings,
 )
 from pybernetes.testing.ports import free_port
@@ -163,7 +163,7 @@ async def test_a_certificate_is_replaced_under_a_watch_that_goes_on(
         async with aclosing(changes), asyncio.timeout(WAIT_S):
             seen = asyncio.ensure_future(anext(changes))
             renewal = asyncio.ensure_future(
-                renewal_loop(credentials, config, client, channel, clock)
+                renew_certs(credentials, config, client, channel, clock)
             )
             while credentials.client.cert.readlink() == first:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
@@ -179,7 +179,7 @@ async def test_failed_renewals_are_counted(no_nodes: Cluster, tmp_path: Path) ->
     assert credentials.renew_errors == {}
     async with dial(credentials.apiserver, None) as channel:  # without TLS every call fails
         client = ObjectsClient(channel, field_manager="nodeagent", timeout_s=0.1)
-        renewal = asyncio.ensure_future(renewal_loop(credentials, config, client, channel, Ahead()))
+        renewal = asyncio.ensure_future(renew_certs(credentials, config, client, channel, Ahead()))
         async with asyncio.timeout(WAIT_S):
             while len(credentials.renew_errors) < 2:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

@@ -7,7 +7,7 @@ from typing import Any
 from ...config import Config
 from ..protocol import StartError
 from .engine import CONFLICT, NOT_FOUND, Docker, DockerError, find
-from .trees import NAME, POD, ours
+from .trees import NAME, POD, node_labels
 
 CREATE_TIMEOUT_S = 60.0
 """After this timeout the creation is retried, under the same container name."""
@@ -17,7 +17,7 @@ class DockerContainers:
     """The containers with this node's labels, including sandboxes."""
 
     def __init__(self, config: Config, docker: Docker) -> None:
-        self._labels = ours(config)
+        self._labels = node_labels(config)
         self._docker = docker
 
     async def list(

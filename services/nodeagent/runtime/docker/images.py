@@ -83,8 +83,8 @@ class DockerImages:
         if driver.get("Name") != OVERLAY:
             return await self.unpack(id, copies)
         data = driver["Data"]
-        below = data.get("LowerDir", "").split(":")
-        return [Path(each) for each in (data["UpperDir"], *below) if each]
+        lower = data.get("LowerDir", "").split(":")
+        return [Path(each) for each in (data["UpperDir"], *lower) if each]
 
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
         """Export an image and unpack it, once; return its layers. Raises StartError."""
@@ -110,11 +110,11 @@ class DockerImages:
     async def _export(self, id: str, path: Path) -> None:
         query = self._docker._query(f"images/{id}/get", timeout=PULL_TIMEOUT)
         with await in_thread(path.open, "wb") as file:
-            async with query as answer, answer:
-                async for data in answer.content.iter_any():
+            async with query as response, response:
+                async for data in response.content.iter_any():
                     await in_thread(file.write, data)
 
-    async def called(self, id: str) -> str:
+    async def status_image_id(self, id: str) -> str:
         """Return the `imageID` for a container status, in the format of cri-dockerd."""
         if id not in self._pullable:
             digests: Sequence[str] = ()
@@ -134,10 +134,10 @@ class DockerImages:
             headers={"Content-Type": "application/x-tar"},
             data=pause.archive(platform.machine()),
         )
-        async with query as answer, answer:
-            said = await answer.text()
+        async with query as response, response:
+            body = await response.text()
         if not await self.find_image(pause.IMAGE):  # the HTTP status is sent before the load starts
-            raise OSError(f"Docker cannot load {pause.IMAGE}: {said.strip()}")
+            raise OSError(f"Docker cannot load {pause.IMAGE}: {body.strip()}")
 
     async def _pull(self, name: str, registry: str, login: Login | None) -> str:
         """Pull an image; return the error message, or "" on success."""
@@ -150,8 +150,10 @@ class DockerImages:
             timeout=PULL_TIMEOUT,
         )
         try:
-            async with query as answer, answer:
-                async for line in answer.content:  # the HTTP status is sent before the pull starts
+            async with query as response, response:
+                async for (
+                    line
+                ) in response.content:  # the HTTP status is sent before the pull starts
                     if error := pull_error(orjson.loads(line)):
                         return error
         except DockerError as error:
@@ -171,12 +173,12 @@ def _header(registry: str, login: Login) -> str:
     return base64.urlsafe_b64encode(orjson.dumps(tree)).decode()
 
 
-def _image(told: dict[str, Any]) -> Image:
+def _image(details: dict[str, Any]) -> Image:
     """Convert Docker's image JSON to an Image, dropping `<none>` names."""
-    names = (*(told["RepoTags"] or ()), *(told["RepoDigests"] or ()))
+    names = (*(details["RepoTags"] or ()), *(details["RepoDigests"] or ()))
     return Image(
-        id=told["Id"],
+        id=details["Id"],
         names=tuple(name for name in names if "<none>" not in name),
-        size_bytes=told["Size"],
-        user=(told.get("Config") or {}).get("User", ""),
+        size_bytes=details["Size"],
+        user=(details.get("Config") or {}).get("User", ""),
     )

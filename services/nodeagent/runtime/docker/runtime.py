@@ -66,7 +66,7 @@ from .trees import (
     labels_of,
     limits_of,
     log_config,
-    ours,
+    node_labels,
     pairs,
     run_of,
 )
@@ -74,7 +74,7 @@ from .trees import (
 RECONNECT_S = 0.5
 STOP_MARGIN_S = 10.0
 """How long to wait for the engine to report a container's exit after SIGKILL."""
-DEEP_READ_ONLY_SINCE = 25
+RECURSIVE_READ_ONLY_SINCE = 25
 """The first engine version that supports recursive read-only mounts."""
 KEPT_RUNS = 2
 
@@ -108,13 +108,15 @@ class DockerRuntime(ContainerRuntime):
         version, engine = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
         self.version = str(engine["ServerVersion"])
-        has_users = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
+        has_userns = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
         names = ("", *sorted(engine["Runtimes"]))
         major = int(self.version.partition(".")[0])
-        is_deep = major >= DEEP_READ_ONLY_SINCE
-        self.handlers = tuple(Handler(name, is_deep, has_users) for name in names)
-        self.uses_pod_cgroups = self._sandboxes.takes_groups = engine["CgroupDriver"] == "cgroupfs"
-        self._sandboxes.has_users = has_users
+        has_recursive_read_only = major >= RECURSIVE_READ_ONLY_SINCE
+        self.handlers = tuple(Handler(name, has_recursive_read_only, has_userns) for name in names)
+        self.uses_pod_cgroups = self._sandboxes.accepts_cgroup_parent = (
+            engine["CgroupDriver"] == "cgroupfs"
+        )
+        self._sandboxes.has_userns = has_userns
         folder = Path(engine["DockerRootDir"])
         self.folder = folder if await in_thread(folder.is_dir) else None  # may be on another host
         await ensure_network(self._docker, self._config, major)
@@ -134,13 +136,13 @@ class DockerRuntime(ContainerRuntime):
 
     async def _follow_events(self) -> None:
         """Report changes until the stream ends; every pod is reported once at the start."""
-        filters = {"label": pairs(ours(self._config)), "type": ["container"]}
+        filters = {"label": pairs(node_labels(self._config)), "type": ["container"]}
         query = self._docker._query("events", params={"filters": orjson.dumps(filters).decode()})
-        async with query as answer, answer:  # the query does not close its response
+        async with query as response, response:  # the query does not close its response
             self.fault = ""
             for uid in await self.pods():
                 self._on_change(uid)
-            async for line in answer.content:
+            async for line in response.content:
                 event = orjson.loads(line)
                 uid = event.get("Actor", {}).get("Attributes", {}).get(POD)
                 if uid and event.get("Action") in ("start", "die", "oom"):
@@ -163,7 +165,7 @@ class DockerRuntime(ContainerRuntime):
             with suppress(DockerError):  # removed meanwhile
                 details = await self._containers.show(each["Id"])
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
-                    run = run_of(details, await self._images.called(details["Image"]))
+                    run = run_of(details, await self._images.status_image_id(details["Image"]))
                     run = replace(run, pid=verified_pid(run.pid, each["Id"]))
                     runs.setdefault(run.name, []).append(run)
         ordered = {
@@ -191,7 +193,7 @@ class DockerRuntime(ContainerRuntime):
         seccomp = seccomp_text(self._config, config.security.seccomp)
         image = await ensure_image(self._images, config, tell)
         refuse_root(pod, config, image.user)
-        await self._forget_runs(uid, config)
+        await self._remove_old_runs(uid, config)
         name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"
         try:
             mounts = self._files.mounts(uid, config)
@@ -218,8 +220,8 @@ class DockerRuntime(ContainerRuntime):
             container = self._docker.containers.container(each["Id"])
             with suppress(DockerError):  # already exited or removed
                 if grace_s > 0:
-                    wanted = (await container.show())["Config"].get("StopSignal")
-                    await container.kill(signal=wanted or "SIGTERM")
+                    stop_signal = (await container.show())["Config"].get("StopSignal")
+                    await container.kill(signal=stop_signal or "SIGTERM")
                     with suppress(TimeoutError):
                         async with asyncio.timeout(grace_s):
                             await container.wait()
@@ -294,8 +296,8 @@ class DockerRuntime(ContainerRuntime):
             params = {"stdout": "1", "stderr": "1", "timestamps": "1", "follow": str(int(follow))}
             params["tail"] = "all" if tail is None else str(tail)
             query = self._docker._query(f"containers/{each['Id']}/logs", params=params)
-            async with query as answer, answer:
-                async for data in answer.content.iter_any():
+            async with query as response, response:
+                async for data in response.content.iter_any():
                     for line in parser.feed(data):
                         yield line
             for line in parser.end():
@@ -306,10 +308,10 @@ class DockerRuntime(ContainerRuntime):
     ) -> DockerExec:
         container = self._docker.containers.container(await self._containers.running(uid, name))
         try:
-            made = await container.exec(
+            execution = await container.exec(
                 list(command), stdin=stdin, tty=tty, detach_keys=DETACH_KEYS
             )
-            session = DockerExec(made, made.start(detach=False), DockerError)
+            session = DockerExec(execution, execution.start(detach=False), DockerError)
             await session.open()
         except DockerError as error:
             raise StartError("ExecError", error.message) from error
@@ -328,7 +330,7 @@ class DockerRuntime(ContainerRuntime):
     async def dial(self, uid: str, port: int) -> socket.socket:
         return await self._sandboxes.dial(uid, port)
 
-    async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
+    async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
         found = await self._containers.list({POD: uid, NAME: config.name})
         found.sort(key=lambda each: int(each["Labels"][ATTEMPT]))
@@ -340,7 +342,7 @@ class DockerRuntime(ContainerRuntime):
 async def cleanup(config: Config) -> None:
     """Remove all pods of this node, and the network if no container remains in it."""
     async with connect() as docker:
-        for each in await find(docker, ours(config)):
+        for each in await find(docker, node_labels(config)):
             with suppress(DockerError):
                 await docker.containers.container(each["Id"]).delete(force=True, v=True)
         await remove_network(docker, config)

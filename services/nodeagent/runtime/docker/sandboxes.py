@@ -26,21 +26,21 @@ class DockerSandboxes:
         self._config = config
         self._containers = containers
         self._files = files
-        self.takes_groups = False
+        self.accepts_cgroup_parent = False
         """False with the systemd cgroup driver, which does not accept our cgroup paths."""
-        self.has_users = False
+        self.has_userns = False
         """Whether the engine has user namespace remapping."""
 
-    async def observe(self, uid: str, listed: Mapping[str, Any]) -> Sandbox | None:
+    async def observe(self, uid: str, entry: Mapping[str, Any]) -> Sandbox | None:
         """Return the Sandbox for a list entry, if it runs and its network setup finished."""
-        if listed["State"] != "running":
+        if entry["State"] != "running":
             return None
-        mode = listed["HostConfig"]["NetworkMode"]
-        created = datetime.fromtimestamp(listed["Created"], UTC)
+        mode = entry["HostConfig"]["NetworkMode"]
+        created = datetime.fromtimestamp(entry["Created"], UTC)
         if mode == "host":
             return Sandbox(self._config.node_ip, created)
         if mode != "none":  # an older release let the engine configure the network
-            endpoint = listed["NetworkSettings"]["Networks"][mode]
+            endpoint = entry["NetworkSettings"]["Networks"][mode]
             return Sandbox(str(endpoint["IPAddress"]), created)
         if not await in_thread(network.is_joined, network.interface_of(uid)):
             return None
@@ -48,12 +48,12 @@ class DockerSandboxes:
 
     async def create(self, pod: SandboxConfig, before: Iterable[Mapping[str, Any]]) -> None:
         """Start the pause container, replacing those in `before`. Raises StartError."""
-        if not (pod.host_users or self.has_users):
+        if not (pod.host_users or self.has_userns):
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
         for each in before:
             await self._containers.remove(each["Id"])
-        if not self.takes_groups:
+        if not self.accepts_cgroup_parent:
             pod = replace(pod, cgroup="")
         self._files.save(pod)
         try:
@@ -82,12 +82,12 @@ class DockerSandboxes:
     async def remove(self, uid: str) -> None:
         """Remove a pod's sandbox; its other containers are kept."""
         await in_thread(network.leave_namespace, network.interface_of(uid))
-        for each in await self._of(uid):
+        for each in await self._list(uid):
             await self._containers.remove(each["Id"])
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port at a pod's localhost. Raises OSError."""
-        for each in await self._of(uid):
+        for each in await self._list(uid):
             if each["State"] == "running":
                 with network_namespace(await self._pid(each["Id"]), each["Id"]) as namespace:
                     return await localhost.dial(namespace, port)
@@ -96,10 +96,10 @@ class DockerSandboxes:
     async def _pid(self, container: str) -> int:
         return int((await self._containers.show(container))["State"]["Pid"])
 
-    async def _of(self, uid: str) -> list[dict[str, Any]]:
+    async def _list(self, uid: str) -> list[dict[str, Any]]:
         return [each for each in await self._containers.list({POD: uid}) if is_sandbox(each)]
 
 
-def is_sandbox(listed: Mapping[str, Any]) -> bool:
+def is_sandbox(entry: Mapping[str, Any]) -> bool:
     """Return whether a container list entry is a sandbox."""
-    return NAME not in listed["Labels"]
+    return NAME not in entry["Labels"]

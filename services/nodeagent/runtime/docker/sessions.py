@@ -11,7 +11,7 @@ from pybernetes.component.pids import gone
 from ..container_process import send_signal
 
 STDERR = 2
-PID_LOOKS, PID_LOOK_S = 100, 0.02
+PID_POLLS, PID_POLL_S = 100, 0.02
 """Polling until the engine reports an exec's PID, which may be after its first output."""
 DETACH_KEYS = "ctrl-@,ctrl-^,ctrl-@,ctrl-_,ctrl-@,ctrl-^,ctrl-@,ctrl-_"
 """The detach sequence.
@@ -24,9 +24,9 @@ Ctrl-Q, so this is a sequence that users never type.
 class DockerExec:
     """An exec session; the command blocks unless its output is consumed."""
 
-    def __init__(self, made: Any, stream: Any, refusal: type[Exception]) -> None:
-        self._made = made
-        self._refusal = refusal
+    def __init__(self, execution: Any, stream: Any, error_type: type[Exception]) -> None:
+        self._execution = execution
+        self._error_type = error_type
         self._stream = stream
         self._size = (0, 0)
         self._resized = asyncio.Event()
@@ -76,15 +76,17 @@ class DockerExec:
             await self._resized.wait()
             self._resized.clear()
             width, height = self._size
-            with suppress(self._refusal):  # the command has just exited
-                await self._made.resize(w=width, h=height)
+            with suppress(self._error_type):  # the command has just exited
+                await self._execution.resize(w=width, h=height)
 
     async def wait(self) -> int:
-        return int((await self._made.inspect())["ExitCode"] or 0)
+        return int((await self._execution.inspect())["ExitCode"] or 0)
 
     async def close(self) -> None:
         """Kill the command's process group if it is still running, and close the stream."""
-        with suppress(self._refusal, ProcessLookupError):  # the command or its container has exited
+        with suppress(
+            self._error_type, ProcessLookupError
+        ):  # the command or its container has exited
             state = await self._state()
             if state["Running"]:
                 send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)
@@ -93,11 +95,11 @@ class DockerExec:
 
     async def _state(self) -> Any:
         """Return the exec's state, once it has a PID or has exited."""
-        for _ in range(PID_LOOKS):
-            state = await self._made.inspect()
+        for _ in range(PID_POLLS):
+            state = await self._execution.inspect()
             if state["Pid"] or not state["Running"]:
                 break
-            await asyncio.sleep(PID_LOOK_S)
+            await asyncio.sleep(PID_POLL_S)
         return state
 
 

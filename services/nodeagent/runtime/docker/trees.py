@@ -30,7 +30,7 @@ PAUSE_OOM_SCORE = -998
 NANOS_PER_MILLI = 1_000_000
 
 
-def ours(config: Config) -> dict[str, str]:
+def node_labels(config: Config) -> dict[str, str]:
     """Return the labels of everything that belongs to this node."""
     return {CLUSTER: config.bridge, NODE: config.node_name}
 
@@ -42,7 +42,7 @@ def pairs(labels: Mapping[str, str]) -> list[str]:
 
 def labels_of(node: Config, uid: str) -> dict[str, str]:
     """Return the labels of everything that belongs to a pod."""
-    return ours(node) | {POD: uid}
+    return node_labels(node) | {POD: uid}
 
 
 def sandbox_tree(node: Config, config: SandboxConfig) -> dict[str, Any]:
@@ -83,7 +83,7 @@ def container_tree(
 ) -> dict[str, Any]:
     """Return the create request for a container; `seccomp` is a Localhost profile's JSON."""
     sandbox = f"container:{node.node_name}-{pod.uid}"
-    sees_others = pod.host_pid or pod.share_processes
+    shares_pids = pod.host_pid or pod.share_processes
     tree: dict[str, Any] = {
         "Image": config.image,
         "Env": [f"{key}={value}" for key, value in config.env.items()],
@@ -95,7 +95,7 @@ def container_tree(
         "HostConfig": {
             "NetworkMode": sandbox,
             "IpcMode": sandbox,
-            "PidMode": sandbox if sees_others else "",
+            "PidMode": sandbox if shares_pids else "",
             "UsernsMode": "host" if pod.host_users else "",
             "Mounts": list(map(_mount, mounts)),
             "Runtime": pod.handler,
@@ -105,8 +105,12 @@ def container_tree(
             **limits_of(config.limits),
             **privileges(config.security, seccomp),
             "Devices": [
-                {"PathOnHost": there, "PathInContainer": here, "CgroupPermissions": "rwm"}
-                for here, there in config.devices.items()
+                {
+                    "PathOnHost": host_path,
+                    "PathInContainer": container_path,
+                    "CgroupPermissions": "rwm",
+                }
+                for container_path, host_path in config.devices.items()
             ],
         },
     }
@@ -157,9 +161,9 @@ def limits_of(limits: Limits) -> dict[str, int]:
 
 def _limits(host: Mapping[str, Any]) -> Limits:
     period_us, shares = host["CpuPeriod"] or PERIOD_US, host["CpuShares"]
-    of_quota = host["CpuQuota"] * MILLI // period_us
+    quota_milli = host["CpuQuota"] * MILLI // period_us
     return Limits(
-        cpu_milli=of_quota or host["NanoCpus"] // NANOS_PER_MILLI,
+        cpu_milli=quota_milli or host["NanoCpus"] // NANOS_PER_MILLI,
         memory_bytes=host["Memory"],
         cpu_request_milli=ceil(shares * MILLI / SHARES_PER_CPU) if shares > SHARES_MIN else 0,
     )
@@ -182,8 +186,8 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
         image=details["Config"]["Image"],
         image_id=image_id,
         phase=Phase.RUNNING if is_running else Phase.EXITED,
-        started_at=_moment(started),
-        finished_at=None if is_running else _moment(finished),
+        started_at=_parse_time(started),
+        finished_at=None if is_running else _parse_time(finished),
         exit_code=code,
         reason="" if is_running else reason,
         message=state.get("Error", ""),
@@ -193,5 +197,5 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
     )
 
 
-def _moment(stamp: str) -> datetime:
+def _parse_time(stamp: str) -> datetime:
     return timestamps.parse(stamp)

@@ -11,7 +11,7 @@ from ..protocol import StartError
 from .shim.console import CLOSE, HEAD, HELLO, RESIZE, STDERR, STDIN
 
 CHUNK_BYTES = 1 << 16
-CLOSE_S = 1.0
+CLOSE_TIMEOUT_S = 1.0
 
 
 class ProcessAttach:
@@ -23,11 +23,11 @@ class ProcessAttach:
 
     async def write(self, data: bytes) -> None:
         for start in range(0, len(data), CHUNK_BYTES):
-            await self._tell(STDIN, data[start : start + CHUNK_BYTES])
+            await self._send(STDIN, data[start : start + CHUNK_BYTES])
 
     async def close_stdin(self) -> None:
         """Close standard input if the container has `stdinOnce`; otherwise detach."""
-        await self._tell(CLOSE, b"")
+        await self._send(CLOSE, b"")
 
     def resize(self, width: int, height: int) -> None:
         if not self._writer.is_closing():
@@ -48,10 +48,10 @@ class ProcessAttach:
         """Detach."""
         self._writer.close()
         with suppress(ConnectionError, TimeoutError):
-            async with asyncio.timeout(CLOSE_S):
+            async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self._writer.wait_closed()
 
-    async def _tell(self, kind: int, data: bytes) -> None:
+    async def _send(self, kind: int, data: bytes) -> None:
         if self._writer.is_closing():
             raise BrokenPipeError("the container has exited")
         self._writer.write(HEAD.pack(kind, len(data)) + data)

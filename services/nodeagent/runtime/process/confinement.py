@@ -22,20 +22,20 @@ def confinement(
 ) -> dict[str, Any]:
     """Return the security fields of the shim's spec. Raises StartError if not allowed."""
     security = config.security
-    known = {each.name for each in fields(SandboxConfig)} & sandbox.keys()
-    refuse_root(SandboxConfig(**{name: sandbox[name] for name in known}), config, image_user)
+    field_names = {each.name for each in fields(SandboxConfig)} & sandbox.keys()
+    refuse_root(SandboxConfig(**{name: sandbox[name] for name in field_names}), config, image_user)
     refuse_apparmor(config)
     text = seccomp_text(node, security.seccomp)
     try:
-        left = capabilities(security)
+        granted = capabilities(security)
         if security.seccomp == RUNTIME_DEFAULT:
-            text = json.dumps(runtime_default(left))
-        seccomp = "" if security.seccomp == UNCONFINED else compiled(text, left)
+            text = json.dumps(runtime_default(granted))
+        seccomp = "" if security.seccomp == UNCONFINED else compiled(text, granted)
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
     return {
         "privileged": security.privileged,
-        **({} if security.privileged else {"capabilities": numbers(left)}),
+        **({} if security.privileged else {"capabilities": numbers(granted)}),
         "no_new_privileges": security.no_new_privileges,
         "read_only_root": security.read_only_root,
         "masked_proc": security.masked_proc,
@@ -44,10 +44,10 @@ def confinement(
     }
 
 
-def _apparmor(wanted: str) -> str:
+def _apparmor(profile: str) -> str:
     """Resolve an AppArmor profile to a loaded name; empty if unconfined. Raises StartError."""
-    if wanted != RUNTIME_DEFAULT:
-        return "" if wanted == UNCONFINED else wanted
+    if profile != RUNTIME_DEFAULT:
+        return "" if profile == UNCONFINED else profile
     loaded = PROFILES.read_text().split() if PROFILES.exists() else []
     for name in ENGINES_PROFILES:
         if name in loaded:

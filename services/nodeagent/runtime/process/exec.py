@@ -53,7 +53,7 @@ class ProcessExec:
         self, shim: Answer, outputs: Mapping[str, Output], stdin: int | None, *, is_terminal: bool
     ) -> None:
         self._code, self._shim = shim
-        self._said = b""
+        self._code_text = b""
         self._outputs = outputs
         self._stdin = stdin
         self._is_terminal = is_terminal
@@ -95,8 +95,8 @@ class ProcessExec:
 
     async def wait(self) -> int:
         # May be called repeatedly, so the bytes already read are kept.
-        self._said += await self._code.read()
-        return int(self._said or KILLED)
+        self._code_text += await self._code.read()
+        return int(self._code_text or KILLED)
 
     async def close(self) -> None:
         try:
@@ -129,10 +129,10 @@ async def start_exec(start: Start, *, terminals: Path | None, stdin: bool) -> Pr
 async def _with_pipes(start: Start, stdin: bool) -> ProcessExec:
     out, err = os.pipe(), os.pipe()
     source = os.pipe() if stdin else (os.open(os.devnull, os.O_RDONLY), None)
-    theirs = (source[0], out[1], err[1])
-    with ExitStack() as unused, ExitStack() as given:
-        for descriptor in theirs:
-            given.callback(os.close, descriptor)
+    child_fds = (source[0], out[1], err[1])
+    with ExitStack() as unused, ExitStack() as child_ends:
+        for descriptor in child_fds:
+            child_ends.callback(os.close, descriptor)
         if source[1] is not None:
             unused.callback(os.close, source[1])
         files = [unused.enter_context(os.fdopen(each[0], "rb", 0)) for each in (out, err)]
@@ -140,21 +140,21 @@ async def _with_pipes(start: Start, stdin: bool) -> ProcessExec:
         for name, file in zip(("stdout", "stderr"), files, strict=True):
             outputs[name] = await Output.of(file)
             unused.callback(outputs[name].transport.close)
-        shim = await start(descriptors=theirs)
+        shim = await start(descriptors=child_fds)
         unused.pop_all()
     return ProcessExec(shim, outputs, source[1], is_terminal=False)
 
 
 async def _with_terminal(start: Start, terminals: Path) -> ProcessExec:
-    ours, theirs = _open_terminal(terminals)
-    with ExitStack() as unused, ExitStack() as given:
-        given.callback(os.close, theirs)
-        unused.callback(os.close, ours)
-        output = await Output.of(unused.enter_context(os.fdopen(os.dup(ours), "rb", 0)))
+    master, peer = _open_terminal(terminals)
+    with ExitStack() as unused, ExitStack() as child_ends:
+        child_ends.callback(os.close, peer)
+        unused.callback(os.close, master)
+        output = await Output.of(unused.enter_context(os.fdopen(os.dup(master), "rb", 0)))
         unused.callback(output.transport.close)
-        shim = await start(descriptors=(theirs, theirs, theirs))
+        shim = await start(descriptors=(peer, peer, peer))
         unused.pop_all()
-    return ProcessExec(shim, {"stdout": output}, ours, is_terminal=True)
+    return ProcessExec(shim, {"stdout": output}, master, is_terminal=True)
 
 
 def _open_terminal(terminals: Path) -> tuple[int, int]:
@@ -162,10 +162,10 @@ def _open_terminal(terminals: Path) -> tuple[int, int]:
 
     `openpty` would allocate one on the host, whose name the container could not resolve.
     """
-    ours = os.open(terminals, os.O_RDWR | os.O_NOCTTY)
+    master = os.open(terminals, os.O_RDWR | os.O_NOCTTY)
     try:
-        fcntl.ioctl(ours, TIOCSPTLCK, struct.pack("i", 0))
-        return ours, fcntl.ioctl(ours, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
+        fcntl.ioctl(master, TIOCSPTLCK, struct.pack("i", 0))
+        return master, fcntl.ioctl(master, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
     except OSError:
-        os.close(ours)
+        os.close(master)
         raise

@@ -61,8 +61,8 @@ class RunFiles:
         state = self.state()
         if state is None or (self.path / "exit.json").exists():
             return False
-        is_of_now = state.get("boot", _boot()) == _boot()  # older releases did not record it
-        return is_of_now and start_time(state["shim"]) == str(state["shim_started"])
+        is_current_boot = state.get("boot", _boot()) == _boot()  # older releases did not record it
+        return is_current_boot and start_time(state["shim"]) == str(state["shim_started"])
 
     def run(self) -> ContainerRun | None:
         """Return the observed run; None if it never started or is being removed."""
@@ -70,17 +70,17 @@ class RunFiles:
         if state is None or not spec:
             return None
         alive = self.is_running()
-        ended = _read(self.path / "exit.json")
+        exit_info = _read(self.path / "exit.json")
         started_at = datetime.fromisoformat(_microseconds(state["started_at"]))
         name, attempt = self.path.parent.name, int(self.path.name)
         uid = self.path.parents[2].name
         finished_at, code, reason = None, 0, ""
         if not alive:
-            code = ended["code"] if ended else KILLED
-            reason = ("Error" if code else "Completed") if ended else "ContainerStatusUnknown"
-            reason = "OOMKilled" if ended and ended.get("oom_killed") else reason
-            reason = START_ERROR if ended and "start_error" in ended else reason
-            stamp = _microseconds(ended["finished_at"]) if ended else None
+            code = exit_info["code"] if exit_info else KILLED
+            reason = ("Error" if code else "Completed") if exit_info else "ContainerStatusUnknown"
+            reason = "OOMKilled" if exit_info and exit_info.get("oom_killed") else reason
+            reason = START_ERROR if exit_info and "start_error" in exit_info else reason
+            stamp = _microseconds(exit_info["finished_at"]) if exit_info else None
             finished_at = datetime.fromisoformat(stamp) if stamp else started_at
         return ContainerRun(
             name=name,
@@ -94,20 +94,20 @@ class RunFiles:
             finished_at=finished_at,
             exit_code=code,
             reason=reason,
-            message=ended.get("start_error", "") if ended else "",
+            message=exit_info.get("start_error", "") if exit_info else "",
             limits=Limits(**spec["limits"]) if "limits" in spec else None,
             pid=state["pid"] if alive else 0,
         )
 
-    def note_start_error(self, message: str, now: datetime) -> None:
+    def record_start_error(self, message: str, now: datetime) -> None:
         """Record the run as exited, because its program could not be started."""
         stamp = now.isoformat(timespec="microseconds")
-        ended = {"code": START_ERROR_CODE, "finished_at": stamp, "start_error": message}
-        _write(self.path / "exit.json", ended)
+        exit_info = {"code": START_ERROR_CODE, "finished_at": stamp, "start_error": message}
+        _write(self.path / "exit.json", exit_info)
         state = {"pid": 0, "shim": 0, "shim_started": "", "started_at": stamp}
         _write(self.path / "state.json", state)
 
-    def note_limits(self, limits: Limits) -> None:
+    def record_limits(self, limits: Limits) -> None:
         """Record the limits after a resize."""
         _write(self.path / "spec.json", {**self.spec(), "limits": asdict(limits)})
 
@@ -146,15 +146,15 @@ class PodFiles:
         content = _read(self.path / "sandbox.json")
         if content is None:
             return None
-        held = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
-        if not all(os.path.ismount(path) for path in held if path):
+        mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
+        if not all(os.path.ismount(path) for path in mount_points if path):
             return None
         pause = content.get("pause")
         if pause and start_time(pause["shim"]) != pause["shim_started"]:
             return None
         return content
 
-    def _made_at(self) -> datetime:
+    def _created_at(self) -> datetime:
         return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
 
     def pause(self) -> int | None:
@@ -211,7 +211,7 @@ class PodFiles:
             if run is not None:
                 runs.setdefault(run.name, []).append(run)
         return Observed(
-            sandbox=Sandbox(sandbox["ip"], self._made_at()) if sandbox else None,
+            sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
             runs={name: tuple(found) for name, found in runs.items()},
         )
 

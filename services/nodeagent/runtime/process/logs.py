@@ -25,13 +25,13 @@ async def read_log(
     """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
     with closing(LogReader(files.log, tail)) as reader:
         if not follow:
-            for piece in reader.read(reader.present_bytes):
-                yield piece
+            for line in reader.read(reader.present_bytes):
+                yield line
             return
         while True:
             is_running = files.is_running()  # checked first, so that no output is missed
-            for piece in reader.read():
-                yield piece
+            for line in reader.read():
+                yield line
             if not is_running:
                 return
             await asyncio.sleep(POLL_S)
@@ -42,7 +42,7 @@ class LogReader:
 
     def __init__(self, path: Path, tail: int | None = None) -> None:
         self._path = path
-        self._begun = b""  # an incomplete last line
+        self._partial = b""  # an incomplete last line
         self._files = self._open()
         """The file being read, followed by the newer ones."""
         self.present_bytes = 0
@@ -62,8 +62,8 @@ class LogReader:
         while data := self._read(CHUNK_BYTES if bytes_max is None else min(CHUNK_BYTES, bytes_max)):
             if bytes_max is not None:
                 bytes_max -= len(data)
-            *whole, self._begun = (self._begun + data).split(b"\n")
-            yield from map(_parse, whole)
+            *complete, self._partial = (self._partial + data).split(b"\n")
+            yield from map(_parse, complete)
 
     def _read(self, size: int) -> bytes:
         """Read the next bytes, moving on to newer files; empty at the end of the log."""
@@ -71,7 +71,7 @@ class LogReader:
             self._files = self._open()
         while self._files:
             # A rotated file is complete, so check for rotation before reading.
-            is_last = len(self._files) == 1 and not self._was_moved(self._files[0])
+            is_last = len(self._files) == 1 and not self._was_rotated(self._files[0])
             data = self._files[0].read(size)
             if data or is_last or not size:
                 return data
@@ -79,7 +79,7 @@ class LogReader:
                 self._files = self._files or self._open(after=done)
         return b""
 
-    def _was_moved(self, file: BinaryIO) -> bool:
+    def _was_rotated(self, file: BinaryIO) -> bool:
         try:
             return not os.path.samestat(os.fstat(file.fileno()), self._path.stat())
         except FileNotFoundError:  # rotated, but the new file does not exist yet
@@ -122,10 +122,10 @@ def _skip_all_but(lines: int, file: BinaryIO, position: int) -> int:
         data = file.read(size)
         ends = data.count(b"\n")
         if ends >= ends_left:
-            at = size
+            offset = size
             for _ in range(ends_left):
-                at = data.rindex(b"\n", 0, at)
-            file.seek(position + at + 1)
+                offset = data.rindex(b"\n", 0, offset)
+            file.seek(position + offset + 1)
             return lines
         ends_left -= ends
     file.seek(0)

@@ -22,13 +22,16 @@ def rootless_mode(
     if config.security.privileged and not is_root():
         text = f"container {config.name} is privileged, which a rootless node does not support"
         raise StartError("CreateContainerError", text)
-    is_other = config.user not in (None, os.getuid()) or config.group not in (None, os.getgid())
+    is_other_user = config.user not in (None, os.getuid()) or config.group not in (
+        None,
+        os.getgid(),
+    )
     features = {
         "images": has_own_root,
         "volumes": not all(map(is_dispensable, config.mounts)),
         "readOnlyRootFilesystem": config.security.read_only_root,
         "devices": bool(config.devices),
-        "runAsUser": is_other and not (restriction and can_switch_users()),
+        "runAsUser": is_other_user and not (restriction and can_switch_users()),
     }
     feature = next((name for name, is_needed in features.items() if is_needed), None)
     if feature is None:

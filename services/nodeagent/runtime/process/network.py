@@ -48,7 +48,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
         if index is None:
             with suppress(FileExistsError):  # another node of this cluster was faster
                 links.add_bridge(name, _bridge_mac(name))
-            index = _there(links, name)
+            index = _index_of(links, name)
         # Without an explicit MAC address, a bridge uses the lowest of its ports', which changes as
         # pods come and go. Pin the current one, which existing pods have cached.
         links.set_hardware_address(index, links.hardware_address(index))
@@ -61,7 +61,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
         Path(f"/proc/sys/net/ipv4/neigh/{name}/proxy_delay").write_text("0")  # or up to 0.8 s
     is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
     if is_on_host and BRIDGE_FILTER.exists():
-        _let_pass(name)
+        _allow_forwarding(name)
 
 
 def route_loopback_addresses(links: Netlink) -> None:
@@ -69,7 +69,7 @@ def route_loopback_addresses(links: Netlink) -> None:
 
     As in Docker and containerd, every user may also listen on ports below 1024.
     """
-    index = _there(links, "lo")
+    index = _index_of(links, "lo")
     links.set_up(index)
     links.remove_address(index, LOOPBACK)
     links.add_address(index, NARROW_LOOPBACK)
@@ -90,7 +90,7 @@ def remove_bridge(name: str, node: IPv4Interface) -> None:
             links.remove_address(index, node)
         if not links.addresses(index):
             _remove_link(links, name)
-            _forget_passing(name)
+            _remove_forwarding(name)
 
 
 def create_namespace(
@@ -134,9 +134,9 @@ def remove_namespace(path: Path, interface: str) -> None:
 
     It is unmounted first: after a crash, a mounted namespace counts as a working sandbox.
     """
-    with ExitStack() as held:
+    with ExitStack() as stack:
         with suppress(FileNotFoundError):
-            held.enter_context(path.open())  # or the kernel would remove the link at the same time
+            stack.enter_context(path.open())  # or the kernel would remove the link at the same time
         while _libc.umount2(str(path).encode(), MNT_DETACH) == 0:
             pass
         leave_namespace(interface)
@@ -207,26 +207,26 @@ def _connect(
     mtu_bytes = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
     with path.open() as namespace:
         mac = POD_MAC + pod.ip.packed
-        outside.add_pair(interface, _there(outside, bridge), "eth0", mac, namespace.fileno())
+        outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
-        inside.set_up(_there(inside, "lo"))
+        inside.set_up(_index_of(inside, "lo"))
         if pod.ip.is_loopback:
             route_loopback_addresses(inside)
-        index = _there(inside, "eth0")
+        index = _index_of(inside, "eth0")
         inside.add_address(index, pod)
         inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
         if 0 < mtu_bytes < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
             inside.limit_network_mtu(index, pod.network, mtu_bytes - VXLAN_OVERHEAD_BYTES)
         inside.add_default_route(gateway, mtu_bytes if mtu_bytes < ETHERNET_MTU_BYTES else 0)
-    outside.set_up(_there(outside, interface))
+    outside.set_up(_index_of(outside, interface))
 
 
 def _bridge_mac(name: str) -> bytes:
     return BRIDGE_MAC + hashlib.sha256(name.encode()).digest()[:5]
 
 
-def _there(links: Netlink, name: str) -> int:
+def _index_of(links: Netlink, name: str) -> int:
     """Return the index of a link that must exist. Raises OSError."""
     index = links.index(name)
     if index is None:
@@ -245,34 +245,34 @@ def _remove_link(links: Netlink, name: str) -> None:
                 raise
 
 
-def _passing_rule(bridge: str) -> tuple[str, ...]:
+def _forward_rule(bridge: str) -> tuple[str, ...]:
     return ("FORWARD", "-i", bridge, "-o", bridge, "-j", "ACCEPT")
 
 
-def _let_pass(bridge: str) -> None:
+def _allow_forwarding(bridge: str) -> None:
     """Allow traffic between pods, in case another engine has set the FORWARD policy to DROP."""
     iptables = shutil.which("iptables")
     if iptables is None:
         return
-    rule = _passing_rule(bridge)
+    rule = _forward_rule(bridge)
     command = [iptables, "--wait"]
-    there = subprocess.run([*command, "-C", *rule], capture_output=True, check=False)
-    if there.returncode != 0:
+    check = subprocess.run([*command, "-C", *rule], capture_output=True, check=False)
+    if check.returncode != 0:
         # If iptables does not work here, pods still start; the proxy logs the error.
         subprocess.run([*command, "-I", *rule], capture_output=True, check=False)
 
 
-def _forget_passing(bridge: str) -> None:
+def _remove_forwarding(bridge: str) -> None:
     """Remove all copies of the rule that `_allow_forwarding` added."""
     iptables = shutil.which("iptables")
     if iptables is None:
         return
-    command = [iptables, "--wait", "-D", *_passing_rule(bridge)]
+    command = [iptables, "--wait", "-D", *_forward_rule(bridge)]
     while subprocess.run(command, capture_output=True, check=False).returncode == 0:
         pass
 
 
-def _check(result: int, what: str) -> None:
+def _check(result: int, operation: str) -> None:
     if result != 0:
         number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+        raise OSError(number, f"{operation}: {os.strerror(number)}")

@@ -259,7 +259,7 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("RunContainerError", "the container did not start in time")
         if said not in ("ok", ""):
             message = f"failed to start container: {said}"
-            run.note_start_error(message, self._clock.now())
+            run.record_start_error(message, self._clock.now())
             raise StartError("RunContainerError", message)
         if not self._watch(uid, run):
             self._on_change(uid)
@@ -279,7 +279,7 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(self._groups.resize, group, name, limits)
         except OSError as error:
             raise StartError("ResizeError", str(error)) from error
-        running.note_limits(limits)
+        running.record_limits(limits)
 
     async def release_network(self, uid: str) -> None:
         """Remove the sandbox of a pod whose containers have all ended; they and their logs stay."""
