@@ -19,11 +19,11 @@ _CHECKS: Final[dict[str, Callable[[Any], object]]] = {
     "findAll": regex.compiled,
 }
 _LATE: Final = frozenset(("find", "findAll"))
-"""What cel-go notices only when it makes a program of an expression that is right otherwise."""
+"""Functions whose patterns cel-go checks only at program creation, after type checking."""
 
 
 def check_uniform(nodes: Iterable[List | Map], issues: Issues) -> None:
-    """Report lists and maps that are written out with items of different types."""
+    """Report list and map literals with items of different types."""
     for node in nodes:
         if isinstance(node, List):
             _compare([(one.value, one.optional) for one in node.items], issues)
@@ -43,7 +43,7 @@ def _compare(items: list[tuple[Node, bool]], issues: Issues) -> None:
 
 
 def check_literals(nodes: Iterable[Node], issues: Issues) -> None:
-    """Report durations, timestamps and regular expressions that are none."""
+    """Report invalid duration, timestamp and regular expression literals."""
     for node in nodes:
         if not isinstance(node, Call) or node.function not in _CHECKS:
             continue

@@ -7,9 +7,9 @@ from .loops import FAULTS, truth
 
 
 def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
-    """Return `||` (which ends at `true`) or `&&`. `known`: all terms are certain to be bools.
+    """Compile `||` (short-circuits on `true`) or `&&`. `known`: all terms are statically bool.
 
-    Each term is a function and its cost; whoever runs the result pays for the first.
+    Each term is a closure and its cost; the caller charges the cost of the first.
     """
     if len(terms) == 2 and known:
         return _two(terms[0][0], *terms[1], end=end)
@@ -36,7 +36,7 @@ def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
 
 
 def _two(left: Run, right: Run, cost: int, *, end: bool) -> Run:
-    """The usual case, without a loop."""
+    """Fast path for two terms."""
 
     def run(frame: Frame) -> Any:
         try:
@@ -54,7 +54,7 @@ def _two(left: Run, right: Run, cost: int, *, end: bool) -> Run:
 
 
 def choice(test: Run, yes: tuple[Run, int], no: tuple[Run, int], *, known: bool) -> tuple[Run, int]:
-    """Return `test ? yes : no` and what it costs in any case."""
+    """Compile `test ? yes : no`; return its closure and its minimum cost."""
     run_yes, run_no = yes[0], no[0]
     if not known:
         given = test

@@ -1,6 +1,7 @@
 """Comprehensions at run time: `all`, `exists`, `exists_one`, `map`, `filter` and others.
 
-Each step pays for what the macro stands for in cel-go: comparing, adding to a list, and so on.
+Each step is charged the cost of the macro's expansion in cel-go: comparisons, list appends and so
+on.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -14,10 +15,10 @@ FAULTS: Final = (
     *(EvaluationError, TypeError, AttributeError),
     *(ArithmeticError, LookupError, ValueError),
 )
-"""What `&&`, `||`, `all` and `exists` absorb. A null where a value is wanted is a TypeError."""
+"""The errors that `&&`, `||`, `all` and `exists` absorb. An unexpected null is a TypeError."""
 
 Items = Callable[[Frame], Iterable[Any]]
-"""Sets the variables of a macro to one item after the other."""
+"""Binds a macro's variables to each item in turn."""
 
 ALL_STEP: Final = 3
 EXISTS_STEP: Final = 4
@@ -32,7 +33,7 @@ def _each(value: Any) -> Iterable[Any]:
 
 
 def steps(over: Run, slots: tuple[int, ...], cost: int) -> Callable[[Frame], Iterator[Any]]:
-    """Return what goes over a list or map; each step costs something, before it is taken."""
+    """Return an iterator factory over a list or map, which charges `cost` before each step."""
     if len(slots) == 1:
         (slot,) = slots
 
@@ -60,16 +61,17 @@ def steps(over: Run, slots: tuple[int, ...], cost: int) -> Callable[[Frame], Ite
 
 
 def truth(value: Any) -> bool:
-    """Return a value that must be a bool."""
+    """Return a bool. Raises EvaluationError for any other value."""
     if value is True or value is False:
         return value
     raise EvaluationError("no such overload")
 
 
 def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, again: int) -> Run:
-    """Return `all`, which ends at the first `false`, or `exists`, which ends at the first `true`.
+    """Compile `all`, which stops at the first `false`, or `exists`, at the first `true`.
 
-    An error counts only if no item ends the search. `again`: what it costs to see the end.
+    An error is raised only if no item short-circuits. `exit_cost` is the cost of the loop condition
+    that ends the iteration.
     """
     other = not end
 
@@ -81,7 +83,7 @@ def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, 
                 found = test(frame)
                 if found is end:
                     left = frame[0]
-                    for _ in more:  # the cost of noticing that there are others
+                    for _ in more:  # charged only if items remain
                         frame[0] = left - again
                         break
                     return end
@@ -97,7 +99,7 @@ def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, 
 
 
 def exactly_one(each: Callable[[Frame], Iterator[Any]], test: Run) -> Run:
-    """Return `exists_one`, which absorbs nothing."""
+    """Compile `exists_one`, which absorbs no errors."""
 
     def run(frame: Frame) -> bool:
         count = 0
@@ -111,7 +113,7 @@ def exactly_one(each: Callable[[Frame], Iterator[Any]], test: Run) -> Run:
 
 
 def listing(each: Callable[[Frame], Iterator[Any]], test: Run | None, step: Run, cost: int) -> Run:
-    """Return `map`, `filter` and `transformList`. `cost`: that of the step, which not all take."""
+    """Compile `map`, `filter` or `transformList`. `cost` is charged per item that passes `test`."""
 
     def run(frame: Frame) -> list[Any]:
         found = []
@@ -127,7 +129,7 @@ def listing(each: Callable[[Frame], Iterator[Any]], test: Run | None, step: Run,
 def mapping(
     each: Callable[[Frame], Iterator[Any]], test: Run | None, key: int | None, step: Run, cost: int
 ) -> Run:
-    """Return `transformMap`, or, without the slot of a key, `transformMapEntry`."""
+    """Compile `transformMap`, or `transformMapEntry` if there is no key slot."""
 
     def run(frame: Frame) -> dict[Any, Any]:
         found: dict[Any, Any] = {}

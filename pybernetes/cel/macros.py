@@ -21,7 +21,7 @@ _SORTED: Final = "@__sortBy_input__"
 def expand(
     at: int, function: str, arguments: list[Node], issues: Issues, *, member: bool, binds: bool
 ) -> Node | None:
-    """Return what the call of a macro stands for, or None if it is none."""
+    """Expand a macro call; return None if the call is not a macro."""
     if not member:
         if function != "has" or len(arguments) != 1:
             return None
@@ -50,7 +50,7 @@ def expand(
 
 
 def _sorted(at: int, target: Node, names: tuple[str, ...], key: Node) -> Node:
-    """Return what sorts a list by keys that are computed first."""
+    """Expand `sortBy`: compute the keys, then sort the list by them."""
     keys = Loop(
         at=at, macro="map", range=Name(at=at, name=_SORTED), names=names, test=None, step=key
     )

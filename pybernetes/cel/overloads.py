@@ -25,11 +25,11 @@ UNBOUNDED: Final = (1 << 64) - 1
 TRAVERSAL: Final = 0.1
 """The cost of reading one character of a string."""
 PATTERN: Final = 0.25
-"""What each character of a regular expression multiplies the cost of matching by."""
+"""The matching cost factor per character of a regular expression."""
 
 
 class Size(NamedTuple):
-    """The least and the greatest size that a value can have. Nothing exceeds UNBOUNDED."""
+    """The range of sizes that a value can have, capped at UNBOUNDED."""
 
     least: int
     most: int
@@ -43,11 +43,11 @@ class Size(NamedTuple):
         return Size(bounded(self.least * other.least), bounded(self.most * other.most))
 
     def union(self, other: "Size") -> "Size":
-        """Return what holds for a value that has either size."""
+        """Return the smallest range that contains both."""
         return Size(min(self.least, other.least), max(self.most, other.most))
 
     def times(self, factor: float) -> int:
-        """Return the highest cost of a function that costs so much for each unit of this size."""
+        """Return the worst-case cost at `factor` per unit of size."""
         return scaled(self.most, factor)
 
 
@@ -55,7 +55,7 @@ UNKNOWN: Final = Size(0, UNBOUNDED)
 
 
 def bounded(cost: int) -> int:
-    """Return a cost or size, or the greatest one if it is greater."""
+    """Cap a cost or size at UNBOUNDED."""
     return cost if cost < UNBOUNDED else UNBOUNDED
 
 
@@ -70,27 +70,27 @@ def traversal(value: Any, factor: float = TRAVERSAL) -> int:
 
 
 class Argument(Protocol):
-    """What is known of an argument before the expression runs."""
+    """The static information about an argument, for cost estimation."""
 
     @property
     def type(self) -> CelType:
-        """Its type."""
+        """The argument's type."""
 
     @property
     def size(self) -> Size:
-        """Its size: characters, bytes, items or entries."""
+        """The argument's size in characters, bytes, items or entries."""
 
     @property
     def item(self) -> "Argument | None":
-        """What is known of each item, if this is a list."""
+        """The estimate for each item, if the argument is a list."""
 
     @property
     def literal(self) -> Any:
-        """The value, if the expression spells it out, or None."""
+        """The value if the argument is a literal, else None."""
 
 
 class Estimate(NamedTuple):
-    """The highest cost of a call, without that of its arguments, and the size of its result."""
+    """The worst-case cost of a call, excluding its arguments, and the size of its result."""
 
     cost: int
     size: Size | None = None
@@ -98,7 +98,7 @@ class Estimate(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Overload:
-    """One function for one list of types."""
+    """One signature of a function, with its implementation and cost."""
 
     name: str
     parameters: tuple[CelType, ...]
@@ -114,17 +114,17 @@ class Overload:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Library:
-    """Functions, constants and types that belong together."""
+    """A set of related functions, constants and types."""
 
     overloads: tuple[Overload, ...] = ()
     constants: Mapping[str, tuple[CelType, Any]] = field(default_factory=dict)
     types: tuple[CelType, ...] = ()
     """Types that expressions can name: `type(x) == kubernetes.Quantity`."""
     find_type: Callable[[str], CelType | None] | None = None
-    """Finds object types that expressions can make: `Object.spec{replicas: 3}`."""
+    """Finds object types that expressions can construct: `Object.spec{replicas: 3}`."""
     macros: frozenset[str] = frozenset()
-    """Macros that not all expressions have: `cel.bind`."""
+    """Optional macros that the library enables, such as `cel.bind`."""
 
 
 BINDINGS: Final = Library(macros=frozenset(("cel.bind",)))
-"""`cel.bind(name, value, expression)`, which Kubernetes has where devices are selected."""
+"""`cel.bind(name, value, expression)`, which Kubernetes enables in DRA device selectors."""

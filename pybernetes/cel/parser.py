@@ -11,9 +11,9 @@ from .types import BOOL, BYTES, DOUBLE, INT, NULL, STRING, UINT, CelType
 from .values import Uint
 
 LENGTH_MAX: Final = 100_000
-"""Characters of an expression, as cel-go limits them."""
+"""Maximum characters in an expression, as in cel-go."""
 DEPTH_MAX: Final = 250
-"""What may be nested in another, as cel-go limits it."""
+"""Maximum nesting depth, as in cel-go."""
 
 _RESERVED: Final = frozenset(
     [
@@ -46,7 +46,7 @@ _OPERATORS: Final = {
     for level, signs in enumerate(_LEVELS)
     for sign in signs
 }
-"""How strongly each operator binds, and the function that it calls."""
+"""The precedence of each operator, and the function that it calls."""
 _NONE: Final = (-1, "")
 
 _BEGINS: Final = frozenset(
@@ -76,7 +76,7 @@ _FIRST: Final = {
     "]": "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
     "}": "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
 }
-"""What may follow an opening bracket, as error messages list it."""
+"""The tokens that may follow an opening bracket, as listed in error messages."""
 
 _WORDS: Final[dict[str, tuple[CelType, Any]]] = {
     "true": (BOOL, True),
@@ -86,13 +86,13 @@ _WORDS: Final[dict[str, tuple[CelType, Any]]] = {
 
 
 class _Ended(Exception):
-    """The rest makes no sense without what is missing."""
+    """Parsing stops at an unrecoverable syntax error."""
 
 
 def parse(text: str, issues: Issues, *, binds: bool = False) -> Node | None:
-    """Return the tree, or None if there is none; what is wrong is reported.
+    """Return the AST, or None after a fatal error; errors are reported to `issues`.
 
-    `binds`: whether `cel.bind` is known.
+    `binds` enables the `cel.bind` macro.
     """
     if len(text) > LENGTH_MAX:
         issues.report(
@@ -155,7 +155,7 @@ class _Parser:
         return Choice(at=at, test=test, yes=yes, no=self.expression())
 
     def either(self, first: str = _EXPRESSION) -> Node:
-        """`a && b || c && d`, in one method each: nesting costs frames."""
+        """Parse `a && b || c && d`; one method handles both levels to save stack frames."""
         options: list[Node] = []
         at = either_at = -1
         while True:
@@ -174,7 +174,7 @@ class _Parser:
         return self.operators(left, level) if self.next.kind in _OPERATORS else left
 
     def operators(self, left: Node, level: int) -> Node:
-        """Go on with what binds at least as strongly as a level, from left to right."""
+        """Parse left-associative operators whose precedence is at least `level`."""
         for _ in range(DEPTH_MAX):
             found, function = _OPERATORS.get(self.next.kind, _NONE)
             if found < level:
@@ -263,7 +263,7 @@ class _Parser:
         return self.number(token)
 
     def unexpected(self, expecting: str) -> None:
-        """Leave out a token that does not belong here, if an expression follows it."""
+        """Report an unexpected token; skip it if an expression follows, otherwise abort."""
         if self.tokens and self.tokens[-1].kind in _BEGINS and self.tokens[-1].kind not in "-!":
             self.refuse(expecting, "extraneous")
             self.take()
@@ -308,7 +308,7 @@ class _Parser:
             if real == float("inf"):
                 self.issues.report(at, "invalid double literal")
             return Literal(at=at, type=DOUBLE, value=factor * real)
-        # Python refuses to read thousands of digits
+        # Python's int() rejects thousands of digits
         value = int(text, 16 if text[:2] == "0x" else 10) if len(text) < 100 else 1 << 64
         if token.kind == "NUM_UINT":
             if value >= 1 << 64:
@@ -330,7 +330,7 @@ class _Parser:
         return found
 
     def listed(self, close: str, one: Callable[[bool, str], Entry]) -> list[Entry]:
-        """Read what commas part, each item perhaps optional; the last comma may follow nothing."""
+        """Parse comma-separated, possibly optional items; a trailing or lone comma is allowed."""
         found: list[Entry] = []
         while self.next.kind != close:
             if self.next.kind == "," and not found:
@@ -371,7 +371,7 @@ class _Parser:
 
 
 def _qualified(node: Node) -> str:
-    """Return `a.b.c`, if that is all the node is."""
+    """Return the qualified name `a.b.c` if the node is a plain select chain, else ""."""
     names: list[str] = []
     while isinstance(node, Select) and not node.optional and not node.test:
         names.append(node.field)

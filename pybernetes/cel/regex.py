@@ -5,7 +5,7 @@ from .errors import EvaluationError
 
 
 def compiled(pattern: str) -> regexps.Regexp:
-    """Return the compiled pattern. Raises EvaluationError if it is none."""
+    """Compile a pattern. Raises EvaluationError if it is invalid."""
     try:
         return regexps.compile(pattern)
     except regexps.RegexpError as error:
@@ -13,5 +13,5 @@ def compiled(pattern: str) -> regexps.Regexp:
 
 
 def matches(text: str, pattern: str) -> bool:
-    """Tell whether a pattern is found anywhere in a text."""
+    """Return whether a pattern matches anywhere in a text."""
     return compiled(pattern).search(text) is not None

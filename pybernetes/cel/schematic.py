@@ -15,9 +15,9 @@ from .types import CelType
 
 
 def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = False) -> bool:
-    """Tell whether two values are equal, the first one being of a type.
+    """Return whether two values are equal, given the first one's type.
 
-    The sizes of nested lists and objects are paid for here.
+    The cost of nested lists and objects is charged here.
     """
     if type(one) is not type(other) or type(one) not in (list, dict):
         if equal(one, other, spend):
@@ -42,7 +42,7 @@ def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = Fa
 
 
 def _same_fields(kind: CelType, one: Any, other: Any, spend: Spend) -> bool:
-    """Compare objects. A null is as good as nothing there."""
+    """Compare objects; a null field equals an absent one."""
     for key, value in one.items():
         spelled = escape(key)
         known = kind.fields(spelled) if kind.fields and spelled else None
@@ -71,14 +71,14 @@ def _same_items(kind: CelType, one: list[Any], other: list[Any], spend: Spend) -
 
 
 def merged(keys: tuple[str, ...], one: list[Any], other: list[Any]) -> list[Any]:
-    """Add lists that a schema calls a set or a map: what has the keys of an item replaces it."""
+    """Concatenate lists of list-type set or map; an item replaces one with the same keys."""
     identity = _identity(keys)
     found = {identity(item): item for item in one}
     return list((found | {identity(item): item for item in other}).values())
 
 
 def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
-    """Return what tells the items of a list from each other."""
+    """Return the function that computes a list item's identity."""
     if not keys:
         return _hashable
 
@@ -91,5 +91,5 @@ def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
 
 
 def _hashable(value: Any) -> Any:
-    """Return what is the same for equal values only: for Python, 1 is True."""
+    """Return a hashable key that distinguishes `true` from 1, unlike Python."""
     return (value is True or value is False, value if value.__hash__ else repr(value))

@@ -25,7 +25,7 @@ _BASIC: Final = {
 
 
 class Functions:
-    """What a list of libraries declares. Shared by all environments that have the same ones."""
+    """The declarations of a list of libraries, shared by environments with the same list."""
 
     def __init__(self, libraries: Iterable[Library]) -> None:
         self.overloads: dict[str, tuple[Overload, ...]] = {}
@@ -45,7 +45,7 @@ class Functions:
 
 
 class Scope:
-    """What one expression can name."""
+    """The names that one expression can reference."""
 
     def __init__(self, functions: Functions, variables: Mapping[str, CelType]) -> None:
         self.functions = functions
@@ -71,7 +71,7 @@ class Scope:
         return (types.type_of(made), made) if made else None
 
     def object_type(self, name: str) -> CelType | None:
-        """Return an object type that expressions can make."""
+        """Return an object type that expressions can construct."""
         for find in self.functions.finders:
             if found := find(name):
                 return found

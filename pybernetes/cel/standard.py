@@ -49,7 +49,7 @@ def _two(
     cost: int | Price = 1,
     estimate: Guess | None = None,
 ) -> Overload:
-    """Return an operator of two operands of the same type."""
+    """Return a binary operator whose operands have the same type."""
     return Overload(name, (kind, kind), result or kind, function, cost=cost, estimate=estimate)
 
 

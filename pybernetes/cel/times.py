@@ -19,21 +19,21 @@ _FRACTION: Final = re.compile(r"[.,]([0-9]+)")
 
 
 def timestamp(nanoseconds: int, offset_minutes: int = 0) -> Timestamp:
-    """Return a moment, which must be within the years 1 to 9999."""
+    """Return a Timestamp, which must be within the years 1 to 9999."""
     if not YEAR_ONE <= nanoseconds <= _MOST:
         raise EvaluationError("timestamp overflow")
     return Timestamp(nanoseconds, offset_minutes)
 
 
 def duration(nanoseconds: int) -> Duration:
-    """Return a span of time, which must fit 64 bits."""
+    """Return a Duration, which must fit in 64 bits."""
     if not -(1 << 63) <= nanoseconds < 1 << 63:
         raise EvaluationError("duration overflow")
     return Duration(nanoseconds)
 
 
 def parse_timestamp(text: str) -> Timestamp:
-    """Return the moment that an RFC 3339 date-time or, in JSON trees, a date names."""
+    """Parse an RFC 3339 date-time or, for JSON trees, a date."""
     try:
         moment = timestamps.parse(text if len(text) > 10 else f"{text}T00:00:00Z")
     except ValueError:
@@ -50,7 +50,7 @@ def parse_timestamp(text: str) -> Timestamp:
 
 
 def parse_duration(text: str) -> Duration:
-    """Return the span of time that `1h30m` names."""
+    """Parse a duration such as `1h30m`."""
     try:
         return duration(durations.parse(text))
     except ValueError:
@@ -60,7 +60,7 @@ def parse_duration(text: str) -> Duration:
 
 
 def format_timestamp(moment: Timestamp) -> str:
-    """Return RFC 3339, with as many decimals as it takes."""
+    """Format as RFC 3339, without trailing zeros in the fraction."""
     seconds, fraction = divmod(moment.nanoseconds, SECOND)
     decimals = f".{fraction:09}".rstrip("0") if fraction else ""
     ahead = moment.offset_minutes
@@ -72,7 +72,7 @@ def format_timestamp(moment: Timestamp) -> str:
 
 
 def format_duration(span: Duration) -> str:
-    """Return seconds: `5400s`."""
+    """Format a duration in seconds: `5400s`."""
     sign = "-" if span.nanoseconds < 0 else ""
     seconds, fraction = divmod(abs(span.nanoseconds), SECOND)
     return f"{sign}{seconds}{f'.{fraction:09}'.rstrip('0') if fraction else ''}s"
@@ -80,7 +80,7 @@ def format_duration(span: Duration) -> str:
 
 @lru_cache(maxsize=64)
 def _zone(name: str) -> tzinfo:
-    """Return the time zone that `Europe/Berlin` or `+02:00` names."""
+    """Return the time zone for a name such as `Europe/Berlin` or `+02:00`."""
     if offset := _OFFSET.fullmatch(name):
         sign = -1 if offset[1] == "-" else 1
         hours, minutes = int(offset[2]), int(offset[3])
@@ -93,7 +93,7 @@ def _zone(name: str) -> tzinfo:
 
 
 def local(moment: Timestamp, zone: str = "UTC") -> datetime:
-    """Return the moment as clocks and calendars show it in a time zone."""
+    """Convert a timestamp to a datetime in a time zone."""
     try:
         return (_EPOCH + timedelta(seconds=moment.nanoseconds // SECOND)).astimezone(_zone(zone))
     except OverflowError:
@@ -111,4 +111,4 @@ PARTS: Final[dict[str, Any]] = {
     "getMinutes": lambda at: at.minute,
     "getSeconds": lambda at: at.second,
 }
-"""Functions of timestamps, by their names in CEL. Milliseconds are not the calendar's."""
+"""The timestamp accessors by CEL name; getMilliseconds is defined separately."""

@@ -12,7 +12,7 @@ from .types import ERROR, CelType
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Node:
-    """A part of an expression."""
+    """The base class of AST nodes."""
 
     at: int
     type: CelType = ERROR
@@ -53,7 +53,7 @@ class Call(Node):
     """The receiver first, if there is one."""
     member: bool = False
     overloads: tuple[Overload, ...] = ()
-    """Those that can fit; the values decide if there are several."""
+    """The candidate overloads; if there are several, one is selected at run time."""
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
@@ -109,7 +109,7 @@ class Make(Node):
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Loop(Node):
-    """A macro that goes over a list or map: `all`, `map`, `filter` and their like."""
+    """A comprehension macro over a list or map, such as `all`, `map` or `filter`."""
 
     macro: str
     range: Node
@@ -118,7 +118,7 @@ class Loop(Node):
     test: Node | None
     """The condition of `all`, `exists`, `exists_one` and `filter`; the filter of the others."""
     step: Node | None = None
-    """What becomes of each item, where a list or map results."""
+    """The transform of each item, for macros that produce a list or map."""
 
 
 @dataclass(slots=True, eq=False, kw_only=True)

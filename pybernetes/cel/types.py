@@ -18,17 +18,17 @@ class Field(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CelType:
-    """A type. Make one with the constants and functions below."""
+    """A CEL type, created with the constants and functions below."""
 
     kind: str
     name: str
     parameters: "tuple[CelType, ...]" = ()
     size_max: int | None = None
-    """The greatest size that a schema allows: characters, bytes, items or entries."""
+    """The schema's maximum size in characters, bytes, items or entries."""
     fields: Callable[[str], Field | None] | None = None
     """Finds a field of an object type by its name in CEL, where `a-b` is `a__dash__b`."""
     keys: "tuple[str, ...] | None" = None
-    """Of a list that a schema calls a map: the keys of its items; () if it is a set."""
+    """For list-type map: the keys of its items; () for list-type set."""
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
@@ -48,7 +48,7 @@ class CelType:
         return f"{self.name}({', '.join(map(str, self.parameters))})"
 
     def sized(self, size_max: int) -> "CelType":
-        """Return this type with the greatest size that its values can have."""
+        """Return this type with a maximum size."""
         return CelType(self.kind, self.name, self.parameters, size_max, self.fields, self.keys)
 
 
@@ -57,7 +57,7 @@ def _simple(name: str, kind: str = "") -> CelType:
 
 
 DYN: Final = _simple("dyn")
-"""Known only when the expression runs: also the type of an int-or-string."""
+"""A type resolved at run time; also the type of an int-or-string."""
 NULL: Final = _simple("null")
 BOOL: Final = _simple("bool")
 INT: Final = _simple("int")
@@ -77,27 +77,27 @@ ERROR: Final = _simple("!error!", "error")
 def list_of(
     item: CelType, size_max: int | None = None, keys: tuple[str, ...] | None = None
 ) -> CelType:
-    """Return the type of lists of such items. `keys`: see `CelType`."""
+    """Return a list type. For `keys`, see `CelType`."""
     return CelType("list", "list", (item,), size_max, None, keys)
 
 
 def map_of(key: CelType, value: CelType, size_max: int | None = None) -> CelType:
-    """Return the type of maps from such keys to such values."""
+    """Return a map type."""
     return CelType("map", "map", (key, value), size_max)
 
 
 def optional_of(value: CelType) -> CelType:
-    """Return the type of what `?.` and `optional.of` return."""
+    """Return an optional type, as produced by `?.` and `optional.of`."""
     return CelType("optional", "optional_type", (value,))
 
 
 def type_of(value: CelType) -> CelType:
-    """Return the type of a type, as `int` in `type(x) == int` has it."""
+    """Return the type of a type value, such as `int` in `type(x) == int`."""
     return CelType("type", "type", (value,))
 
 
 def opaque(name: str) -> CelType:
-    """Return a type that only its library's functions see into: `kubernetes.Quantity`.
+    """Return an opaque type, used only through its library's functions: `kubernetes.Quantity`.
 
     The class of its values has the type as attribute `cel_type`.
     """
@@ -105,12 +105,12 @@ def opaque(name: str) -> CelType:
 
 
 def object_of(name: str, fields: Callable[[str], Field | None]) -> CelType:
-    """Return the type of an object whose fields are found when an expression names them."""
+    """Return an object type whose fields are resolved lazily."""
     return CelType("object", name, (), None, fields)
 
 
 def parameter(name: str) -> CelType:
-    """Return a type parameter: in one signature it stands for one type, whichever that is."""
+    """Return a type parameter, which binds to one type within a signature."""
     return CelType("parameter", name)
 
 

@@ -9,21 +9,21 @@ _NULLABLE = frozenset(("optional", "opaque", "object", "duration", "timestamp", 
 
 
 class Bindings:
-    """What type parameters stand for, as far as the checker has come."""
+    """The current substitutions of type parameters."""
 
     def __init__(self) -> None:
         self.bound: dict[str, CelType] = {}
         self.trail: list[tuple[str, CelType | None]] = []
-        """What was bound before: how to take back an attempt that failed."""
+        """Previous bindings, for rolling back a failed unification."""
         self.fresh = 0
 
     def new(self) -> CelType:
-        """Return a type that is not known yet: that of the items of `[]`."""
+        """Return a fresh type variable, e.g. for the items of `[]`."""
         self.fresh += 1
         return CelType("parameter", f"_var{self.fresh - 1}")
 
     def instance(self, types: Iterable[CelType]) -> list[CelType]:
-        """Return a signature with parameters of its own."""
+        """Instantiate a signature with fresh type variables."""
         fresh: dict[str, CelType] = {}
 
         def renew(kind: CelType) -> CelType:
@@ -36,7 +36,7 @@ class Bindings:
         return [renew(kind) for kind in types]
 
     def resolved(self, kind: CelType, *, final: bool = False) -> CelType:
-        """Return the type with what its parameters stand for; unknown ones are `dyn` if `final`."""
+        """Substitute a type's bound parameters; unbound ones become `dyn` if `final`."""
         while kind.kind == "parameter":
             known = self.bound.get(kind.name)
             if known is None:
@@ -47,7 +47,9 @@ class Bindings:
         return _with(kind, tuple([self.resolved(one, final=final) for one in kind.parameters]))
 
     def fits(self, given: Iterable[CelType], wanted: Iterable[CelType]) -> bool:
-        """Tell whether values of the given types may be used as the wanted ones; remember why."""
+        """Return whether the given types are assignable to the expected ones, binding
+        parameters.
+        """
         self.trail.clear()
         if all(map(self._fits, given, wanted)):
             return True
@@ -80,7 +82,7 @@ class Bindings:
         return all(map(self._fits, one.parameters, other.parameters))
 
     def _stands_for(self, kind: CelType, parameter: CelType) -> tuple[bool, bool]:
-        """Tell whether a parameter can stand for a type, and whether it stands for one already."""
+        """Return whether a parameter can bind to a type, and whether it was already bound."""
         if kind == parameter:
             return True, True
         known = self.bound.get(parameter.name)
@@ -118,7 +120,7 @@ def _is(one: object, other: object) -> bool:
 
 
 def more_general(one: CelType, other: CelType) -> CelType:
-    """Return that of two types that fit which says less."""
+    """Return the less specific of two compatible types."""
     return one if _at_most_as_specific(one, other) else other
 
 

@@ -20,14 +20,14 @@ class Uint(int):
 
 @dataclass(frozen=True, slots=True)
 class Duration:
-    """A span of time."""
+    """A duration, in nanoseconds."""
 
     nanoseconds: int
 
 
 @dataclass(frozen=True, slots=True)
 class Timestamp:
-    """A moment, in nanoseconds since 1970."""
+    """A timestamp, in nanoseconds since 1970."""
 
     nanoseconds: int
     offset_minutes: int = field(default=0, compare=False)
@@ -35,7 +35,7 @@ class Timestamp:
 
 
 YEAR_ONE: Final = -62_135_596_800_000_000_000
-"""The nanoseconds of the first timestamp."""
+"""The earliest timestamp, in nanoseconds."""
 
 
 class Optional:
@@ -56,19 +56,19 @@ NONE: Final = Optional(present=False)
 
 
 class Object(dict[str, Any]):
-    """An object that an expression makes: `Object.spec{replicas: 3}`. A dict with a type."""
+    """An object constructed by an expression, `Object.spec{replicas: 3}`: a dict with a type."""
 
     cel_type: CelType
 
     def like(self, fields: dict[str, Any]) -> "Object":
-        """Return other fields as an object of the same type."""
+        """Return an object of the same type with other fields."""
         made = Object(fields)
         made.cel_type = self.cel_type
         return made
 
 
 def fresh(value: Any, known: dict[int, Any]) -> Any:
-    """Return a value whose lists and maps are nobody else's. `known`: those copied already."""
+    """Deep-copy a value's lists and maps. `memo` holds the copies made so far."""
     if isinstance(value, Optional):
         return Optional(fresh(value.value, known)) if value.present else value
     if not isinstance(value, list | dict):
@@ -102,7 +102,7 @@ _TYPES: Final[dict[type, CelType]] = {
 
 
 def type_of(value: Any) -> CelType:
-    """Return the type of a value, as `type(x)` has it: not what is in a list or a map."""
+    """Return a value's type as `type(x)` does, without the element types of lists and maps."""
     if (known := _TYPES.get(type(value))) is not None:
         return known
     if (own := getattr(value, "cel_type", None)) is not None:
@@ -111,7 +111,7 @@ def type_of(value: Any) -> CelType:
 
 
 def is_of(value: Any, wanted: CelType) -> bool:
-    """Tell whether a value can be an argument of a type; of a list, the first item counts."""
+    """Return whether a value matches a type; only the first item of a list is checked."""
     if wanted.kind in ("dyn", "parameter"):
         return True
     own = type_of(value)

@@ -21,13 +21,13 @@ _INT_MIN, _INT_MAX = -(1 << 63), (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class Quantity:
-    """An amount; two spellings of one amount are equal."""
+    """A resource quantity; equality compares amounts, not their notation."""
 
     cel_type: ClassVar[CelType] = QUANTITY
 
     amount: Decimal
     is_whole: bool
-    """Whether Kubernetes would hold it as an integer; the spelling decides."""
+    """Whether Kubernetes would store it as an integer, which depends on its notation."""
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Quantity) and self.amount == other.amount
@@ -37,7 +37,7 @@ class Quantity:
 
 
 def parse(text: str) -> Quantity:
-    """Return the quantity that a string spells."""
+    """Parse a quantity."""
     try:
         return Quantity(quantities.parse(text), quantities.is_whole(text))
     except ValueError as error:
@@ -45,7 +45,7 @@ def parse(text: str) -> Quantity:
 
 
 def is_quantity(text: str) -> bool:
-    """Return whether a string spells a quantity."""
+    """Return whether a string is a valid quantity."""
     try:
         quantities.parse(text)
     except ValueError:

@@ -13,14 +13,14 @@ from . import costs
 
 
 def contains(items: list[Any], others: list[Any]) -> bool:
-    """Return whether a list has all that another has."""
+    """Return whether a list contains every item of another."""
     costs.check_cost(len(items) * len(others))
     spend = costs.meter()
     return all(equality.contains(items, other, spend) for other in others)
 
 
 def equivalent(items: list[Any], others: list[Any]) -> bool:
-    """Return whether two lists have the same items, however often."""
+    """Return whether two lists have the same items, ignoring order and duplicates."""
     return contains(items, others) and contains(others, items)
 
 

@@ -1,6 +1,6 @@
 """CEL string formatting: `'%s has %d replicas'.format([name, replicas])`.
 
-Source: cel-go, ext/formatting.go, which prints fractions as one does in American English.
+Source: cel-go, ext/formatting.go, which formats numbers in the en-US locale.
 """
 
 import json
@@ -26,7 +26,7 @@ _TYPES: Final = {
     "timestamp": "google.protobuf.Timestamp",
     "duration": "google.protobuf.Duration",
 }
-"""What Kubernetes calls types that have another name in messages of the checker."""
+"""Run-time type names that differ from those in the checker's messages."""
 _REFUSED: Final = {
     "s": "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, "
     "types, durations, and timestamps, was given {}",
@@ -41,7 +41,7 @@ _REFUSED: Final = {
 
 
 def format_string(pattern: str, arguments: list[Any]) -> str:
-    """Return a pattern with its clauses replaced by the arguments, one after the other."""
+    """Return a format string with its clauses replaced by the arguments, in order."""
     parts, done, index = [], 0, 0
     for match in _CLAUSE.finditer(pattern):
         parts.append(pattern[done : match.start()])
@@ -147,7 +147,7 @@ def _string(value: Any) -> str:
 
 
 def _literal(value: Any) -> str:
-    """Return a value in a list or map, as one would write it in CEL."""
+    """Format an element of a list or map as a CEL literal."""
     match value:
         case str():
             return json.dumps(value, ensure_ascii=False)

@@ -17,7 +17,7 @@ _SPACE: Final = (
     "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
     "\u2028\u2029\u202f\u205f\u3000"
 )
-"""What Go takes for white space; Python has some more."""
+"""Go's white space characters; Python's set is larger."""
 
 _LOWER: Final = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 _UPPER: Final = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
@@ -37,14 +37,14 @@ _QUOTED: Final = str.maketrans(
 
 
 def char_at(text: str, index: int) -> str:
-    """Return one character; nothing just after the last."""
+    """Return the character at an index; "" at the index just past the end."""
     if not 0 <= index <= len(text):
         raise EvaluationError(f"index out of range: {index}")
     return text[index : index + 1]
 
 
 def index_of(text: str, wanted: str, offset: int = 0) -> int:
-    """Return where a part first begins, at or after an offset; -1 if nowhere."""
+    """Return the first index of a substring at or after an offset, or -1."""
     if not wanted:
         return offset
     if offset < 0:
@@ -53,7 +53,7 @@ def index_of(text: str, wanted: str, offset: int = 0) -> int:
 
 
 def last_index_of(text: str, wanted: str, offset: int | None = None) -> int:
-    """Return where a part last begins, at or before an offset; -1 if nowhere."""
+    """Return the last index of a substring at or before an offset, or -1."""
     if offset is None:
         return text.rfind(wanted)
     if not wanted:
@@ -74,7 +74,7 @@ def upper_ascii(text: str) -> str:
 
 
 def replace(text: str, old: str, new: str, count: int = -1) -> str:
-    """Return a string with a part replaced wherever it is, or the first few times."""
+    """Replace all occurrences of a substring, or the first `count`."""
     if len(new) > len(old):
         times = text.count(old)
         times = min(times, count) if count >= 0 else times
@@ -94,7 +94,7 @@ def split(text: str, separator: str, limit: int = -1) -> list[str]:
 
 
 def substring(text: str, start: int, end: int | None = None) -> str:
-    """Return the part from one position up to another, or to the end."""
+    """Return the substring from `start` up to `end`, or to the end of the string."""
     if end is not None and start > end:
         raise EvaluationError(f"invalid substring range. start: {start}, end: {end}")
     for position in (start, len(text) if end is None else end):
@@ -109,7 +109,7 @@ def trim(text: str) -> str:
 
 
 def join(parts: list[str], separator: str = "") -> str:
-    """Return strings as one, with a separator between them."""
+    """Join strings with a separator."""
     for part in parts:
         if not isinstance(part, str):
             raise EvaluationError(f"join: invalid input: {part}")
@@ -118,7 +118,7 @@ def join(parts: list[str], separator: str = "") -> str:
 
 
 def quote(text: str) -> str:
-    """Return a string as one writes it in CEL."""
+    """Return a string as a quoted CEL literal."""
     return '"' + text.translate(_QUOTED) + '"'
 
 

@@ -26,7 +26,7 @@ class Url:
 
 
 def url(text: str) -> Url:
-    """Return the URL that a string spells."""
+    """Parse a URL."""
     try:
         return Url(urls.parse(text))
     except ValueError as error:
@@ -34,7 +34,7 @@ def url(text: str) -> Url:
 
 
 def is_url(text: str) -> bool:
-    """Return whether a string spells an absolute URL or path."""
+    """Return whether a string is an absolute URL or path."""
     try:
         urls.check(text)
     except ValueError:

@@ -27,11 +27,11 @@ class Url:
 
     scheme: str = ""
     opaque: str = ""
-    """What follows the scheme if that is not a path: `mailto:me`."""
+    """The text after the scheme if it is not a path, as in `mailto:me`."""
     user: str = ""
     host: str = ""
     path: str = ""
-    """As it was written, if that was right; else escaped."""
+    """The path as written if validly escaped; otherwise re-escaped."""
     query: str = ""
     fragment: str = ""
 
@@ -60,7 +60,7 @@ class Url:
 
 
 def parse(text: str) -> Url:
-    """Return the URL that a string spells. Raises ValueError with Go's words."""
+    """Parse a URL. Raises ValueError with Go's wording."""
     check(text)
     before, _, fragment = text.partition("#")
     found = _read(before, text, may_lack_scheme=True)
@@ -78,7 +78,7 @@ def parse(text: str) -> Url:
 
 
 def check(text: str) -> None:
-    """Raise ValueError unless a string is an absolute URL or path, as a request has it."""
+    """Raise ValueError unless a string is a valid request URI: an absolute URL or path."""
     _read(text, text, may_lack_scheme=False)
 
 

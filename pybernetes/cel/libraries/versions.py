@@ -1,7 +1,7 @@
 """The CEL semver library: `semver('v1.30', true).isLessThan(semver('1.31.0'))`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/semverlib.go, version 1, and the
-rules and words of github.com/blang/semver/v4.
+rules and error messages of github.com/blang/semver/v4.
 """
 
 import json
@@ -29,11 +29,11 @@ class Semver:
     cel_type: ClassVar[CelType] = SEMVER
 
     precedence: Precedence
-    """Major, minor, patch, whether it is a release, and what a pre-release is called."""
+    """Major, minor, patch, whether it is a release, and the pre-release identifiers."""
 
 
 def parse(text: str, normalize: bool = False) -> Semver:
-    """Return the version that a string spells; a lenient reading accepts `v1` and `1.02`."""
+    """Parse a semantic version; with `normalize`, `v1` and `1.02` are accepted."""
     try:
         return _parse(_normalized(text) if normalize else text)
     except ValueError as error:
@@ -41,7 +41,7 @@ def parse(text: str, normalize: bool = False) -> Semver:
 
 
 def is_semver(text: str, normalize: bool = False) -> bool:
-    """Return whether a string spells a version."""
+    """Return whether a string is a valid semantic version."""
     try:
         _parse(_normalized(text) if normalize else text)
     except ValueError:
@@ -88,7 +88,7 @@ def _number(text: str, name: str) -> int:
 
 
 def _stage(text: str) -> tuple[bool, int, str]:
-    """Return one part of a pre-release's name, so that numbers come before words."""
+    """Return the sort key of a pre-release identifier: numeric ones sort first."""
     if not text:
         raise ValueError("Prerelease is empty")
     if text.isascii() and text.isdigit():
