@@ -278,7 +278,7 @@ class _Compiler:
             iteration_cost = loops.EXISTS_STEP if is_exists else loops.ALL_STEP
             each = loops.steps(over.run, indexes, iteration_cost + test.cost)
             return Code(
-                loops.quantifier(each, test.run, end=is_exists, again=iteration_cost - 1), cost
+                loops.quantifier(each, test.run, end=is_exists, exit_cost=iteration_cost - 1), cost
             )
         each = loops.steps(over.run, indexes, test.cost if test else 0)
         if node.macro == "exists_one" and test:
@@ -291,7 +291,7 @@ class _Compiler:
             key = indexes[0] if node.macro == "transformMap" else None
             step_cost = step.cost + (3 if key else 2)
             return Code(loops.mapping(each, filter_by, key, step.run, step_cost), cost)
-        step_cost = step.cost + loops.ADDING + (0 if step.constant else loops.LISTING)
+        step_cost = step.cost + loops.APPEND_COST + (0 if step.constant else loops.LIST_CREATE_COST)
         return Code(loops.listing(each, filter_by, step.run, step_cost), cost)
 
     def bind(self, node: Bind) -> Code:

@@ -21,7 +21,7 @@ from .scope import Functions, Scope
 from .standard import STANDARD
 from .tree import Node
 from .types import CelType
-from .values import fresh
+from .values import deep_copy
 
 EXCEEDED: Final = "operation cancelled: actual cost limit exceeded"
 _TOO_DEEP: Final = "expression recursion limit exceeded: 250"
@@ -90,7 +90,7 @@ class Program:
             raise fault from None
         if (left := frame[0]) < 0:
             raise self._exceeded(CostExceeded(), budget)
-        return fresh(value, {}) if self._shares else value, budget - left
+        return deep_copy(value, {}) if self._shares else value, budget - left
 
     def estimate(self, root: CelType | None = None) -> int:
         """Return the worst-case cost, from the size limits of the variables' types.

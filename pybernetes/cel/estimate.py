@@ -69,7 +69,7 @@ class NodeEstimate:
         return _ONE if _is_scalar(self.type) else None
 
     @property
-    def item(self) -> "Guess | None":
+    def item(self) -> "NodeEstimate | None":
         """Return the estimate for each item of a list."""
         if not self.type.parameters:
             return None

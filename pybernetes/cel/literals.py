@@ -33,12 +33,12 @@ def check_uniform(nodes: Iterable[List | Map], issues: Issues) -> None:
 
 
 def _compare(items: list[tuple[Node, bool]], issues: Issues) -> None:
-    wanted = None
+    expected = None
     for node, optional in items:
         kind = node.type.parameters[0] if optional and node.type.parameters else node.type
-        wanted = wanted or kind
-        if kind != wanted:
-            issues.report(node.at, f"expected type '{wanted}' but found '{kind}'")
+        expected = expected or kind
+        if kind != expected:
+            issues.report(node.at, f"expected type '{expected}' but found '{kind}'")
             return
 
 

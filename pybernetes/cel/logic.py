@@ -17,7 +17,7 @@ def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
     other = not end
 
     def run(frame: Frame) -> Any:
-        fault: Exception | None = None
+        first_error: Exception | None = None
         for term, cost in ((first[0], 0), *rest):
             frame[0] -= cost
             try:
@@ -27,9 +27,9 @@ def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
                 if found is not other:
                     truth(found)
             except FAULTS as error:
-                fault = fault or error
-        if fault:
-            raise fault
+                first_error = first_error or error
+        if first_error:
+            raise first_error
         return other
 
     return run
@@ -57,8 +57,8 @@ def choice(test: Run, yes: tuple[Run, int], no: tuple[Run, int], *, known: bool)
     """Compile `test ? yes : no`; return its closure and its minimum cost."""
     run_yes, run_no = yes[0], no[0]
     if not known:
-        given = test
-        test = lambda frame: truth(given(frame))  # noqa: E731
+        run_test = test
+        test = lambda frame: truth(run_test(frame))  # noqa: E731
     least = min(yes[1], no[1])
     if yes[1] == no[1]:
         return lambda frame: run_yes(frame) if test(frame) else run_no(frame), least

@@ -22,8 +22,8 @@ Items = Callable[[Frame], Iterable[Any]]
 
 ALL_STEP: Final = 3
 EXISTS_STEP: Final = 4
-ADDING: Final = 2
-LISTING: Final = 10
+APPEND_COST: Final = 2
+LIST_CREATE_COST: Final = 10
 
 
 def _each(value: Any) -> Iterable[Any]:
@@ -67,7 +67,9 @@ def truth(value: Any) -> bool:
     raise EvaluationError("no such overload")
 
 
-def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, again: int) -> Run:
+def quantifier(
+    each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, exit_cost: int
+) -> Run:
     """Compile `all`, which stops at the first `false`, or `exists`, at the first `true`.
 
     An error is raised only if no item short-circuits. `exit_cost` is the cost of the loop condition
@@ -76,7 +78,7 @@ def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, 
     other = not end
 
     def run(frame: Frame) -> Any:
-        fault: Exception | None = None
+        first_error: Exception | None = None
         more = each(frame)
         for _ in more:
             try:
@@ -84,15 +86,15 @@ def quantifier(each: Callable[[Frame], Iterator[Any]], test: Run, *, end: bool, 
                 if found is end:
                     left = frame[0]
                     for _ in more:  # charged only if items remain
-                        frame[0] = left - again
+                        frame[0] = left - exit_cost
                         break
                     return end
                 if found is not other:
                     truth(found)
             except FAULTS as error:
-                fault = fault or error
-        if fault:
-            raise fault
+                first_error = first_error or error
+        if first_error:
+            raise first_error
         return other
 
     return run
@@ -105,7 +107,7 @@ def exactly_one(each: Callable[[Frame], Iterator[Any]], test: Run) -> Run:
         count = 0
         for _ in each(frame):
             if truth(test(frame)):
-                frame[0] -= ADDING
+                frame[0] -= APPEND_COST
                 count += 1
         return count == 1
 
@@ -137,8 +139,8 @@ def mapping(
             if test is not None and not truth(test(frame)):
                 continue
             frame[0] -= cost
-            made = step(frame)
-            for name, value in made.items() if key is None else ((frame[key], made),):
+            result = step(frame)
+            for name, value in result.items() if key is None else ((frame[key], result),):
                 if has_key(found, name):
                     raise EvaluationError(f"insert failed: key {name} already exists")
                 found[name] = value

@@ -30,8 +30,8 @@ def expand(
             issues.report(tested.at, "invalid argument to has() macro")
             return tested
         return Select(at=at, operand=tested.operand, field=tested.field, test=True)
-    target, given = arguments[0], arguments[1:]
-    match function, given:
+    target, operands = arguments[0], arguments[1:]
+    match function, operands:
         case "bind", [name, value, body] if binds and isinstance(target, Name):
             if target.name != "cel":
                 return None
@@ -46,7 +46,7 @@ def expand(
         case "sortBy", [name, key]:
             names = _names(issues, [name], "argument is not an identifier")
             return _sorted(at, target, names, key)
-    return _loop(at, function, target, given, issues)
+    return _loop(at, function, target, operands, issues)
 
 
 def _sorted(at: int, target: Node, names: tuple[str, ...], key: Node) -> Node:
@@ -59,8 +59,10 @@ def _sorted(at: int, target: Node, names: tuple[str, ...], key: Node) -> Node:
     return Bind(at=at, name=_SORTED, value=target, body=body)
 
 
-def _loop(at: int, function: str, target: Node, given: list[Node], issues: Issues) -> Node | None:
-    match function, given:
+def _loop(
+    at: int, function: str, target: Node, operands: list[Node], issues: Issues
+) -> Node | None:
+    match function, operands:
         case "all" | "exists" | "exists_one" | "existsOne", [*names, body] if 0 < len(names) < 3:
             macro = _QUANTIFIERS[function]
             found = _names(issues, names, "argument must be a simple name")
@@ -80,15 +82,15 @@ def _loop(at: int, function: str, target: Node, given: list[Node], issues: Issue
     return Loop(at=at, macro=function, range=target, names=found, test=test, step=step)
 
 
-def _names(issues: Issues, given: list[Node], problem: str) -> tuple[str, ...]:
+def _names(issues: Issues, operands: list[Node], problem: str) -> tuple[str, ...]:
     """Return the variables that a macro declares."""
-    names = tuple(node.name if isinstance(node, Name) else "" for node in given)
-    for node, name in zip(given, names, strict=True):
+    names = tuple(node.name if isinstance(node, Name) else "" for node in operands)
+    for node, name in zip(operands, names, strict=True):
         if not name:
             issues.report(node.at, problem)
             break
         if name == _ACCUMULATOR:
             issues.report(node.at, "iteration variable overwrites accumulator variable")
     if len(names) == 2 and names[0] and names[0] == names[1]:
-        issues.report(given[1].at, f"duplicate variable name: {names[0]}")
+        issues.report(operands[1].at, f"duplicate variable name: {names[0]}")
     return names

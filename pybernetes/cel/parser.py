@@ -49,7 +49,7 @@ _OPERATORS: Final = {
 """The precedence of each operator, and the function that it calls."""
 _NONE: Final = (-1, "")
 
-_BEGINS: Final = frozenset(
+_EXPRESSION_STARTS: Final = frozenset(
     (
         "[",
         "{",
@@ -78,14 +78,14 @@ _FIRST: Final = {
 }
 """The tokens that may follow an opening bracket, as listed in error messages."""
 
-_WORDS: Final[dict[str, tuple[CelType, Any]]] = {
+_KEYWORD_LITERALS: Final[dict[str, tuple[CelType, Any]]] = {
     "true": (BOOL, True),
     "false": (BOOL, False),
     "null": (NULL, None),
 }
 
 
-class _Ended(Exception):
+class _Aborted(Exception):
     """Parsing stops at an unrecoverable syntax error."""
 
 
@@ -101,8 +101,8 @@ def parse(text: str, issues: Issues, *, binds: bool = False) -> Node | None:
         return None
     parser = _Parser(text, issues, binds=binds)
     try:
-        return parser.whole()
-    except _Ended:
+        return parser.parse_all()
+    except _Aborted:
         return None
     except RecursionError:
         parser.too_deep()
@@ -116,14 +116,14 @@ class _Parser:
         self.tokens = tokens(text, issues.report)[::-1]
         self.next = self.tokens.pop()
 
-    def whole(self) -> Node:
+    def parse_all(self) -> Node:
         tree = self.expression()
         if self.next.kind != "<EOF>":
             alone = self.tokens[-1].kind == "<EOF>"
-            self.refuse("<EOF>", "extraneous" if alone else "mismatched")
+            self.syntax_error("<EOF>", "extraneous" if alone else "mismatched")
         return tree
 
-    def refuse(self, expecting: str, how: str = "mismatched") -> None:
+    def syntax_error(self, expecting: str, how: str = "mismatched") -> None:
         token = self.next
         self.issues.report(
             token.at, f"Syntax error: {how} input '{token.text}' expecting {expecting}"
@@ -135,14 +135,14 @@ class _Parser:
             self.next = self.tokens.pop()
         return token
 
-    def need(self, kind: str, expecting: str = "") -> Token:
+    def expect(self, kind: str, expecting: str = "") -> Token:
         if self.next.kind != kind:
             if self.tokens and self.tokens[-1].kind == kind:
-                self.refuse(expecting or f"'{kind}'", "extraneous")
+                self.syntax_error(expecting or f"'{kind}'", "extraneous")
                 self.take()
             else:
-                self.refuse(expecting or f"'{kind}'")
-                raise _Ended
+                self.syntax_error(expecting or f"'{kind}'")
+                raise _Aborted
         return self.take()
 
     def expression(self, first: str = _EXPRESSION) -> Node:
@@ -151,7 +151,7 @@ class _Parser:
             return test
         at = self.take().at
         yes = self.either()
-        self.need(":")
+        self.expect(":")
         return Choice(at=at, test=test, yes=yes, no=self.expression())
 
     def either(self, first: str = _EXPRESSION) -> Node:
@@ -186,9 +186,9 @@ class _Parser:
             left = Call(at=at, function=function, arguments=[left, right])
         raise self.too_deep()
 
-    def too_deep(self) -> _Ended:
+    def too_deep(self) -> _Aborted:
         self.issues.report(-1, f"expression recursion limit exceeded: {DEPTH_MAX}")
-        return _Ended()
+        return _Aborted()
 
     def unary(self, first: str = _EXPRESSION) -> Node:
         sign = self.next
@@ -214,16 +214,16 @@ class _Parser:
                 optional = self.next.kind == "?" and bool(self.take())
                 name = self.next
                 if name.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
-                    if name.kind in _WORDS:
-                        self.refuse("IDENTIFIER")
+                    if name.kind in _KEYWORD_LITERALS:
+                        self.syntax_error("IDENTIFIER")
                     else:
                         problem = f"no viable alternative at input '.{name.text}'"
                         self.issues.report(name.at, f"Syntax error: {problem}")
-                    raise _Ended
+                    raise _Aborted
                 self.take()
                 if self.next.kind == "(" and name.kind == "IDENTIFIER" and not optional:
                     at = self.take().at
-                    node = self.call(at, name.text, [node, *self.several(")")], member=True)
+                    node = self.call(at, name.text, [node, *self.arguments(")")], member=True)
                 else:
                     node = Select(
                         at=token.at, operand=node, field=name.text.strip("`"), optional=optional
@@ -232,7 +232,7 @@ class _Parser:
                 self.take()
                 function = "_[?_]" if self.next.kind == "?" and self.take() else "_[_]"
                 node = Call(at=token.at, function=function, arguments=[node, self.expression()])
-                self.need("]")
+                self.expect("]")
             elif token.kind == "{" and (name_of := _qualified(node)):
                 self.take()
                 node = Make(at=token.at, name=name_of, fields=self.fields())
@@ -241,20 +241,20 @@ class _Parser:
         raise self.too_deep()
 
     def primary(self, first: str = _EXPRESSION) -> Node:
-        if self.next.kind not in _BEGINS or self.next.kind in ("-", "!"):
+        if self.next.kind not in _EXPRESSION_STARTS or self.next.kind in ("-", "!"):
             self.unexpected(first)
         token = self.take()
         match token.kind:
             case "(":
                 node = self.expression()
-                self.need(")")
+                self.expect(")")
                 return node
             case "[":
                 return List(at=token.at, items=self.items())
             case "{":
                 return Map(at=token.at, entries=self.entries())
             case "true" | "false" | "null":
-                kind, value = _WORDS[token.kind]
+                kind, value = _KEYWORD_LITERALS[token.kind]
                 return Literal(at=token.at, type=kind, value=value)
             case "IDENTIFIER" | ".":
                 return self.name(token)
@@ -264,32 +264,38 @@ class _Parser:
 
     def unexpected(self, expecting: str) -> None:
         """Report an unexpected token; skip it if an expression follows, otherwise abort."""
-        if self.tokens and self.tokens[-1].kind in _BEGINS and self.tokens[-1].kind not in "-!":
-            self.refuse(expecting, "extraneous")
+        if (
+            self.tokens
+            and self.tokens[-1].kind in _EXPRESSION_STARTS
+            and self.tokens[-1].kind not in "-!"
+        ):
+            self.syntax_error(expecting, "extraneous")
             self.take()
             return
-        self.refuse(expecting)
+        self.syntax_error(expecting)
         if self.next.kind != "<EOF>" and self.tokens[-1].kind == "<EOF>":
             self.take()
-            self.refuse(expecting)
-        raise _Ended
+            self.syntax_error(expecting)
+        raise _Aborted
 
     def name(self, token: Token) -> Node:
         dot = ""
         if token.kind == ".":
-            dot, token = ".", self.need("IDENTIFIER", "IDENTIFIER")
-        called = self.next.kind == "("
+            dot, token = ".", self.expect("IDENTIFIER", "IDENTIFIER")
+        is_call = self.next.kind == "("
         if token.text in _RESERVED:
             self.issues.report(token.at, f"reserved identifier: {token.text}")
             token = token._replace(text="")
-        if not called:
+        if not is_call:
             return Name(at=token.at, name=dot + token.text if token.text else "")
         at = self.take().at
-        return self.call(at, token.text, self.several(")"), member=False)
+        return self.call(at, token.text, self.arguments(")"), member=False)
 
     def call(self, at: int, function: str, arguments: list[Node], *, member: bool) -> Node:
-        made = macros.expand(at, function, arguments, self.issues, member=member, binds=self.binds)
-        return made or Call(at=at, function=function, arguments=arguments, member=member)
+        expanded = macros.expand(
+            at, function, arguments, self.issues, member=member, binds=self.binds
+        )
+        return expanded or Call(at=at, function=function, arguments=arguments, member=member)
 
     def text(self, token: Token) -> Node:
         try:
@@ -319,14 +325,14 @@ class _Parser:
             self.issues.report(at, "invalid int literal")
         return Literal(at=at, type=INT, value=value)
 
-    def several(self, close: str) -> list[Node]:
+    def arguments(self, close: str) -> list[Node]:
         found: list[Node] = []
         while self.next.kind != close or found:
             found.append(self.expression(_FIRST[close] if not found else _EXPRESSION))
             if self.next.kind != ",":
                 break
             self.take()
-        self.need(close)
+        self.expect(close)
         return found
 
     def listed(self, close: str, one: Callable[[bool, str], Entry]) -> list[Entry]:
@@ -341,7 +347,7 @@ class _Parser:
             if self.next.kind != ",":
                 break
             self.take()
-        self.need(close)
+        self.expect(close)
         return found
 
     def items(self) -> list[Entry]:
@@ -353,7 +359,7 @@ class _Parser:
     def entries(self) -> list[Entry]:
         def one(optional: bool, first: str) -> Entry:
             key = self.expression(first)
-            at = self.need(":").at
+            at = self.expect(":").at
             return Entry(at, key, self.expression(), optional=optional)
 
         return self.listed("}", one)
@@ -361,10 +367,10 @@ class _Parser:
     def fields(self) -> list[Entry]:
         def one(optional: bool, _: str) -> Entry:
             if self.next.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
-                self.refuse(_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched")
-                raise _Ended
+                self.syntax_error(_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched")
+                raise _Aborted
             name = self.take().text.strip("`")
-            at = self.need(":").at
+            at = self.expect(":").at
             return Entry(at, name, self.expression(), optional=optional)
 
         return self.listed("}", one)

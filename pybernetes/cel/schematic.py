@@ -33,9 +33,9 @@ def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = Fa
     if kind.kind == "object" and type(one) is dict:
         return _same_fields(kind, one, other, spend)
     if kind.kind == "map" and type(one) is dict:
-        below = kind.parameters[1]
+        element_type = kind.parameters[1]
         return all(
-            has_key(other, key) and same(below, value, other[key], spend, nested=True)
+            has_key(other, key) and same(element_type, value, other[key], spend, nested=True)
             for key, value in one.items()
         )
     return equal(one, other, spend)
@@ -44,28 +44,29 @@ def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = Fa
 def _same_fields(kind: CelType, one: Any, other: Any, spend: Spend) -> bool:
     """Compare objects; a null field equals an absent one."""
     for key, value in one.items():
-        spelled = escape(key)
-        known = kind.fields(spelled) if kind.fields and spelled else None
+        escaped = escape(key)
+        field = kind.fields(escaped) if kind.fields and escaped else None
         match = other.get(key)
-        if known is None:
+        if field is None:
             if key in other and not equal(value, match, spend):
                 return False
         elif (value is None) != (match is None) or not same(
-            known.type, value, match, spend, nested=True
+            field.type, value, match, spend, nested=True
         ):
             return False
     return True
 
 
 def _same_items(kind: CelType, one: list[Any], other: list[Any], spend: Spend) -> bool:
-    below = kind.parameters[0]
+    element_type = kind.parameters[0]
     if kind.keys is None:
         pairs = zip(one, other, strict=True)
-        return all(same(below, item, match, spend, nested=True) for item, match in pairs)
+        return all(same(element_type, item, match, spend, nested=True) for item, match in pairs)
     identity = _identity(kind.keys)
-    known = {identity(item): item for item in one}
+    by_identity = {identity(item): item for item in one}
     return all(
-        (key := identity(item)) in known and same(below, known[key], item, spend, nested=True)
+        (key := identity(item)) in by_identity
+        and same(element_type, by_identity[key], item, spend, nested=True)
         for item in other
     )
 

@@ -58,17 +58,17 @@ class Scope:
             return variable
         if (constant := self.functions.constants.get(name)) is not None:
             return constant[0]
-        made = self.object_type(name)
-        return types.type_of(made) if made else None
+        object_type = self.object_type(name)
+        return types.type_of(object_type) if object_type else None
 
     def constant(self, name: str) -> tuple[CelType, Any] | None:
         """Return the type and the value of a constant, or None if the name is a variable's."""
         if name in self.variables:
             return None
-        if known := self.functions.constants.get(name):
-            return known
-        made = self.object_type(name)
-        return (types.type_of(made), made) if made else None
+        if constant := self.functions.constants.get(name):
+            return constant
+        object_type = self.object_type(name)
+        return (types.type_of(object_type), object_type) if object_type else None
 
     def object_type(self, name: str) -> CelType | None:
         """Return an object type that expressions can construct."""

@@ -36,18 +36,18 @@ _B: Final = parameter("B")
 _AS: Final = list_of(_A)
 _MAP: Final = map_of(_A, _B)
 
-Price = Callable[..., int]
-Guess = Callable[..., Estimate]
+CostFunction = Callable[..., int]
+Estimator = Callable[..., Estimate]
 
 
-def _two(
+def _binary(
     name: str,
     kind: CelType,
     function: Callable[..., Any],
     result: CelType | None = None,
     *,
-    cost: int | Price = 1,
-    estimate: Guess | None = None,
+    cost: int | CostFunction = 1,
+    estimate: Estimator | None = None,
 ) -> Overload:
     """Return a binary operator whose operands have the same type."""
     return Overload(name, (kind, kind), result or kind, function, cost=cost, estimate=estimate)
@@ -56,8 +56,8 @@ def _two(
 def _quotient(one: int, other: int) -> int:
     if other == 0:
         raise EvaluationError("division by zero")
-    whole = abs(one) // abs(other)
-    return int64(whole if (one < 0) == (other < 0) else -whole)
+    magnitude = abs(one) // abs(other)
+    return int64(magnitude if (one < 0) == (other < 0) else -magnitude)
 
 
 def _remainder(one: int, other: int) -> int:
@@ -74,27 +74,27 @@ def _ratio(one: float, other: float) -> float:
     return inf * copysign(1, one) * copysign(1, other)
 
 
-def _joined(result: Any, one: Any, other: Any) -> int:
+def _concat_cost(result: Any, one: Any, other: Any) -> int:
     return ceil(len(result) * TRAVERSAL)
 
 
-def _join(one: Any, other: Any) -> Estimate:
+def _concat_estimate(one: Any, other: Any) -> Estimate:
     size = one.size.plus(other.size)
     return Estimate(size.times(TRAVERSAL), size)
 
 
-def _shorter(result: bool, one: Any, other: Any) -> int:
+def _compare_cost(result: bool, one: Any, other: Any) -> int:
     return ceil(min(len(one), len(other)) * TRAVERSAL)
 
 
-def _least(one: Any, other: Any) -> Estimate:
+def _compare_estimate(one: Any, other: Any) -> Estimate:
     return Estimate(Size(0, min(one.size.most, other.size.most)).times(TRAVERSAL))
 
 
-_SUMS: Final = (
-    _two("_+_", BYTES, operator.add, cost=_joined, estimate=_join),
-    _two("_+_", DOUBLE, operator.add),
-    _two("_+_", DURATION, lambda a, b: duration(a.nanoseconds + b.nanoseconds)),
+_ARITHMETIC: Final = (
+    _binary("_+_", BYTES, operator.add, cost=_concat_cost, estimate=_concat_estimate),
+    _binary("_+_", DOUBLE, operator.add),
+    _binary("_+_", DURATION, lambda a, b: duration(a.nanoseconds + b.nanoseconds)),
     Overload(
         "_+_",
         (DURATION, TIMESTAMP),
@@ -111,20 +111,20 @@ _SUMS: Final = (
             moment.nanoseconds + span.nanoseconds, moment.offset_minutes
         ),
     ),
-    _two("_+_", INT, lambda a, b: int64(a + b)),
+    _binary("_+_", INT, lambda a, b: int64(a + b)),
     # Differs: lists are copied, so that long ones cost a little
-    _two(
+    _binary(
         "_+_",
         _AS,
         operator.add,
         cost=lambda result, one, other: 1 + len(result) // 128,
         estimate=lambda one, other: Estimate(1, one.size.plus(other.size)),
     ),
-    _two("_+_", STRING, operator.add, cost=_joined, estimate=_join),
-    _two("_+_", UINT, lambda a, b: uint64(a + b)),
-    _two("_-_", DOUBLE, operator.sub),
-    _two("_-_", DURATION, lambda a, b: duration(a.nanoseconds - b.nanoseconds)),
-    _two("_-_", INT, lambda a, b: int64(a - b)),
+    _binary("_+_", STRING, operator.add, cost=_concat_cost, estimate=_concat_estimate),
+    _binary("_+_", UINT, lambda a, b: uint64(a + b)),
+    _binary("_-_", DOUBLE, operator.sub),
+    _binary("_-_", DURATION, lambda a, b: duration(a.nanoseconds - b.nanoseconds)),
+    _binary("_-_", INT, lambda a, b: int64(a - b)),
     Overload(
         "_-_",
         (TIMESTAMP, DURATION),
@@ -133,39 +133,39 @@ _SUMS: Final = (
             moment.nanoseconds - span.nanoseconds, moment.offset_minutes
         ),
     ),
-    _two("_-_", TIMESTAMP, lambda a, b: duration(a.nanoseconds - b.nanoseconds), DURATION),
-    _two("_-_", UINT, lambda a, b: uint64(a - b)),
-    _two("_*_", DOUBLE, operator.mul),
-    _two("_*_", INT, lambda a, b: int64(a * b)),
-    _two("_*_", UINT, lambda a, b: uint64(a * b)),
-    _two("_/_", DOUBLE, _ratio),
-    _two("_/_", INT, _quotient),
-    _two("_/_", UINT, lambda a, b: uint64(_quotient(int(a), int(b)))),
-    _two("_%_", INT, _remainder),
-    _two("_%_", UINT, lambda a, b: uint64(_remainder(int(a), int(b)))),
+    _binary("_-_", TIMESTAMP, lambda a, b: duration(a.nanoseconds - b.nanoseconds), DURATION),
+    _binary("_-_", UINT, lambda a, b: uint64(a - b)),
+    _binary("_*_", DOUBLE, operator.mul),
+    _binary("_*_", INT, lambda a, b: int64(a * b)),
+    _binary("_*_", UINT, lambda a, b: uint64(a * b)),
+    _binary("_/_", DOUBLE, _ratio),
+    _binary("_/_", INT, _quotient),
+    _binary("_/_", UINT, lambda a, b: uint64(_quotient(int(a), int(b)))),
+    _binary("_%_", INT, _remainder),
+    _binary("_%_", UINT, lambda a, b: uint64(_remainder(int(a), int(b)))),
     Overload("-_", (DOUBLE,), DOUBLE, operator.neg),
     Overload("-_", (INT,), INT, lambda a: int64(-a)),
     Overload("!_", (BOOL,), BOOL, operator.not_),
 )
 
 
-def _orders(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overload, ...]:
+def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overload, ...]:
     def moments(one: Timestamp | Duration, other: Timestamp | Duration) -> bool:
         return compare(one.nanoseconds, other.nanoseconds)
 
     def reals(one: float, other: float) -> bool:
         return compare(float(one), float(other))
 
-    whole = (INT, UINT)
+    integers = (INT, UINT)
     return (
-        _two(name, BOOL, compare, BOOL),
-        *(Overload(name, (one, other), BOOL, compare) for one in whole for other in whole),
-        *(Overload(name, (one, DOUBLE), BOOL, reals) for one in (*whole, DOUBLE)),
-        *(Overload(name, (DOUBLE, other), BOOL, reals) for other in whole),
-        _two(name, STRING, compare, BOOL, cost=_shorter, estimate=_least),
-        _two(name, BYTES, compare, BOOL, cost=_shorter, estimate=_least),
-        _two(name, TIMESTAMP, moments, BOOL),
-        _two(name, DURATION, moments, BOOL),
+        _binary(name, BOOL, compare, BOOL),
+        *(Overload(name, (one, other), BOOL, compare) for one in integers for other in integers),
+        *(Overload(name, (one, DOUBLE), BOOL, reals) for one in (*integers, DOUBLE)),
+        *(Overload(name, (DOUBLE, other), BOOL, reals) for other in integers),
+        _binary(name, STRING, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
+        _binary(name, BYTES, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
+        _binary(name, TIMESTAMP, moments, BOOL),
+        _binary(name, DURATION, moments, BOOL),
     )
 
 
@@ -173,8 +173,8 @@ def _unused(*_: Any) -> None:
     raise AssertionError
 
 
-_CHECKED: Final = (
-    *(_two(name, _A, _unused, BOOL) for name in ("_==_", "_!=_")),
+_CHECKER_ONLY: Final = (
+    *(_binary(name, _A, _unused, BOOL) for name in ("_==_", "_!=_")),
     Overload("@in", (_A, _AS), BOOL, _unused),
     Overload("@in", (_A, _MAP), BOOL, _unused),
     Overload("_[_]", (_AS, INT), _A, _unused),
@@ -188,15 +188,15 @@ _CHECKED: Final = (
 )
 
 
-def _pair(result: Any, one: str, other: str) -> int:
+def _contains_cost(result: Any, one: str, other: str) -> int:
     return traversal(one) * traversal(other)
 
 
-def _matching(result: Any, text: str, pattern: str) -> int:
+def _match_cost(result: Any, text: str, pattern: str) -> int:
     return ceil((1 + len(text)) * TRAVERSAL) * traversal(pattern, PATTERN)
 
 
-def _match(text: Any, pattern: Any) -> Estimate:
+def _match_estimate(text: Any, pattern: Any) -> Estimate:
     length = text.size.plus(Size(1, 1)).times(TRAVERSAL)
     return Estimate(Size(0, length).product(Size(0, pattern.size.times(PATTERN))).most)
 
@@ -208,7 +208,7 @@ _STRINGS: Final = (
         BOOL,
         operator.contains,
         member=True,
-        cost=_pair,
+        cost=_contains_cost,
         estimate=lambda text, part: Estimate(
             Size(0, text.size.times(TRAVERSAL)).product(Size(0, part.size.times(TRAVERSAL))).most
         ),
@@ -232,8 +232,8 @@ _STRINGS: Final = (
             BOOL,
             regex.matches,
             member=member,
-            cost=_matching,
-            estimate=_match,
+            cost=_match_cost,
+            estimate=_match_estimate,
         )
         for member in (False, True)
     ),
@@ -259,7 +259,7 @@ def _of_timestamps(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...
 
 
 def _truncated(unit: int) -> Callable[[Duration], int]:
-    return lambda span: _quotient(span.nanoseconds, unit)
+    return lambda delta: _quotient(delta.nanoseconds, unit)
 
 
 def _milliseconds(moment: Timestamp, zone: str = "UTC") -> int:
@@ -316,12 +316,12 @@ _OPTIONALS: Final = (
 
 STANDARD: Final = Library(
     (
-        *_CHECKED,
-        *_SUMS,
-        *_orders("_<_", operator.lt),
-        *_orders("_<=_", operator.le),
-        *_orders("_>_", operator.gt),
-        *_orders("_>=_", operator.ge),
+        *_CHECKER_ONLY,
+        *_ARITHMETIC,
+        *_comparisons("_<_", operator.lt),
+        *_comparisons("_<=_", operator.le),
+        *_comparisons("_>_", operator.gt),
+        *_comparisons("_>=_", operator.ge),
         *_STRINGS,
         *CONVERSIONS,
         *_TIMES,

@@ -12,7 +12,7 @@ from .values import YEAR_ONE, Duration, Timestamp
 
 SECOND: Final = 1_000_000_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MOST: Final = 253402300800 * SECOND - 1
+_MAX_NANOSECONDS: Final = 253402300800 * SECOND - 1
 """The last nanosecond of the year 9999."""
 _OFFSET: Final = re.compile(r"([+-]?)([0-9]{1,2}):([0-9]{2})")
 _FRACTION: Final = re.compile(r"[.,]([0-9]+)")
@@ -20,7 +20,7 @@ _FRACTION: Final = re.compile(r"[.,]([0-9]+)")
 
 def timestamp(nanoseconds: int, offset_minutes: int = 0) -> Timestamp:
     """Return a Timestamp, which must be within the years 1 to 9999."""
-    if not YEAR_ONE <= nanoseconds <= _MOST:
+    if not YEAR_ONE <= nanoseconds <= _MAX_NANOSECONDS:
         raise EvaluationError("timestamp overflow")
     return Timestamp(nanoseconds, offset_minutes)
 
@@ -40,13 +40,13 @@ def parse_timestamp(text: str) -> Timestamp:
         raise EvaluationError(
             "type conversion error from 'string' to 'google.protobuf.Timestamp'"
         ) from None
-    whole = (moment - _EPOCH) // timedelta(seconds=1)
+    seconds = (moment - _EPOCH) // timedelta(seconds=1)
     digits = _FRACTION.search(text)
     fraction = int(digits[1][:9].ljust(9, "0")) if digits else 0
-    ahead = 0
+    offset_minutes = 0
     if len(text) > 10 and text[-1] != "Z":
-        ahead = (int(text[-5:-3]) * 60 + int(text[-2:])) * (-1 if text[-6] == "-" else 1)
-    return timestamp(whole * SECOND + fraction, ahead)
+        offset_minutes = (int(text[-5:-3]) * 60 + int(text[-2:])) * (-1 if text[-6] == "-" else 1)
+    return timestamp(seconds * SECOND + fraction, offset_minutes)
 
 
 def parse_duration(text: str) -> Duration:
@@ -63,12 +63,16 @@ def format_timestamp(moment: Timestamp) -> str:
     """Format as RFC 3339, without trailing zeros in the fraction."""
     seconds, fraction = divmod(moment.nanoseconds, SECOND)
     decimals = f".{fraction:09}".rstrip("0") if fraction else ""
-    ahead = moment.offset_minutes
-    shown = (_EPOCH + timedelta(seconds=seconds, minutes=ahead)).replace(tzinfo=None).isoformat()
-    if not ahead:
-        return f"{shown}{decimals}Z"
-    hours, minutes = divmod(abs(ahead), 60)
-    return f"{shown}{decimals}{'-' if ahead < 0 else '+'}{hours:02}:{minutes:02}"
+    offset_minutes = moment.offset_minutes
+    text = (
+        (_EPOCH + timedelta(seconds=seconds, minutes=offset_minutes))
+        .replace(tzinfo=None)
+        .isoformat()
+    )
+    if not offset_minutes:
+        return f"{text}{decimals}Z"
+    hours, minutes = divmod(abs(offset_minutes), 60)
+    return f"{text}{decimals}{'-' if offset_minutes < 0 else '+'}{hours:02}:{minutes:02}"
 
 
 def format_duration(span: Duration) -> str:

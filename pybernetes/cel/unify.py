@@ -38,26 +38,26 @@ class Bindings:
     def resolved(self, kind: CelType, *, final: bool = False) -> CelType:
         """Substitute a type's bound parameters; unbound ones become `dyn` if `final`."""
         while kind.kind == "parameter":
-            known = self.bound.get(kind.name)
-            if known is None:
+            bound = self.bound.get(kind.name)
+            if bound is None:
                 return DYN if final else kind
-            kind = known
+            kind = bound
         if not kind.parameters:
             return kind
         return _with(kind, tuple([self.resolved(one, final=final) for one in kind.parameters]))
 
-    def fits(self, given: Iterable[CelType], wanted: Iterable[CelType]) -> bool:
+    def fits(self, given: Iterable[CelType], expected: Iterable[CelType]) -> bool:
         """Return whether the given types are assignable to the expected ones, binding
         parameters.
         """
         self.trail.clear()
-        if all(map(self._fits, given, wanted)):
+        if all(map(self._fits, given, expected)):
             return True
-        for name, known in reversed(self.trail):
-            if known is None:
+        for name, bound in reversed(self.trail):
+            if bound is None:
                 del self.bound[name]
             else:
-                self.bound[name] = known
+                self.bound[name] = bound
         return False
 
     def _bind(self, name: str, kind: CelType) -> None:
@@ -66,11 +66,11 @@ class Bindings:
 
     def _fits(self, one: CelType, other: CelType) -> bool:
         if other.kind == "parameter":
-            valid, known = self._stands_for(one, other)
-            if valid or known:
+            valid, bound = self._try_bind(one, other)
+            if valid or bound:
                 return valid
         if one.kind == "parameter":
-            return self._stands_for(other, one)[0]
+            return self._try_bind(other, one)[0]
         if one.kind in ("dyn", "error") or other.kind in ("dyn", "error"):
             return True
         if one.kind == "null" or other.kind == "null":
@@ -81,21 +81,21 @@ class Bindings:
             return False
         return all(map(self._fits, one.parameters, other.parameters))
 
-    def _stands_for(self, kind: CelType, parameter: CelType) -> tuple[bool, bool]:
+    def _try_bind(self, kind: CelType, parameter: CelType) -> tuple[bool, bool]:
         """Return whether a parameter can bind to a type, and whether it was already bound."""
         if kind == parameter:
             return True, True
-        known = self.bound.get(parameter.name)
-        if known is None:
+        bound = self.bound.get(parameter.name)
+        if bound is None:
             free = not self._occurs(parameter, kind)
             if free:
                 self._bind(parameter.name, kind)
             return free, False
-        if kind == known:
+        if kind == bound:
             return True, True
-        if not self._fits(kind, known):
+        if not self._fits(kind, bound):
             return False, True
-        general = more_general(kind, known)
+        general = more_general(kind, bound)
         if not self._occurs(parameter, general):
             self._bind(parameter.name, general)
         return True, True
@@ -104,8 +104,8 @@ class Bindings:
         if within.kind == "parameter":
             if within == parameter:
                 return True
-            known = self.bound.get(within.name)
-            return known is not None and self._occurs(parameter, known)
+            bound = self.bound.get(within.name)
+            return bound is not None and self._occurs(parameter, bound)
         return any(self._occurs(parameter, one) for one in within.parameters)
 
 

@@ -62,25 +62,25 @@ class Object(dict[str, Any]):
 
     def like(self, fields: dict[str, Any]) -> "Object":
         """Return an object of the same type with other fields."""
-        made = Object(fields)
-        made.cel_type = self.cel_type
-        return made
+        result = Object(fields)
+        result.cel_type = self.cel_type
+        return result
 
 
-def fresh(value: Any, known: dict[int, Any]) -> Any:
+def deep_copy(value: Any, memo: dict[int, Any]) -> Any:
     """Deep-copy a value's lists and maps. `memo` holds the copies made so far."""
     if isinstance(value, Optional):
-        return Optional(fresh(value.value, known)) if value.present else value
+        return Optional(deep_copy(value.value, memo)) if value.present else value
     if not isinstance(value, list | dict):
         return value
-    if (copy := known.get(id(value))) is None:
+    if (copy := memo.get(id(value))) is None:
         if isinstance(value, list):
-            copy = [fresh(item, known) for item in value]
+            copy = [deep_copy(item, memo) for item in value]
         else:
-            copy = {key: fresh(item, known) for key, item in value.items()}
+            copy = {key: deep_copy(item, memo) for key, item in value.items()}
             if isinstance(value, Object):
                 copy = value.like(copy)
-        known[id(value)] = copy
+        memo[id(value)] = copy
     return copy
 
 
@@ -103,26 +103,26 @@ _TYPES: Final[dict[type, CelType]] = {
 
 def type_of(value: Any) -> CelType:
     """Return a value's type as `type(x)` does, without the element types of lists and maps."""
-    if (known := _TYPES.get(type(value))) is not None:
-        return known
-    if (own := getattr(value, "cel_type", None)) is not None:
-        return own  # type: ignore[no-any-return]
+    if (builtin := _TYPES.get(type(value))) is not None:
+        return builtin
+    if (actual := getattr(value, "cel_type", None)) is not None:
+        return actual  # type: ignore[no-any-return]
     return types.MAP if isinstance(value, Mapping) else types.DYN
 
 
-def is_of(value: Any, wanted: CelType) -> bool:
+def is_of(value: Any, expected: CelType) -> bool:
     """Return whether a value matches a type; only the first item of a list is checked."""
-    if wanted.kind in ("dyn", "parameter"):
+    if expected.kind in ("dyn", "parameter"):
         return True
-    own = type_of(value)
-    if own.kind != wanted.kind:
+    actual = type_of(value)
+    if actual.kind != expected.kind:
         return False
-    match wanted.kind:
+    match expected.kind:
         case "list":
-            return not value or is_of(value[0], wanted.parameters[0])
+            return not value or is_of(value[0], expected.parameters[0])
         case "map":
             first = next(iter(value), None)
-            return first is None or is_of(first, wanted.parameters[0])
+            return first is None or is_of(first, expected.parameters[0])
         case "opaque" | "object":
-            return own.name == wanted.name
+            return actual.name == expected.name
     return True

@@ -27,7 +27,7 @@ _TYPES: Final = {
     "duration": "google.protobuf.Duration",
 }
 """Run-time type names that differ from those in the checker's messages."""
-_REFUSED: Final = {
+_WRONG_TYPE_MESSAGES: Final = {
     "s": "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, "
     "types, durations, and timestamps, was given {}",
     "d": "decimal clause can only be used on integers, was given {}",
@@ -99,14 +99,14 @@ def _formatted(verb: str, value: Any, precision: int | None) -> str:
             return _hexadecimal(value, verb)
         case "f" | "e" if isinstance(value, float) or value in _SPECIAL:
             return _number(float(value), verb, precision)
-    raise ValueError(_REFUSED[verb].format(_type_name(value)))
+    raise ValueError(_WRONG_TYPE_MESSAGES[verb].format(_type_name(value)))
 
 
 def _hexadecimal(value: int | str | bytes, verb: str) -> str:
     if isinstance(value, int):
         return format(value, verb)
-    shown = (value.encode() if isinstance(value, str) else value).hex()
-    return shown.upper() if verb == "X" else shown
+    text = (value.encode() if isinstance(value, str) else value).hex()
+    return text.upper() if verb == "X" else text
 
 
 def _number(value: float, verb: str, precision: int | None) -> str:
@@ -115,9 +115,9 @@ def _number(value: float, verb: str, precision: int | None) -> str:
     if verb == "f":
         return f"{value:,.{_PRECISION if precision is None else precision}f}"
     mantissa, _, exponent = f"{value:.{_PRECISION}e}".partition("e")
-    raised = f"{int(exponent):03}" if int(exponent) < 0 else f"{int(exponent):02}"
-    shown = f"{mantissa}×10{raised.translate(_SUPERSCRIPT)}"
-    return shown.rjust(precision or 0)
+    power = f"{int(exponent):03}" if int(exponent) < 0 else f"{int(exponent):02}"
+    text = f"{mantissa}×10{power.translate(_SUPERSCRIPT)}"
+    return text.rjust(precision or 0)
 
 
 def _string(value: Any) -> str:
@@ -143,7 +143,7 @@ def _string(value: Any) -> str:
             return format_timestamp(value)
         case CelType():
             return value.name
-    raise ValueError(_REFUSED["s"].format(_type_name(value)))
+    raise ValueError(_WRONG_TYPE_MESSAGES["s"].format(_type_name(value)))
 
 
 def _literal(value: Any) -> str:

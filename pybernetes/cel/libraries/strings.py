@@ -43,24 +43,24 @@ def char_at(text: str, index: int) -> str:
     return text[index : index + 1]
 
 
-def index_of(text: str, wanted: str, offset: int = 0) -> int:
+def index_of(text: str, needle: str, offset: int = 0) -> int:
     """Return the first index of a substring at or after an offset, or -1."""
-    if not wanted:
+    if not needle:
         return offset
     if offset < 0:
         raise EvaluationError(f"index out of range: {offset}")
-    return text.find(wanted, offset)
+    return text.find(needle, offset)
 
 
-def last_index_of(text: str, wanted: str, offset: int | None = None) -> int:
+def last_index_of(text: str, needle: str, offset: int | None = None) -> int:
     """Return the last index of a substring at or before an offset, or -1."""
     if offset is None:
-        return text.rfind(wanted)
-    if not wanted:
+        return text.rfind(needle)
+    if not needle:
         return offset
     if offset < 0:
         raise EvaluationError(f"index out of range: {offset}")
-    return -1 if offset >= len(text) else text.rfind(wanted, 0, offset + len(wanted))
+    return -1 if offset >= len(text) else text.rfind(needle, 0, offset + len(needle))
 
 
 def lower_ascii(text: str) -> str:

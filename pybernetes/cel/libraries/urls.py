@@ -64,8 +64,8 @@ def parse(text: str) -> Url:
     check(text)
     before, _, fragment = text.partition("#")
     found = _read(before, text, may_lack_scheme=True)
-    if wrong := _wrong_escape(fragment):
-        raise _refused(text, wrong)
+    if problem := _escape_error(fragment):
+        raise _parse_error(text, problem)
     return Url(
         found.scheme,
         found.opaque,
@@ -82,53 +82,53 @@ def check(text: str) -> None:
     _read(text, text, may_lack_scheme=False)
 
 
-def _read(text: str, whole: str, *, may_lack_scheme: bool) -> Url:
+def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
     if re.search(r"[\x00-\x1f\x7f]", text):
-        raise _refused(whole, "net/url: invalid control character in URL")
+        raise _parse_error(original, "net/url: invalid control character in URL")
     if not text:
-        raise _refused(whole, "empty url")
+        raise _parse_error(original, "empty url")
     if text == "*":
         return Url(path="*")
     found = _SCHEME.match(text)
     if found and not found[1]:
-        raise _refused(whole, "missing protocol scheme")
+        raise _parse_error(original, "missing protocol scheme")
     scheme, rest = (found[1].lower(), text[found.end() :]) if found else ("", text)
     rest, _, query = rest.partition("?")
     if not rest.startswith("/"):
         if scheme:
             return Url(scheme, opaque=rest, query=query)
-        raise _refused(whole, "invalid URI for request")
+        raise _parse_error(original, "invalid URI for request")
     user = host = ""
     may_have_host = scheme or (may_lack_scheme and not rest.startswith("///"))
     if may_have_host and rest.startswith("//"):
         authority, slash, rest = rest[2:].partition("/")
         rest = slash + rest
-        user, host = _authority(authority, whole)
-    if wrong := _wrong_escape(rest):
-        raise _refused(whole, wrong)
+        user, host = _authority(authority, original)
+    if problem := _escape_error(rest):
+        raise _parse_error(original, problem)
     path = rest if _PATH.fullmatch(rest) else quote(unquote(rest), safe=_PATH_SAFE)
     return Url(scheme, "", user, host, path, query)
 
 
-def _authority(text: str, whole: str) -> tuple[str, str]:
+def _authority(text: str, original: str) -> tuple[str, str]:
     user, at, host = text.rpartition("@")
     port = host.rpartition("]")[2] if "[" in host else host[host.find(":") :] if ":" in host else ""
     if "[" in host and "]" not in host:
-        raise _refused(whole, "missing ']' in host")
+        raise _parse_error(original, "missing ']' in host")
     if not _PORT.fullmatch(port):
-        raise _refused(whole, f"invalid port {json.dumps(port)} after host")
-    if wrong := _wrong_host(host):
-        raise _refused(whole, wrong)
+        raise _parse_error(original, f"invalid port {json.dumps(port)} after host")
+    if problem := _host_error(host):
+        raise _parse_error(original, problem)
     if at and not _USER.fullmatch(user):
-        raise _refused(whole, "net/url: invalid userinfo")
-    if wrong := _wrong_escape(user):
-        raise _refused(whole, wrong)
+        raise _parse_error(original, "net/url: invalid userinfo")
+    if problem := _escape_error(user):
+        raise _parse_error(original, problem)
     return user, unquote(host)
 
 
-def _wrong_host(host: str) -> str:
-    if wrong := _wrong_escape(host):
-        return wrong
+def _host_error(host: str) -> str:
+    if problem := _escape_error(host):
+        return problem
     if found := _HOST_ESCAPE.search(host):
         return f"invalid URL escape {json.dumps(found[0])}"
     if found := _NOT_IN_HOST.search(host):
@@ -143,7 +143,7 @@ def _wrong_host(host: str) -> str:
     return ""
 
 
-def _wrong_escape(text: str) -> str:
+def _escape_error(text: str) -> str:
     found = _ESCAPE.search(text)
     return f"invalid URL escape {json.dumps(text[found.start() :][:3])}" if found else ""
 
@@ -152,5 +152,5 @@ def _unescaped(text: str) -> str:
     return unquote(text.replace("+", " "))
 
 
-def _refused(text: str, reason: str) -> ValueError:
+def _parse_error(text: str, reason: str) -> ValueError:
     return ValueError(f"parse {json.dumps(text, ensure_ascii=False)}: {reason}")

@@ -61,18 +61,18 @@ def _parse(text: str) -> Semver:
     if len(parts) != 3:
         raise ValueError("No Major.Minor.Patch elements found")
     rest, plus, build = parts[2].partition("+")
-    patch, dash, before = rest.partition("-")
+    patch, dash, prerelease = rest.partition("-")
     numbers = [
         _number(part, name)
         for name, part in (("major", parts[0]), ("minor", parts[1]), ("patch", patch))
     ]
-    stages = tuple(map(_stage, before.split("."))) if dash else ()
+    identifiers = tuple(map(_prerelease_key, prerelease.split("."))) if dash else ()
     for part in build.split(".") if plus else ():
         if not part:
             raise ValueError("Build meta data is empty")
         if not re.fullmatch("[0-9A-Za-z-]+", part):
             raise ValueError(f"Invalid character(s) found in build meta data {_quoted(part)}")
-    return Semver((numbers[0], numbers[1], numbers[2], not dash, stages))
+    return Semver((numbers[0], numbers[1], numbers[2], not dash, identifiers))
 
 
 def _number(text: str, name: str) -> int:
@@ -87,7 +87,7 @@ def _number(text: str, name: str) -> int:
     return int(text)
 
 
-def _stage(text: str) -> tuple[bool, int, str]:
+def _prerelease_key(text: str) -> tuple[bool, int, str]:
     """Return the sort key of a pre-release identifier: numeric ones sort first."""
     if not text:
         raise ValueError("Prerelease is empty")
