@@ -30,7 +30,7 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
-        """Refuse limits that make no sense: ValueError."""
+        """Raise ValueError for invalid values."""
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         if self.binds_max < 1:

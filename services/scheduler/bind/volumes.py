@@ -1,6 +1,6 @@
 """Volume PreBind: writes the decisions for a pod's PVCs, and waits until they are bound.
 
-The binder of kube-controller-manager writes the rest of each binding, and has volumes made.
+The controller manager's PV binder completes each binding and triggers provisioning.
 """
 
 import asyncio
@@ -19,44 +19,44 @@ from .pods import Outcome
 
 @dataclass(frozen=True, slots=True)
 class _Waiting:
-    """A pod whose claims are being bound."""
+    """A pod whose PVCs are being bound."""
 
     plan: Plan
     written: Mapping[str, int]
-    """Versions of what we wrote, by name."""
+    """The resourceVersions of the written PVs and PVCs, by name."""
     woken: asyncio.Event
 
 
 class VolumeBinder:
-    """Carries out plans. Doing it twice is harmless: every write names what was seen."""
+    """Executes volume plans. Retries are safe: every write has preconditions."""
 
     def __init__(self, client: ObjectsClient, cluster: Cluster) -> None:
         self._client = client
         self._cluster = cluster
         self._waiting: dict[str, _Waiting] = {}
-        self._interested: dict[str, set[str]] = {}  # name of a claim or a volume to uids of pods
+        self._interested: dict[str, set[str]] = {}  # PVC or PV name to the uids of waiting pods
 
     def waits(self, uid: str) -> bool:
-        """Whether a pod waits for what others are to do, and have not done yet."""
+        """Whether a pod is still waiting for its PVCs to be bound."""
         found = self._waiting.get(uid)
         if found is None:
             return False
         return self._cluster.volumes.outcome(found.plan, found.written) is None
 
     def moved(self, name: str) -> None:
-        """Look again at those who wait for a claim or a volume."""
+        """Wake the pods that wait for this PVC or PV."""
         for uid in self._interested.get(name, ()):
             self._waiting[uid].woken.set()
 
     def vanished(self, uid: str) -> None:
-        """A pod is gone: nobody waits any more."""
+        """Stop waiting for a deleted pod."""
         if (found := self._waiting.get(uid)) is not None:
             found.woken.set()
 
     async def bind(self, uid: str, plan: Plan, timeout_s: float) -> tuple[Outcome, str]:
-        """Have the claims of a pod bound; return the outcome, and what went wrong if it failed.
+        """Bind a pod's PVCs; return the outcome and any error message.
 
-        After `timeout_s` another node is tried.
+        After `timeout_s` the binding fails, so that another node is tried.
         """
         written: dict[str, int] = {}
         try:
@@ -93,7 +93,7 @@ class VolumeBinder:
         return Outcome.SETTLED_ELSEWHERE, ""
 
     async def _promise(self, volume: PersistentVolume, claim: PersistentVolumeClaim) -> int:
-        """Say on a volume whose it is; return the volume's version."""
+        """Set a PV's claimRef; return its resourceVersion."""
         ref, meta = volume.spec.claim_ref, claim.metadata
         if ref is not None and ref.uid == meta.uid:
             return int(volume.metadata.resource_version)
@@ -115,7 +115,7 @@ class VolumeBinder:
         return int(written.metadata.resource_version)
 
     async def _select(self, claim: PersistentVolumeClaim, node: str) -> int:
-        """Say on a claim where its volume is to be made; return the claim's version."""
+        """Set a PVC's selected-node annotation; return its resourceVersion."""
         meta = claim.metadata
         if meta.annotations.get(volumes.SELECTED_NODE) == node:
             return int(meta.resource_version)

@@ -6,14 +6,14 @@ from pybernetes.api.storage_v1 import CSINode, VolumeAttachment
 
 
 class Attachments:
-    """What limits the volumes of a node."""
+    """The CSI volume limits and VolumeAttachments of each node."""
 
     def __init__(self) -> None:
         self._limits: dict[str, dict[str, int]] = {}  # by node, then driver
         self._volumes: dict[str, dict[str, str]] = {}  # node to attachment to volume
 
     def set_limits(self, node: CSINode) -> bool:
-        """Take what a node's drivers can do; return whether that changed."""
+        """Store a CSINode's volume limits; return whether they changed."""
         limits = {
             driver.name: driver.allocatable.count
             for driver in node.spec.drivers
@@ -24,22 +24,21 @@ class Attachments:
         return old != limits
 
     def remove_limits(self, node: str) -> None:
-        """Forget a node's drivers."""
         self._limits.pop(node, None)
 
     def attach(self, attachment: VolumeAttachment) -> None:
-        """Take an attachment, wanted or done."""
+        """Add a VolumeAttachment, whether or not it is attached yet."""
         volume = attachment.spec.source.persistent_volume_name
         if volume:
             volumes = self._volumes.setdefault(attachment.spec.node_name, {})
             volumes[attachment.metadata.name] = volume
 
     def detach(self, attachment: VolumeAttachment) -> None:
-        """Forget an attachment: the volume is off the node."""
+        """Remove a VolumeAttachment."""
         self._volumes.get(attachment.spec.node_name, {}).pop(attachment.metadata.name, None)
 
     def limits_of(self, node: str) -> dict[str, int]:
-        """Return how many volumes a node can have, by driver; absent: any number."""
+        """Return a node's volume limits by driver; a driver without an entry is unlimited."""
         return self._limits.get(node, {})
 
     def volumes_at(self, node: str) -> Iterator[str]:

@@ -6,19 +6,19 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """Twice as long after each attempt.
+    """Exponential backoff that doubles with each attempt.
 
     Source: podInitialBackoffSeconds and podMaxBackoffSeconds of kube-scheduler. Differs: Kubernetes
-    begins with 1 s; a pod that waits for its first node should not.
+    starts at 1 s, which is too long for a pod that waits for the first node.
     """
 
     initial_s: float = 0.2
     max_s: float = 10.0
 
     def after(self, attempts: int) -> float:
-        """Return the seconds to wait after so many attempts."""
+        """Return the backoff in seconds after this number of attempts."""
         return doubled_s(attempts - 1, initial_s=self.initial_s, max_s=self.max_s)
 
 
 BACKOFF = Backoff()
-"""Unless a file says otherwise."""
+"""The default, unless the configuration file overrides it."""

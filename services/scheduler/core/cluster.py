@@ -1,7 +1,7 @@
 """The scheduler cache: nodes, and the pods that are bound to or assumed on them.
 
-An assumed pod is one that we have decided to bind and whose binding we have not seen in the watch.
-It counts like any other, so that the next decision does not give its room away.
+An assumed pod has been assigned a node, but its binding has not appeared in the watch yet. It
+counts like a bound pod, so that the next decision does not reuse its resources.
 """
 
 from collections import Counter
@@ -23,86 +23,85 @@ from .volumes import Plan, Volumes
 V = TypeVar("V")
 
 COLUMNS_MIN = 100
-"""Nodes from which on decisions are arithmetic of columns: below, loading NumPy is not worth it."""
+"""The node count from which scheduling is vectorised; below it, importing NumPy is not worth it."""
 
 
 class Cluster:
-    """Nodes and pods, by event; each method returns what it may have made room for."""
+    """Nodes and pods, updated by watch events; updates return the changes that may wake pods."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, NodeInfo] = {}
         self._places: dict[str, str] = {}  # pod uid to node name
         self._assumed: set[str] = set()
-        self._users: dict[str, set[str]] = {}  # claim to uids of pods
+        self._users: dict[str, set[str]] = {}  # PVC key to pod uids
         self.volumes = Volumes()
-        """What pods' claims are, or may become."""
+        """The PVC, PV and StorageClass cache."""
         self.devices = Devices()
         self.counts = PodCounts()
         self.owners = OwnerSelectors()
         self.images = Images()
         self.attachments = Attachments()
         self.priorities: Counter[int] = Counter()
-        """Of pods with a node."""
+        """The number of assigned pods at each priority."""
         self._touched: set[str] | None = None
         self._views: dict[object, Any] = {}
 
     @property
     def is_large(self) -> bool:
-        """Whether decisions are arithmetic of columns."""
+        """Whether scheduling is vectorised."""
         return len(self._nodes) >= COLUMNS_MIN
 
     def view(self, make: Callable[["Cluster"], V]) -> V:
-        """Return the one `make(self)` of this cluster, such as its columns; made on first use."""
+        """Return the cached `make(self)`, such as the node table; built on first use."""
         if make not in self._views:
             self._views[make] = make(self)
         found: V = self._views[make]
         return found
 
     def follow_touched(self) -> set[str]:
-        """Return a set that will have the names of nodes that change, or pods of which do."""
+        """Return a set to which the name of every node is added when it or its pods change."""
         self._touched = set(self._nodes)
         return self._touched
 
     def snapshot(self) -> Sequence[NodeInfo]:
-        """Return the nodes that exist. They change with the next event: use them at once."""
+        """Return the existing nodes. They are live objects: use them before the next event."""
         return [node for node in self._nodes.values() if node.node is not None]
 
     def sizes(self) -> dict[str, int]:
-        """Return how many nodes, pods on them and assumed pods there are."""
+        """Return the numbers of nodes, assigned pods and assumed pods."""
         pods = sum(len(node.pods) for node in self._nodes.values())
         return {"nodes": len(self.snapshot()), "pods": pods, "assumed_pods": len(self._assumed)}
 
     def place_of(self, uid: str) -> str | None:
-        """Return the node that a pod is on, or assumed to be on."""
+        """Return the node that a pod is bound to or assumed on."""
         return self._places.get(uid)
 
     def node(self, name: str) -> NodeInfo | None:
-        """Return what is known of a node."""
         return self._nodes.get(name)
 
     def pod(self, uid: str) -> PodInfo | None:
-        """Return a pod that has a node, or is assumed to have one."""
+        """Return a bound or assumed pod."""
         place = self._places.get(uid)
         return None if place is None else self._nodes[place].pods[uid]
 
     def is_assumed(self, uid: str) -> bool:
-        """Whether the pod's binding has not been seen yet."""
+        """Whether the pod's binding has not appeared in the watch yet."""
         return uid in self._assumed
 
     def room_at(self, place: str) -> Callable[[Size], bool]:
-        """Return what says who may get a node because others have left one.
+        """Return a predicate for the pod sizes that may fit now that a pod has left this node.
 
-        Where less important pods are, it may also be a node from which these are evicted.
+        A pod with a higher priority than some assigned pod always passes, since it may preempt.
         """
         node, least = self._nodes.get(place), min(self.priorities, default=0)
         return lambda size: node is None or size.priority > least or node.has_room(size.requests)
 
     def users(self, claim: str) -> int:
-        """Return how many pods with a node use a claim."""
+        """Return how many assigned pods use a PVC."""
         return len(self._users.get(claim, ()))
 
     def set_node(self, node: Node) -> frozenset[Change]:
-        """Take a node that appeared or changed."""
+        """Add or update a node."""
         known = self._nodes.setdefault(node.metadata.name, NodeInfo(node.metadata.name))
         old = known.node
         changes = frozenset({Change.NODE_ADDED}) if old is None else _differences(old, node)
@@ -120,7 +119,7 @@ class Cluster:
         return changes
 
     def remove_node(self, name: str) -> frozenset[Change]:
-        """Take a node away; pods still on it are remembered until they go, too."""
+        """Remove a node; its pods stay in the cache until they are deleted too."""
         known = self._nodes.get(name)
         if known is None or known.node is None:
             return frozenset()
@@ -132,7 +131,7 @@ class Cluster:
         return frozenset({Change.NODE_REMOVED})
 
     def set_pod(self, pod: Pod) -> frozenset[Change]:
-        """Take a pod that has a node and has not ended."""
+        """Add or update a bound, non-terminal pod."""
         uid, place = pod.metadata.uid, pod.spec.node_name
         was_at = self._places.get(uid)
         held = self._nodes[was_at].pods[uid] if was_at is not None else None
@@ -140,10 +139,10 @@ class Cluster:
         self._assumed.discard(uid)
         looks_the_same = held is not None and _looks(held.pod) == _looks(pod)
         if held is not None and looks_the_same and held.pod.spec == pod.spec:
-            return frozenset()  # a change of its status only: the most frequent event of all
+            return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
         if held is not None and was_at == place and held.weighs_like(info):
-            self._nodes[place].pods[uid] = info  # as when a pod that we assumed is seen there
+            self._nodes[place].pods[uid] = info  # typically the confirmation of an assumed pod
         else:
             if was_at != place:
                 self.remove_pod(uid)
@@ -156,13 +155,13 @@ class Cluster:
         return frozenset(changes)
 
     def remove_pod(self, uid: str) -> frozenset[Change]:
-        """Take away a pod that ended, was deleted, or never had a node."""
+        """Remove a terminal, deleted or unassigned pod."""
         self._assumed.discard(uid)
         return frozenset({Change.POD_REMOVED}) if self.lift(uid) else frozenset()
 
     @contextmanager
     def with_pods(self, pods: Sequence[PodInfo], place: str) -> Iterator[None]:
-        """Try what it were like if pods without a node were on one."""
+        """Temporarily add unassigned pods to a node, for a simulation."""
         for pod in pods:
             self.put(pod, place)
         try:
@@ -173,7 +172,7 @@ class Cluster:
 
     @contextmanager
     def without_pods(self, pods: Sequence[PodInfo], place: str) -> Iterator[None]:
-        """Try what it were like if pods left their node; in the end all are back."""
+        """Temporarily remove pods from their node, for a simulation."""
         for pod in pods:
             self.lift(pod.uid)
         try:
@@ -183,7 +182,7 @@ class Cluster:
                 self.put(pod, place)
 
     def lift(self, uid: str) -> bool:
-        """Take a pod off its node; return whether it had one. For trials, as `put`."""
+        """Remove a pod from its node; return whether it had one. Also used by simulations."""
         place = self._places.pop(uid, None)
         if place is None:
             return False
@@ -203,7 +202,7 @@ class Cluster:
     def assume(
         self, pod: PodInfo, node: str, *, binds_volumes: bool = True, binds_devices: bool = True
     ) -> Plan:
-        """Count a pod as being on a node from now on; return what its volumes take for that."""
+        """Assume a pod on a node; return the plan for binding its volumes."""
         has_plan = binds_volumes and pod.claims
         plan = self.volumes.plan(pod.pod, self._nodes[node]) if has_plan else Plan(node)
         if isinstance(plan, str):
@@ -216,12 +215,12 @@ class Cluster:
         return plan
 
     def forget(self, uid: str) -> frozenset[Change]:
-        """Take back an assumption that turned out wrong; a pod seen on a node stays."""
+        """Forget an assumed pod whose binding failed; a pod confirmed by the watch stays."""
         changes = self.remove_pod(uid) if uid in self._assumed else frozenset()
         return changes | {Change.DEVICES} if self.devices.forget(uid) else changes
 
     def put(self, pod: PodInfo, place: str) -> None:
-        """Put a pod on a node, or back."""
+        """Add a pod to a node, or replace its entry there."""
         node = self._nodes.setdefault(place, NodeInfo(place))
         if (old := node.pods.get(pod.uid)) is not None:
             self._count_priority(old, -1)
@@ -251,17 +250,17 @@ class Cluster:
 
 
 def _looks(pod: Pod) -> tuple[dict[str, str], bool]:
-    """Return what other pods' rules see of a pod, apart from its spec."""
+    """Return the metadata that other pods' affinity and spread rules depend on."""
     return pod.metadata.labels, pod.metadata.deletion_timestamp is not None
 
 
 def _gives_back(old: Amounts, new: Amounts) -> bool:
-    """Whether a pod requests less of anything than it did."""
+    """Whether any of a pod's requests decreased."""
     return any(new.get(name, 0) < amount for name, amount in old.items())
 
 
 def _differences(old: Node, new: Node) -> frozenset[Change]:
-    """Return what changed that a plugin looks at; a heartbeat changes nothing."""
+    """Return the node changes that matter to plugins; a heartbeat yields none."""
     changes = set()
     if old.metadata.labels != new.metadata.labels:
         changes.add(Change.NODE_LABELS)

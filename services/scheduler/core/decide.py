@@ -12,7 +12,7 @@ from .schedule import Assigned, Unschedulable, schedule
 def decide(
     pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations, rng: random.Random
 ) -> Assigned | Unschedulable:
-    """Find a node: the one on which room was made for the pod, if it can run there."""
+    """Choose a node, preferring the pod's nominated node if the pod fits there."""
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 
@@ -33,9 +33,9 @@ def best_left(
     nominations: Nominations,
     rng: random.Random,
 ) -> str | None:
-    """Return the best of some nodes that can still run a pod: the cluster may have changed.
+    """Return the best-scored node that is still feasible, since the cluster may have changed.
 
-    None: no more of them can.
+    Return None if none of them is.
     """
     if any(prefilter.prefilter(pod) for prefilter in profile.prefilters):
         return None
@@ -55,9 +55,9 @@ def refused_everywhere(
     cluster: Cluster,
     nominations: Nominations,
 ) -> Unschedulable | None:
-    """Return why no node can run a pod, when others have refused some of them.
+    """Return the Unschedulable result, given the nodes that extenders rejected.
 
-    None: one can that they were not asked about.
+    Return None if a node that they were not called for is feasible.
     """
     rejections = {}
     for node in cluster.snapshot():

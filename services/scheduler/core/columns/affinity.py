@@ -10,13 +10,13 @@ from .verdicts import Refusals
 
 
 class InterPodAffinityForm:
-    """InterPodAffinity."""
+    """The vectorised form of InterPodAffinity."""
 
     def __init__(self, plugin: InterPodAffinity) -> None:
         self._plugin = plugin
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes that are not near enough to some pods, or too near to others."""
+        """Reject nodes that violate required pod affinity or anti-affinity."""
         known = self._plugin.answers(pod)
         is_first = known.is_first
         for term, tally in known.near:
@@ -31,7 +31,7 @@ class InterPodAffinityForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return the sum of the weights of all preferences that nodes fulfil, stretched."""
+        """Return the summed weights of the preferred terms that each node meets, normalised."""
         total = np.zeros(len(rows), np.int64)
         for key, tally, weight in self._plugin.answers(pod).wishes:
             total += weight * at_nodes(tally, key, table)[rows]

@@ -15,11 +15,11 @@ class _Copy:
 
 
 FEW = 8
-"""No copy is kept of numbers that are not 0 in one of so many places: it is made in no time."""
+"""A tally with fewer than one in this many domains non-zero is cheap to convert, so not cached."""
 
 
 def by_place(tally: Tally, codes: Codes) -> Ints:
-    """Return how many pods there are by the number of the place; none at 0, which is nowhere."""
+    """Return the pod count by domain code; code 0, for nodes without the label, counts none."""
     copy, touched = tally.copy_of, tally.touched
     if FEW * len(tally) < len(codes):
         tally.copy_of = tally.touched = None
@@ -41,7 +41,7 @@ def by_place(tally: Tally, codes: Codes) -> Ints:
 
 
 def at_nodes(tally: Tally, topology_key: str, table: Table) -> Ints:
-    """Return how many pods there are in the place of each node."""
+    """Return the pod count in each node's topology domain."""
     places, codes = table.places(topology_key)
     found: Ints = by_place(tally, codes)[places]
     return found

@@ -1,6 +1,7 @@
 """Vectorised scheduling of one pod in a large cluster.
 
-It comes to what `schedule` does node by node. Source: kube-scheduler schedule_one.go.
+The result equals that of `schedule`, which works node by node. Source: kube-scheduler
+schedule_one.go.
 """
 
 import random
@@ -24,30 +25,31 @@ from .table import Ints, Table
 from .verdicts import Refusals, Rejections, Totals
 
 ENOUGH = 100
-"""Nodes to choose from where plugins are asked one by one. Source: minFeasibleNodesToFind."""
+"""The feasible nodes to find when a plugin runs per node. Source: minFeasibleNodesToFind."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """A filter that has to be asked about each node."""
+    """A filter that must be called for each node."""
 
     plugin: Filter
     after: int
-    """Refusals of plugins after it have larger codes."""
+    """The rejections of later plugins have codes above this."""
 
 
 class Columns:
-    """All nodes of a cluster, and what each plugin makes of them."""
+    """The node table of a cluster, and the vectorised forms of the plugins."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.table = cluster.view(Table)
         self._known = KnownRefusals(cluster)
-        self._forms: dict[int, tuple[object, Any]] = {}  # by id, with the plugin, so that it stays
+        # by id; holding the plugin keeps its id valid
+        self._forms: dict[int, tuple[object, Any]] = {}
 
     def decide(
         self, pod: PodInfo, profile: Profile, nominations: Nominations, rng: random.Random
     ) -> Assigned | Unschedulable:
-        """Find the best node, ties by `rng`; or the one on which room was made for the pod."""
+        """Return the pod's nominated node if it fits, else the best node; `rng` breaks ties."""
         table = self.table
         table.refresh()
         self._known.check(nominations)
@@ -82,9 +84,9 @@ class Columns:
     def judge(
         self, pod: PodInfo, profile: Profile, nominations: Nominations
     ) -> tuple[dict[str, Rejection], list[str], list[list[int]]]:
-        """Return why nodes are refused, the others, and what each plugin gives to these.
+        """Return the rejections, the feasible nodes, and each plugin's scores for those.
 
-        No node is left out, as `decide` does where plugins have to be asked one by one.
+        Unlike `decide`, this evaluates every node, even with per-node plugins.
         """
         self.table.refresh()
         refusals = Refusals(len(self.table))
@@ -99,7 +101,7 @@ class Columns:
         return refusals.by_name(self.table.names), [self.table.names[row] for row in rows], scores
 
     def _refuse(self, pod: PodInfo, filters: Sequence[Filter], refusals: Refusals) -> list[_Asked]:
-        """Refuse nodes by arithmetic; return which plugins are to be asked about the others."""
+        """Run the vectorised filters; return the filters that must still run per node."""
         asked = []
         for plugin in filters:
             form = self._form(plugin)
@@ -111,7 +113,7 @@ class Columns:
     def _keep_promises(
         self, pod: PodInfo, profile: Profile, nominations: Nominations, refusals: Refusals
     ) -> None:
-        """Refuse nodes where the pod would take room that others were promised."""
+        """Reject nodes on which the pod would take resources reserved for nominated pods."""
         names = nominations.ahead_of(pod)
         if not names:
             return
@@ -125,16 +127,16 @@ class Columns:
                 form.refuse_beside(owed, pod, self.table, refusals, ask)
         for row in map(self.table.row, names):
             if row < 0 or refusals.codes[row]:
-                continue  # what is refused anyway keeps its reason
+                continue  # an already rejected node keeps its reason
             if why := ask(pod, self.table.nodes[row]):
                 refusals.refuse_one(row, why)
-        self.table.refresh()  # those pods were on their nodes for a moment
+        self.table.refresh()  # the simulation added nominated pods temporarily
 
     def _in_turn(self, pod: PodInfo, profile: Profile, rows: Ints, rng: random.Random) -> Ints:
-        """Return nodes in the order in which to ask about them.
+        """Order the nodes for the per-node filters.
 
-        Half of those that will do are to be the best as far as arithmetic goes, half any others: if
-        an extender refuses all of them, a pod shall have others the next time.
+        Half of the first batch are the best by vectorised score, half are random. If an extender
+        rejects them all, the next attempt thus tries different ones.
         """
         if len(rows) <= ENOUGH:
             return rows
@@ -147,7 +149,7 @@ class Columns:
     def _find(
         self, pod: PodInfo, rows: Ints, asked: Sequence[_Asked], refusals: Refusals, enough: int
     ) -> Ints:
-        """Ask about one node after the other until there are enough to choose from."""
+        """Run the per-node filters until `limit` feasible nodes are found."""
         found: list[int] = []
         for row in rows.tolist():
             if why := _objection(pod, self.table.nodes[row], asked):
@@ -161,7 +163,9 @@ class Columns:
     def _complete(
         self, pod: PodInfo, asked: Sequence[_Asked], refusals: Refusals, by_arrays: int
     ) -> None:
-        """Let plugins that were not asked about a node say why not, if it is their turn first."""
+        """Run per-node filters on nodes that later filters rejected, so that the first
+        reason wins.
+        """
         for each in asked:
             later = (refusals.codes > each.after) & (refusals.codes < by_arrays)
             for row in np.flatnonzero(later).tolist():
@@ -192,7 +196,7 @@ class Columns:
                 yield np.array([scores[node.name] for node in nodes], np.int64)
 
     def _quick_totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
-        """Return the weighted sum of the scores that are arithmetic."""
+        """Return the weighted sum of the vectorised scores only."""
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
             if (form := self._form(plugin)) is not None:
@@ -200,7 +204,7 @@ class Columns:
         return totals
 
     def _form(self, plugin: Any) -> Any:
-        """Return the array form of a plugin; None if it has none."""
+        """Return the vectorised form of a plugin; None if it has none."""
         known = self._forms.get(id(plugin))
         if known is None:
             form: object = None

@@ -9,13 +9,13 @@ from .verdicts import Refusals
 
 
 class DynamicResourcesForm:
-    """DynamicResources."""
+    """The vectorised form of DynamicResources."""
 
     def __init__(self, plugin: DynamicResources) -> None:
         self._plugin = plugin
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes without devices; leave the others to the plugin, if the pod needs any."""
+        """Reject nodes without devices; the plugin checks the others if the pod needs devices."""
         if not self._plugin.concerns(pod):
             return True
         if (found := self._plugin.without(pod)) is not None:
@@ -30,7 +30,7 @@ class DynamicResourcesForm:
         return False
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return how good the alternatives are that nodes have."""
+        """Score nodes by the rank of the firstAvailable subrequests that they satisfy."""
         if not (known := self._plugin.ranks(pod)):
             return np.zeros(len(rows), np.int64)
         names = (table.names[row] for row in rows.tolist())

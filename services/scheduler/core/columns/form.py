@@ -8,23 +8,20 @@ from .verdicts import Refusals
 
 
 class ArrayFilter(Protocol):
-    """Says which nodes cannot run a pod."""
+    """A filter that handles all nodes at once."""
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes; return whether the plugin has no more to say about the others.
-
-        If it has, it is asked about one after the other.
-        """
+        """Reject nodes; return False if the plugin must still be called for each remaining node."""
         ...
 
 
 class ArrayScore(Protocol):
-    """Says which of the nodes that can run a pod suit it better."""
+    """A score plugin that handles all feasible nodes at once."""
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return the scores of some nodes, on the common scale."""
+        """Return the normalised scores of the given rows."""
         ...
 
 
 ArrayForm: TypeAlias = ArrayFilter | ArrayScore
-"""Plugins that filter and score have one form for both."""
+"""A plugin that both filters and scores has one form for both."""

@@ -11,13 +11,13 @@ from .table import Ints, Table
 
 
 class ImageLocalityForm:
-    """ImageLocality."""
+    """The vectorised form of ImageLocality."""
 
     def __init__(self, images: Images) -> None:
         self._images = images
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return how much of the pod's images is there."""
+        """Score nodes by the size of the pod's images that they already have."""
         size = np.zeros(len(rows), np.int64)
         for name, share in shares(pod, self._images).items():
             sizes = table.column(("image", name), partial(self._size, name))

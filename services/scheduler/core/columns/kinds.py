@@ -14,7 +14,7 @@ from .table import Codes, Ints, Table
 from .verdicts import Refusals
 
 QUESTIONS_MAX = 200
-"""Questions whose answers are kept for each plugin."""
+"""The number of pod keys whose results are cached per plugin."""
 
 _UNKNOWN = -1
 
@@ -23,7 +23,7 @@ _PODS = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED})
 
 @dataclass(slots=True)
 class _Answers:
-    """What a plugin said about one question, by kind of node."""
+    """A plugin's cached results for one pod key, by node group."""
 
     codes: Codes
     values: Ints
@@ -31,7 +31,7 @@ class _Answers:
 
 
 class Kinds:
-    """The array form of any plugin that is `ByKind`."""
+    """The vectorised form of any `ByKind` plugin."""
 
     def __init__(self, plugin: ByKind) -> None:
         self._plugin: Any = plugin  # a Filter, a Score, or both
@@ -40,7 +40,7 @@ class Kinds:
         self._scored: OrderedDict[Hashable, _Answers] = OrderedDict()
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes by their kind."""
+        """Reject nodes, calling the filter once per group."""
         question = self._plugin.question(pod)
         if question is not None:
 
@@ -55,7 +55,7 @@ class Kinds:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return the scores of nodes by their kind."""
+        """Score nodes, calling the plugin once per group."""
         kinds, answers = self._answers(self._plugin.question(pod), table, self._scored)
         raw = _ask(kinds, answers, table, lambda node: self._plugin.score(pod, node))[rows]
         distinct, places = np.unique(raw, return_inverse=True) if np.ptp(raw) else (raw[:1], 0)
@@ -66,7 +66,7 @@ class Kinds:
     def _answers(
         self, question: Hashable, table: Table, known: OrderedDict[Hashable, _Answers]
     ) -> tuple[Ints, _Answers]:
-        """Return the kind of each node, and what is known about the question."""
+        """Return each node's group, and the cached results for a pod key."""
         kinds, codes = table.coded(self, self._plugin.kind, with_pods=self._with_pods)
         answers = known.get(question)
         if answers is None or answers.codes is not codes:
@@ -81,7 +81,7 @@ class Kinds:
 
 
 def _ask(kinds: Ints, answers: _Answers, table: Table, ask: Any) -> Ints:
-    """Return the answer for each node, after asking about kinds that are new."""
+    """Return the result for each node, evaluating groups that are not cached yet."""
     found: Ints = answers.values[kinds]
     unknown = np.flatnonzero(found == _UNKNOWN)
     if len(unknown):

@@ -14,7 +14,7 @@ _encode: Final = msgpack.Encoder().encode
 
 
 class KnownRefusals:
-    """What was said since anything changed that plugins look at."""
+    """Unschedulable results, cached until anything that plugins depend on changes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -22,7 +22,7 @@ class KnownRefusals:
         self._revisions: Hashable = None
 
     def check(self, nominations: Nominations) -> None:
-        """Forget everything if nodes, or what is counted or promised, are not as they were."""
+        """Clear the cache if nodes, pod counts, owners or nominations have changed."""
         counts, owners = self._cluster.counts, self._cluster.owners
         revisions = counts.revision, owners.revision, nominations.revision
         if revisions != self._revisions:
@@ -30,17 +30,21 @@ class KnownRefusals:
             self._revisions = revisions
 
     def get(self, pod: PodInfo, profile: Profile) -> Unschedulable | None:
-        """Return why no node could run a pod like this one."""
+        """Return the cached result of an equivalent pod."""
         return self._found.get(_asked(pod, profile)) if self._found else None
 
     def put(self, pod: PodInfo, profile: Profile, why: Unschedulable) -> None:
-        """Remember it, if it depends on nothing else. The pod must be one without promised room."""
-        if not pod.claims and not any("/" in name for name in pod.requests):  # that devices may be
+        """Cache a result, unless it depends on volumes or devices.
+
+        The pod must not be nominated.
+        """
+        # extended resources may be backed by DRA
+        if not pod.claims and not any("/" in name for name in pod.requests):
             self._found[_asked(pod, profile)] = why
 
 
 def _asked(pod: PodInfo, profile: Profile) -> Hashable:
-    """Return all that filters look at, but for claims."""
+    """Return the cache key: every input of the filters except PVCs and ResourceClaims."""
     spec = pod.pod.spec
     owners = [(each.kind, each.name) for each in pod.pod.metadata.owner_references]
     places = spec.node_name, spec.node_selector, spec.affinity, spec.tolerations

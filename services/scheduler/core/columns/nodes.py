@@ -13,14 +13,14 @@ from .table import Flags, Ints, Table
 from .verdicts import Refusals
 
 _NO_FIELD = ":"
-"""No node has a label of that name: it stands for fields that nodes have not."""
+"""An invalid label key, which stands for fields that nodes do not have."""
 
 
 class NodeNameForm:
-    """NodeName."""
+    """The vectorised form of NodeName."""
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse all nodes but one, if the pod names one."""
+        """Reject all other nodes if the pod sets spec.nodeName."""
         if wanted := pod.pod.spec.node_name:
             others = np.ones(len(table), np.bool_)
             if (row := table.row(wanted)) >= 0:
@@ -30,14 +30,14 @@ class NodeNameForm:
 
 
 class NodeAffinityForm:
-    """NodeAffinity."""
+    """The vectorised form of NodeAffinity."""
 
     def __init__(self, added: NodeAffinity | None) -> None:
-        """`added`: what all pods ask for, whatever they say themselves."""
+        """`added` is the profile's addedAffinity, which applies to all pods."""
         self._added = added
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes that the pod does not select."""
+        """Reject nodes that do not match the pod's node selector and affinity."""
         if self._added is not None:
             refusals.refuse(~allowed_by(self._added, table), NOT_ALLOWED)
         if picks_nodes(pod):
@@ -45,7 +45,7 @@ class NodeAffinityForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return the weights of the preferences that nodes fulfil."""
+        """Return the normalised weights of the preferred terms that each node matches."""
         total = np.zeros(len(rows), np.int64)
         for affinity in (self._added, affinity_of(pod.pod)):
             if affinity is None:
@@ -71,7 +71,7 @@ def selected_by(pod: Pod, table: Table) -> Flags:
 
 
 def allowed_by(affinity: NodeAffinity, table: Table) -> Flags:
-    """Return which nodes an affinity allows."""
+    """Return which nodes match the required terms of an affinity."""
     required = affinity.required_during_scheduling_ignored_during_execution
     if not required:
         return np.ones(len(table), np.bool_)
@@ -79,7 +79,7 @@ def allowed_by(affinity: NodeAffinity, table: Table) -> Flags:
 
 
 def meant_by_any(terms: tuple[NodeSelectorTerm, ...], table: Table) -> Flags:
-    """Return which nodes are meant by one of the terms at least."""
+    """Return which nodes match at least one of the terms."""
     found = np.zeros(len(table), np.bool_)
     for term in terms:
         found |= meant_by(term, table)
@@ -87,7 +87,7 @@ def meant_by_any(terms: tuple[NodeSelectorTerm, ...], table: Table) -> Flags:
 
 
 def meant_by(term: NodeSelectorTerm, table: Table) -> Flags:
-    """Return which nodes a term means; an empty one means none."""
+    """Return which nodes match a term; an empty term matches none."""
     if not (term.match_expressions or term.match_fields):
         return np.zeros(len(table), np.bool_)
     found = np.ones(len(table), np.bool_)
@@ -99,7 +99,7 @@ def meant_by(term: NodeSelectorTerm, table: Table) -> Flags:
 
 
 def _hold(requirement: NodeSelectorRequirement, key: str, table: Table) -> Flags:
-    """Return where a requirement holds; each value is looked at once."""
+    """Return which nodes meet a requirement, evaluating each distinct label value once."""
     places, codes = table.places(key)
     match requirement.operator:
         case "In" | "NotIn":

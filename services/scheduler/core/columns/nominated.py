@@ -12,7 +12,7 @@ from .table import Ints, Table
 
 
 def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
-    """Return what says how much of a resource each node owes to pods that go before one."""
+    """Return a function from a resource to each node's amount nominated ahead of the pod."""
     owed = [
         (row, each)
         for name in nominations.ahead_of(pod)
@@ -30,5 +30,5 @@ def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[
 
 
 def none_nominated(resource: str) -> int:
-    """Say that no node owes anything."""
+    """Return 0: nothing is reserved on any node."""
     return 0

@@ -18,7 +18,7 @@ from .table import Ints, Table
 from .verdicts import Rejections
 
 Amounts = Mapping[str, Ints]
-"""Of each resource that the pod wants, at each node."""
+"""Per resource that the pod requests, one amount per node."""
 
 
 def potential_nodes(
@@ -29,10 +29,10 @@ def potential_nodes(
     nominations: Nominations,
     rng: random.Random,
 ) -> Iterator[tuple[NodeInfo, int]]:
-    """Yield nodes on which to try an eviction, the best first, equal ones in any order.
+    """Yield (node, count) preemption candidates, the best first and ties in random order.
 
-    Of those that would not have enough, whoever goes, one of each kind comes last, with how many
-    they are; with all others that is 1.
+    Nodes that lack resources even without any lower-priority pod come last, one per group, with the
+    group's size as the count. For all other nodes the count is 1.
     """
     table = cluster.view(Table)
     table.refresh()
@@ -65,7 +65,7 @@ def potential_nodes(
 
 
 def _open(why: Unschedulable, table: Table) -> Ints:
-    """Return the rows of nodes that could run a pod if others left them."""
+    """Return the rows of nodes whose rejection preemption might resolve."""
     refused = why.rejections
     if isinstance(refused, Rejections) and refused.names is table.names:
         return refused.rows(lambda reason: not reason.is_final)
@@ -74,7 +74,7 @@ def _open(why: Unschedulable, table: Table) -> Ints:
 
 
 def _wanted(pod: PodInfo, profile: Profile) -> dict[str, int]:
-    """Return of what a node must have enough."""
+    """Return the requests that NodeResourcesFit checks."""
     for plugin in profile.filters:
         if isinstance(plugin, NodeResourcesFit):
             return {
@@ -88,7 +88,7 @@ def _wanted(pod: PodInfo, profile: Profile) -> dict[str, int]:
 def _lacks(
     wanted: Mapping[str, int], pod: PodInfo, table: Table, nominations: Nominations
 ) -> dict[str, Ints]:
-    """Return how much more each node would need, with those to whom room there is promised."""
+    """Return each node's shortfall per resource, including nominated pods."""
     owed = nominated(pod, table, nominations)
     return {
         name: amount + owed(name) + table.requested(name) - table.allocatable(name)
@@ -98,7 +98,7 @@ def _lacks(
 
 
 def _held(table: Table, priority: int, resource: str) -> Ints:
-    """Return how much pods of one priority have of each node."""
+    """Return each node's requests by the pods of one priority."""
     return table.column(
         ("held", priority, resource), partial(_of, priority, resource), with_pods=True
     )
@@ -109,7 +109,7 @@ def _of(priority: int, resource: str, node: NodeInfo) -> int:
 
 
 def _victims(lacks: Amounts, freed: Amounts, held: Amounts) -> Ints:
-    """Return about how many of the most important victims there would be, if all were alike."""
+    """Estimate the number of highest-priority victims, assuming equally sized pods."""
     most = np.zeros(len(freed[PODS]), np.int64)
     for name, amounts in lacks.items():
         short = np.maximum(amounts - freed[name] + held[name], 0)

@@ -15,23 +15,23 @@ from .table import Flags, Floats, Ints, Table
 from .verdicts import Refusals
 
 _LAST_BIT = 62
-"""Resources beyond share it: then nodes that lack different ones of them may be told the same."""
+"""Further resources share this bit, so nodes that lack different ones may get the same reason."""
 
 
 class FitForm:
-    """NodeResourcesFit."""
+    """The vectorised form of NodeResourcesFit."""
 
     def __init__(self, plugin: NodeResourcesFit, strategy: ScoringStrategy) -> None:
         self._plugin = plugin
         self._strategy = strategy
         self._rates: Ints | None = None
-        """Scores by the share in use, in percent, if a shape says."""
+        """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
             rates = [on_line(ratio.shape, used) for used in range(SCORE_MAX + 1)]
             self._rates = np.array(rates, np.int64)
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes where something is short."""
+        """Reject nodes with insufficient resources."""
         self.refuse_beside(none_nominated, pod, table, refusals, self._plugin.filter)
         return True
 
@@ -43,11 +43,13 @@ class FitForm:
         refusals: Refusals,
         ask: Callable[[PodInfo, NodeInfo], Rejection | None],
     ) -> None:
-        """Refuse nodes where something is short besides what they owe to others.
+        """Reject nodes with insufficient resources after subtracting `reserved`.
 
-        Those that lack the same are told the same, as `ask` says it of one of them.
+        Nodes that lack the same resources share one rejection, which `check` computes for one of
+        them.
         """
-        lacks = np.zeros(len(table), np.int64)  # a bit for each resource, and one if for good
+        # a bit per resource; bit 0 if the request exceeds allocatable
+        lacks = np.zeros(len(table), np.int64)
         for place, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
             if amount > 0 and not self._plugin.ignores(name):
                 most = table.allocatable(name)
@@ -87,7 +89,7 @@ class FitForm:
         return scores
 
     def _rate(self, used: Ints, most: Ints) -> Ints:
-        """Return the score for what would be used of one resource."""
+        """Return the score for one resource's usage with the pod added."""
         if self._rates is not None:
             rates: Ints = self._rates[used * SCORE_MAX // most]
             return rates
@@ -96,13 +98,13 @@ class FitForm:
 
 
 class BalancedForm:
-    """NodeResourcesBalancedAllocation."""
+    """The vectorised form of NodeResourcesBalancedAllocation."""
 
     def __init__(self, resources: Sequence[str]) -> None:
         self._resources = resources
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return 100 for equal shares of all resources in use."""
+        """Score nodes by how balanced their resource utilization is; 100 is even."""
         wanted = tuple(pod.requests.get(name, 0) for name in self._resources)
         if not any(wanted):
             return np.zeros(len(rows), np.int64)
@@ -120,7 +122,7 @@ class BalancedForm:
 
 
 def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
-    """Return by how much the shares in use differ at each node, of the resources that it has."""
+    """Return each node's standard deviation of utilization, over the resources that it has."""
     size = len(shares[0][0])
     count, total, squares = np.zeros(size, np.int64), np.zeros(size), np.zeros(size)
     least, most = np.ones(size), np.zeros(size)

@@ -27,26 +27,25 @@ from .verdicts import Refusals
 
 @dataclass(frozen=True, slots=True)
 class _Pods:
-    """Number of like pods by place."""
+    """The number of matching pods by topology domain."""
 
     codes: Codes
     counts: Ints
 
     def get(self, place: str, default: int, /) -> int:
-        """Return how many there are in a place."""
         code = self.codes.known(place)
         return int(self.counts[code]) if 0 < code < len(self.counts) else default
 
 
 class PodTopologySpreadForm:
-    """PodTopologySpread."""
+    """The vectorised form of PodTopologySpread."""
 
     def __init__(self, plugin: PodTopologySpread, taints: TaintToleration) -> None:
         self._plugin = plugin
         self._taints = Kinds(taints)
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes where the pod would make it too uneven."""
+        """Reject nodes on which the pod would exceed maxSkew."""
         if not self._plugin.needs_labels(pod):
             return True
         found = self._plugin.constraints(pod, "DoNotSchedule")
@@ -63,7 +62,7 @@ class PodTopologySpreadForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
-        """Return the more, the fewer like pods are in the places of a node."""
+        """Score nodes higher the fewer matching pods their topology domains have."""
         found = self._plugin.constraints(pod, "ScheduleAnyway")
         scores = np.zeros(len(rows), np.int64)
         if not found:
@@ -97,9 +96,9 @@ class PodTopologySpreadForm:
     def _pods(
         self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
     ) -> tuple[Ints, Flags]:
-        """Return how many like pods are in each place, and which places the pod could go to.
+        """Return the matching pods per domain, and which domains are eligible for the pod.
 
-        `keys`: labels without which a node is no such place.
+        A node that lacks any label in `keys` is not eligible.
         """
         said = constraint.said
         places, codes = table.places(said.topology_key)
@@ -121,7 +120,7 @@ class PodTopologySpreadForm:
         return pods.astype(np.int64), is_place
 
     def places(self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table) -> Places:
-        """Return the places that a pod could go to, for whoever asks about single nodes."""
+        """Return the eligible domains and their counts, for the per-node filter."""
         table.refresh()
         pods, is_place = self._pods(pod, constraint, keys, table)
         counts = pods[is_place]

@@ -20,14 +20,14 @@ Floats: TypeAlias = npt.NDArray[np.float64]
 Flags: TypeAlias = npt.NDArray[np.bool_]
 
 COLUMNS_MAX = 500
-"""Columns that are kept of what was asked about nodes; beyond, the one not asked longest goes."""
+"""The most cached columns; beyond it, the least recently used is evicted."""
 
 CHANGES_MIN = 1000
-"""Touched rows to remember at least, for columns that were not asked meanwhile."""
+"""The minimum number of row changes kept, for updating columns incrementally."""
 
 
 class Codes:
-    """Small numbers for the values of one column; 0 stands for none."""
+    """Integer codes for the values of one column; 0 stands for None."""
 
     def __init__(self) -> None:
         self._known: dict[Hashable, int] = {None: 0}
@@ -36,15 +36,14 @@ class Codes:
         return len(self._known)
 
     def of(self, value: Hashable) -> int:
-        """Return the number of a value, a new one if need be."""
+        """Return a value's code, assigning a new one if needed."""
         return self._known.setdefault(value, len(self._known))
 
     def known(self, value: Hashable) -> int:
-        """Return the number of a value; -1 if no node has it."""
+        """Return a value's code; -1 if no node has it."""
         return self._known.get(value, -1)
 
     def items(self) -> ItemsView[Hashable, int]:
-        """Return all values with their numbers."""
         return self._known.items()
 
 
@@ -52,12 +51,12 @@ class Codes:
 class _Column:
     rows: Ints
     seen: int
-    """Changes up to here are in."""
+    """The change log position up to which the column is current."""
 
 
 @dataclass(slots=True)
 class _Changes:
-    """Rows in the order in which they changed; old ones are forgotten."""
+    """A bounded log of changed rows."""
 
     rows: list[int]
     start: int = 0
@@ -74,17 +73,17 @@ class _Changes:
 
 
 class Table:
-    """All nodes that exist: what they have, what is taken, and what else plugins ask of them."""
+    """All existing nodes: allocatable and requested resources, and cached plugin columns."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._touched = cluster.follow_touched()
         self.names: list[str] = []
-        """By row. Replaced when nodes come or go, never changed."""
+        """By row. Replaced, never mutated, when nodes are added or removed."""
         self.nodes: list[NodeInfo] = []
         """By row."""
         self._rows: dict[str, int] = {}
-        self._seen: list[object] = []  # the Node of each row as it was read
+        self._seen: list[object] = []  # the Node object from which each row was read
         self._resources: dict[str, int] = {}
         self._amounts: Ints = np.zeros((3, 8, 128), np.int64)  # kind, resource, row
         self._node_changes, self._pod_changes = _Changes([]), _Changes([])
@@ -99,23 +98,23 @@ class Table:
         return self._rows.get(name, -1)
 
     def allocatable(self, resource: str) -> Ints:
-        """Return how much each node has."""
+        """Return each node's allocatable amount."""
         return self._amount(0, resource)
 
     def requested(self, resource: str) -> Ints:
-        """Return how much pods request of each node; of `pods`, how many there are."""
+        """Return each node's requested amount; for `pods`, the pod count."""
         return self._amount(1, resource)
 
     def counted(self, resource: str) -> Ints:
-        """Return how much counts as requested when nodes are scored."""
+        """Return each node's requested amount for scoring, with default requests applied."""
         return self._amount(2, resource)
 
     def column(
         self, key: Hashable, of: Callable[[NodeInfo], int], *, with_pods: bool = False
     ) -> Ints:
-        """Return a number for each node, asked again only of nodes that changed.
+        """Return a cached number per node, recomputed only for changed nodes.
 
-        `with_pods`: whether it depends on the pods there, too.
+        `with_pods` means that the number also depends on the node's pods.
         """
 
         def ask(rows: Ints) -> Ints:
@@ -127,7 +126,7 @@ class Table:
     def computed(
         self, key: Hashable, of: Callable[[Ints], Ints], *, with_pods: bool = True
     ) -> Ints:
-        """Return the same where it is arithmetic: `of` takes the rows of some nodes."""
+        """Like `column`, but vectorised: `compute` takes an array of rows."""
         changes = self._pod_changes if with_pods else self._node_changes
         found = self._columns.get(key)
         if found is None or found.seen < changes.start:
@@ -147,19 +146,20 @@ class Table:
     def coded(
         self, key: Hashable, of: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
     ) -> tuple[Ints, Codes]:
-        """Return a value for each node, as numbers that start at 0 for None."""
+        """Return a cached value per node as codes, with 0 for None."""
         codes = self._codes.get(key)
-        if codes is None or len(codes) > 2 * len(self) + CHANGES_MIN:  # of nodes long gone
+        # drop the codes of deleted nodes
+        if codes is None or len(codes) > 2 * len(self) + CHANGES_MIN:
             codes = self._codes[key] = Codes()
             self._columns.pop(key, None)
         return self.column(key, lambda node: codes.of(of(node)), with_pods=with_pods), codes
 
     def places(self, topology_key: str) -> tuple[Ints, Codes]:
-        """Return in which place of a topology each node is."""
+        """Return each node's topology domain, as codes."""
         return self.coded(("place", topology_key), lambda node: value_of(node, topology_key))
 
     def refresh(self) -> None:
-        """Take in what happened since."""
+        """Apply the node and pod changes since the last refresh."""
         is_copied = False
         for name in self._touched:
             node, row = self._cluster.node(name), self._rows.get(name)
@@ -173,7 +173,7 @@ class Table:
         self._touched.clear()
 
     def _remove(self, name: str, row: int) -> None:
-        """Free a row: the last one takes its place."""
+        """Remove a row by moving the last row into its position."""
         del self._rows[name]
         last, self._seen[row] = self.nodes.pop(), None
         self.names.pop()
@@ -218,7 +218,7 @@ class Table:
 
 
 def _longer(column: Ints, size: int) -> Ints:
-    """Return a column with room for further rows."""
+    """Return a copy of a column with capacity for more rows."""
     longer = np.zeros(max(size, 2 * len(column)), np.int64)
     longer[: len(column)] = column
     return longer

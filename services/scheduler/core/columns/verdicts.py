@@ -11,58 +11,59 @@ from .table import Flags, Ints
 
 
 class Refusals:
-    """Why nodes are refused while plugins are asked in turn: the first objection counts."""
+    """The rejection of each node while filters run in order; the first rejection wins."""
 
     def __init__(self, size: int) -> None:
         self.codes: Ints = np.zeros(size, np.int64)
-        """By row: 0 if nobody objects, else a place in `reasons`: the later, the larger."""
+        """By row: 0 if not rejected, else an index into `reasons`; later filters have
+        larger codes.
+        """
         self.reasons: list[Rejection | None] = [None]
 
     def refuse(self, rows: Flags, why: Rejection) -> None:
-        """Refuse some nodes for one reason."""
+        """Reject the flagged nodes with one reason."""
         if rows.any():
             self.reasons.append(why)
             self.codes[rows & (self.codes == 0)] = len(self.reasons) - 1
 
     def refuse_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
-        """Refuse nodes whose code is not 0, for the reason of that number."""
+        """Reject nodes with a non-zero code, each with the reason at that index."""
         if codes.any():
             new = (codes > 0) & (self.codes == 0)
             self.codes[new] = codes[new] + (len(self.reasons) - 1)
             self.reasons.extend(reasons[1:])
 
     def refuse_one(self, row: int, why: Rejection) -> None:
-        """Refuse one node, whatever was said about it."""
+        """Reject one node, overriding any earlier reason."""
         if self.reasons[-1] != why:
             self.reasons.append(why)
         self.codes[row] = len(self.reasons) - 1
 
     def by_name(self, names: Sequence[str]) -> dict[str, Rejection]:
-        """Return why nodes are refused, without those that are not."""
+        """Return the rejections by node name."""
         found = zip(names, self.codes.tolist(), strict=True)
         return {name: why for name, code in found if (why := self.reasons[code]) is not None}
 
     @property
     def fitting(self) -> Ints:
-        """The rows of those that nobody refuses."""
+        """The rows of the nodes that are not rejected."""
         return np.flatnonzero(self.codes == 0)
 
 
 class Rejections(ByNode[Rejection]):
-    """Why each node is refused; read as a mapping by name."""
+    """Each node's rejection, as a mapping by node name."""
 
     def __init__(self, names: Sequence[str], refusals: Refusals) -> None:
         super().__init__(names)
         self._codes, self._reasons = refusals.codes, refusals.reasons
 
     def at(self, place: int) -> Rejection:
-        """Return why the node at a place is refused."""
         why = self._reasons[int(self._codes[place])]
         assert why is not None
         return why
 
     def counts(self) -> Counter[Rejection]:
-        """Return how many nodes are refused for each reason."""
+        """Return the number of nodes for each rejection."""
         total: Counter[Rejection] = Counter()
         for code, count in enumerate(np.bincount(self._codes).tolist()):
             if count and (why := self._reasons[code]) is not None:
@@ -70,17 +71,17 @@ class Rejections(ByNode[Rejection]):
         return total
 
     def where(self, holds: Callable[[Rejection], bool]) -> Iterator[str]:
-        """Yield the nodes that are refused for a reason for which something holds."""
+        """Yield the names of the nodes whose rejection satisfies the predicate."""
         return (self.names[row] for row in self.rows(holds).tolist())
 
     def rows(self, holds: Callable[[Rejection], bool]) -> Ints:
-        """Return the places of these nodes."""
+        """Return the rows of the nodes whose rejection satisfies the predicate."""
         known = np.array([why is not None and holds(why) for why in self._reasons])
         return np.flatnonzero(known[self._codes])
 
 
 class Totals(ByNode[int]):
-    """The scores of all nodes that can run a pod; read as a mapping by name."""
+    """The total score of each feasible node, as a mapping by node name."""
 
     def __init__(self, names: Sequence[str], rows: Ints, totals: Ints) -> None:
         super().__init__(names)
@@ -89,11 +90,10 @@ class Totals(ByNode[int]):
 
     @property
     def names(self) -> Sequence[str]:
-        """The names of those nodes."""
+        """The names of the feasible nodes."""
         if self._chosen is None:
             self._chosen = [self._names[row] for row in self._rows.tolist()]
         return self._chosen
 
     def at(self, place: int) -> int:
-        """Return the score of the node at a place."""
         return int(self._totals[place])

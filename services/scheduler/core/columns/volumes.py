@@ -14,13 +14,13 @@ _ELSEWHERE = Rejection(NAME, (ELSEWHERE,), is_final=True)
 
 
 class VolumeBindingForm:
-    """VolumeBinding."""
+    """The vectorised form of VolumeBinding."""
 
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
 
     def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
-        """Refuse nodes that a volume cannot reach; what is to be bound yet is seen at each node."""
+        """Reject nodes outside a bound PV's node affinity; unbound PVCs are checked per node."""
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):

@@ -1,6 +1,7 @@
 """The DRA allocator: finds the first compatible devices on one node for all of a pod's claims.
 
-Devices that are alike are tried once: where one leads nowhere, so does the next.
+Of equivalent devices only one is tried: if it leads to no solution, neither do the others.
+
 Source: structured/internal/incubating/allocator_incubating.go.
 """
 
@@ -18,11 +19,11 @@ from .slices import Candidate, Fault, Part
 from .usage import DeviceId, Usage
 
 RESULTS_MAX = 32
-"""Devices of one claim."""
+"""The most devices in one ResourceClaim."""
 RETREATS_FREE = 256
-"""So many choices that led nowhere are taken back at any node."""
+"""The backtracking steps allowed on every node."""
 RETREATS_MAX = 10_000
-"""So many more at all nodes together, for one pod. Differs: Kubernetes stops after 10 s."""
+"""Additional backtracking steps per pod, across all nodes. Differs: Kubernetes stops after 10 s."""
 
 TOO_LONG = "timed out trying to allocate devices"
 NONE = "cannot allocate all claims"
@@ -30,12 +31,12 @@ INVALID = "invalid resource pools were encountered"
 
 
 class _Stopped(Exception):
-    """The search is over, whatever else there is to try."""
+    """Aborts the search on a node."""
 
 
 @dataclass(slots=True)
 class SearchBudget:
-    """What the search for one pod's devices may still cost."""
+    """The remaining backtracking budget of one pod."""
 
     retreats_left: int = RETREATS_MAX
 
@@ -43,7 +44,7 @@ class SearchBudget:
 def allocate(
     claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, effort: SearchBudget
 ) -> list[list[AllocatedDevice]] | str:
-    """Return the devices of each claim, or why a node has none for them."""
+    """Return the devices for each ResourceClaim, or the reason why the node has none."""
     search = _Search(claims, node, pools, usage)
     search.retreats_left = RETREATS_FREE + effort.retreats_left
     try:
@@ -57,7 +58,7 @@ def allocate(
 
 
 class _Search:
-    """One attempt at one node."""
+    """The backtracking search on one node."""
 
     def __init__(
         self, claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage
@@ -74,11 +75,11 @@ class _Search:
 
     @property
     def refusal(self) -> str:
-        """Why there is no answer."""
+        """The reason why no allocation was found."""
         return INVALID if any(pool.content.is_invalid for pool, _ in self._pools) else NONE
 
     def run(self) -> bool:
-        """Search; what is chosen in the end is the answer, if there is one."""
+        """Return whether an allocation exists; if so, `chosen` holds it."""
         for claim, asked in enumerate(self._claims):
             least = 0
             for request in asked.requests:
@@ -96,7 +97,7 @@ class _Search:
         return self._request(0, 0)
 
     def _request(self, claim: int, request: int) -> bool:
-        """Satisfy a request, and all after it."""
+        """Allocate a request and all following ones."""
         if claim == len(self._claims):
             return True
         requests = self._claims[claim].requests
@@ -117,7 +118,7 @@ class _Search:
     def _choose(
         self, claim: int, wanted: ClassRequest, number: int, start: int, after: Callable[[], bool]
     ) -> bool:
-        """Choose so many devices, from `start` on, with which all that comes after works out."""
+        """Choose `number` devices from index `start` on, such that `after` also succeeds."""
         if not number:
             return after()
         found = self._devices(claim, wanted)
@@ -141,11 +142,11 @@ class _Search:
         return False
 
     def _number(self, claim: int, wanted: ClassRequest) -> int:
-        """Return how many devices a request is for; of none at all there are too few."""
+        """Return how many devices a request needs; mode All needs at least one."""
         return len(self._devices(claim, wanted)) or 1 if wanted.count is None else wanted.count
 
     def _devices(self, claim: int, wanted: ClassRequest) -> Sequence[Candidate | Fault]:
-        """Return the devices that a request means and may perhaps have, in order."""
+        """Return the candidate devices that match a request, in order."""
         key = claim, wanted.name
         if key not in self._found:
             if wanted.count is None:
@@ -166,7 +167,7 @@ class _Search:
                 yield from parts
 
     def _all(self, claim: int, wanted: ClassRequest) -> Iterable[Candidate]:
-        """Yield all devices that a request means: it gets every one of them, or none."""
+        """Yield all devices that match a request with allocationMode All."""
         for pool, parts in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
                 state = "invalid" if pool.content.is_invalid else "being updated"
@@ -183,7 +184,7 @@ class _Search:
                         yield candidate
 
     def _sound(self, claim: int, wanted: ClassRequest, found: Candidate | Fault) -> Candidate:
-        """Return a device that a request means for certain."""
+        """Return the candidate, or abort the search if its selector failed to evaluate."""
         if isinstance(found, Candidate):
             return found
         name = wanted.of.metadata.name
@@ -191,14 +192,14 @@ class _Search:
         raise _Stopped(f"{whose}: {found.text}")
 
     def _kind(self, candidate: Candidate) -> tuple[object, ...]:
-        """Return all that tells a free device from others in this search."""
+        """Return a key that is equal for free devices that are interchangeable in this search."""
         if candidate.id not in self._kinds:
             is_meant = (candidate.id in each for each in self._selected())
             self._kinds[candidate.id] = (*self.chosen.kind(candidate), *is_meant)
         return self._kinds[candidate.id]
 
     def _selected(self) -> Sequence[frozenset[DeviceId]]:
-        """Return the devices that each kind of request means, if there are several kinds."""
+        """Return the matching devices of each distinct selector set, if there are several."""
         if self._meant is None:
             requests = chain(*(asked.requests for asked in self._claims))
             every = {wanted.selectors for request in requests for wanted in request}

@@ -13,7 +13,7 @@ Amounts = Mapping[str, Decimal]
 
 
 def taken(device: Device, wanted: Mapping[str, str] | None, used: Amounts) -> dict[str, str] | None:
-    """Return what a request takes of each capacity; None if that is not to be had."""
+    """Return a request's consumption of each capacity; None if it cannot be satisfied."""
     requested = wanted or {}
     if not requested.keys() <= device.capacity.keys():
         return None
@@ -30,7 +30,7 @@ def taken(device: Device, wanted: Mapping[str, str] | None, used: Amounts) -> di
 
 
 def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
-    """Return the least amount that can be had and is enough; all of it if nothing is said."""
+    """Round a request up to an allowed amount; without one, use the default or full capacity."""
     policy = capacity.request_policy
     if requested is None:
         return (policy.default if policy is not None else None) or capacity.value

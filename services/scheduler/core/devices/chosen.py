@@ -17,23 +17,23 @@ from .slices import Candidate
 from .usage import DeviceId, PoolId, Usage
 
 REPELLING = ("NoSchedule", "NoExecute")
-"""Taints with these effects keep away whoever does not tolerate them."""
+"""Device taints with these effects exclude requests that do not tolerate them."""
 
 
 @dataclass(frozen=True, slots=True)
 class AllocatedDevice:
-    """A device for a request."""
+    """A device allocated to a request."""
 
     wanted: ClassRequest
     candidate: Candidate
     share: Mapping[str, str] | None = None
-    """What is taken of its capacity, if others may have it, too."""
+    """The consumed capacity, if the device allows multiple allocations."""
     counters: Counters = field(default_factory=dict)
-    """What is taken of its pool."""
+    """The shared counters consumed from its pool."""
 
 
 class Chosen:
-    """Devices for some claims, which go by their numbers."""
+    """The devices chosen so far for each ResourceClaim, by claim index."""
 
     def __init__(self, claims: Sequence[PendingClaim], pools: Sequence[Pool], usage: Usage) -> None:
         self._pools = pools
@@ -47,7 +47,7 @@ class Chosen:
     def judge(
         self, claim: int, wanted: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
-        """Return what having a device would mean; None if it cannot be had."""
+        """Return the allocation of a device to a request; None if it is not possible."""
         device, holders = candidate.device, self._holders.get(candidate.id, ())
         if wanted.is_admin:
             if claim in holders:
@@ -71,7 +71,6 @@ class Chosen:
         return AllocatedDevice(wanted, candidate, share if is_shared else None, counters)
 
     def add(self, claim: int, given: AllocatedDevice) -> None:
-        """Choose a device."""
         device = given.candidate.id
         for constraint in self._constraints[claim]:
             if constraint.concerns(given.wanted):
@@ -84,7 +83,7 @@ class Chosen:
         self._count(device[:2], given.counters, 1)
 
     def undo(self, claim: int) -> None:
-        """Take the last choice for a claim back."""
+        """Undo the last choice for a ResourceClaim."""
         given = self.given[claim].pop()
         device = given.candidate.id
         for constraint in self._constraints[claim]:
@@ -97,7 +96,9 @@ class Chosen:
         self._count(device[:2], given.counters, -1)
 
     def kind(self, candidate: Candidate) -> tuple[object, ...]:
-        """Return what, apart from selectors, tells a free device from others for these claims."""
+        """Return the properties, apart from selectors, that distinguish a free device in this
+        search.
+        """
         device = candidate.device
         if device.allow_multiple_allocations:
             return (candidate.id,)
@@ -111,7 +112,7 @@ class Chosen:
         )
 
     def _used(self, device: DeviceId) -> dict[str, Decimal] | None:
-        """Return what is taken of a shared device; None if nobody has a share."""
+        """Return the consumed capacity of a shared device; None if it is unallocated."""
         shares, before = self._shares.get(device), self._usage.consumed(device)
         if not shares:
             return before
@@ -122,7 +123,7 @@ class Chosen:
         return used
 
     def _has(self, pool_id: PoolId, counters: Counters) -> bool:
-        """Whether a pool has enough left of the counters that a device takes."""
+        """Whether a pool has enough of the shared counters left for a device."""
         left = next(pool.left(self._usage) for pool in self._pools if pool.id == pool_id)
         taken = self._counters.get(pool_id, {})
         return all(

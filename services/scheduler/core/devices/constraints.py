@@ -13,7 +13,7 @@ from .slices import Candidate
 
 
 class Constraint:
-    """One constraint, and the devices that were chosen under it so far."""
+    """One constraint, and the attribute values of the devices chosen under it."""
 
     def __init__(self, found: DeviceConstraint) -> None:
         self._requests = found.requests
@@ -22,7 +22,7 @@ class Constraint:
         self._values: list[Any] = []
 
     def concerns(self, wanted: ClassRequest) -> bool:
-        """Whether devices of a request are under it."""
+        """Whether the constraint applies to a request."""
         return wanted.is_among(self._requests)
 
     def allows(self, candidate: Candidate) -> bool:
@@ -33,11 +33,11 @@ class Constraint:
         return value not in self._values if self._is_distinct else value == self._values[-1]
 
     def add(self, candidate: Candidate) -> None:
-        """Choose a device."""
+        """Record a chosen device."""
         self._values.append(self.value(candidate))
 
     def undo(self) -> None:
-        """Take the last choice back."""
+        """Undo the last `add`."""
         self._values.pop()
 
     def value(self, candidate: Candidate) -> tuple[str, object] | None:

@@ -1,6 +1,8 @@
-"""Extended resources that a DeviceClass provides, on nodes that do not have them.
+"""Extended resources that a DeviceClass provides, on nodes that do not advertise them.
 
-A pod that requests `example.com/gpu` then gets one claim for all such requests of its containers.
+A pod that requests `example.com/gpu` then gets one ResourceClaim for all such requests of its
+containers.
+
 Source: kube-scheduler plugins/dynamicresources/extendeddynamicresources.go.
 """
 
@@ -21,19 +23,19 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.pod_resources import Amounts
 
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
-"""With the name of a class behind it: a resource that needs no other name."""
+"""The prefix of a DeviceClass's implicit extended resource name."""
 
 Mapped = ContainerExtendedResourceRequest
 
 
 class ExtendedResources:
-    """Which class stands for which resource."""
+    """Maps extended resource names to DeviceClasses."""
 
     def __init__(self) -> None:
         self._classes: dict[str, dict[str, DeviceClass]] = {}  # by resource, then name
 
     def set(self, old: DeviceClass | None, new: DeviceClass | None) -> None:
-        """Take a class that appeared, changed or went."""
+        """Apply a watch event for a DeviceClass."""
         if old is not None:
             for name in _names(old):
                 del self._classes[name][old.metadata.name]
@@ -47,7 +49,7 @@ class ExtendedResources:
         return resource in self._classes
 
     def wanted(self, requests: Amounts) -> dict[str, DeviceClass]:
-        """Return the classes that stand for what a pod requests; of several the newest."""
+        """Return the DeviceClass for each requested resource; the newest if there are several."""
         if not self._classes:
             return {}
         names = sorted(name for name in requests if requests[name] and name in self)
@@ -60,19 +62,19 @@ class ExtendedResources:
 
 @dataclass(frozen=True, slots=True)
 class Extended:
-    """The claim for a pod's extended resources, and which request is for whom."""
+    """The ResourceClaim for a pod's extended resources, and its container request mappings."""
 
     claim: ResourceClaim
     mappings: tuple[Mapped, ...]
 
 
 def claim_name(pod: Pod) -> str:
-    """Return what the claim of a pod is called: always the same, so that it is made once."""
+    """Return the ResourceClaim's name; it is deterministic, so that retries create only one."""
     return f"{pod.metadata.name[:200]}-extended-resources-{pod.metadata.uid[:8]}"
 
 
 def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> Extended:
-    """Return the claim that gets a pod such resources, by the classes that stand for them."""
+    """Build the ResourceClaim for a pod's extended resources from their DeviceClasses."""
     requests: list[DeviceRequest] = []
     mappings: list[Mapped] = []
     for resource, found in classes.items():
@@ -98,7 +100,7 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> Extended:
 
 
 def _requests(pod: Pod, resource: str, of: str) -> tuple[list[DeviceRequest], list[Mapped]]:
-    """Return the requests for one resource. What starts and ends before others borrows theirs."""
+    """Return the requests for one resource; init containers reuse those of later containers."""
     first, spec = len(pod.spec.init_containers), pod.spec
     containers = [*spec.init_containers, *spec.containers]
     lasting: dict[int, DeviceRequest] = {}
