@@ -21,7 +21,7 @@ from .bind.cycle import BindingCycle
 from .bind.pods import Outcome
 from .core.backoff import BACKOFF, Backoff
 from .core.cluster import Cluster
-from .core.decide import best_left, decide, refused_everywhere
+from .core.decide import best_still_feasible, decide, unschedulable_after_extenders
 from .core.extenders import ExtenderResult
 from .core.framework import Change, PluginError, PodInfo, Profile, hints_of, scheduler_of
 from .core.nominations import Nominations
@@ -210,10 +210,12 @@ class Scheduler:
         if queued is None or queued.state is not State.IN_FLIGHT:
             return None
         pod, world = queued.pod, (profile, self._cluster, self._nominations)
-        node = best_left(pod, judged.totals, *world, self._rng)
+        node = best_still_feasible(pod, judged.totals, *world, self._rng)
         if node is not None:
             return self._assume(pod, node, profile)
-        if not judged.totals and (why := refused_everywhere(pod, judged.refused, *world)):
+        if not judged.totals and (
+            why := unschedulable_after_extenders(pod, judged.refused, *world)
+        ):
             return self._refuse(pod, why, profile)
         self._nominations.remove(pod.uid)
         self.queue.failed(pod.uid, self._now_s())
@@ -311,14 +313,14 @@ class Scheduler:
 
     def _leave(self, uid: str) -> None:
         """A pod has ended, or is gone: others may have its room, or what it was promised."""
-        place = self._cluster.place_of(uid) or self._nominations.node_of(uid)
+        place = self._cluster.node_of(uid) or self._nominations.node_of(uid)
         self._cluster.remove_pod(uid)
         self._has_left(place)
 
     def _has_left(self, node: str) -> None:
         """Try those again who may get a node because a pod has left one, or will not come there."""
         if node:
-            has_room = self._cluster.room_at(node)
+            has_room = self._cluster.may_fit_on(node)
             self.queue.wake(frozenset({Change.POD_REMOVED}), self._now_s(), has_room=has_room)
             self._woken.set()
 

@@ -62,7 +62,7 @@ class World:
             for each in lower:
                 self.cluster.put(each, node.name)
                 if self.nominations.rejection(pod, node, self.profile):
-                    self.cluster.lift(each.uid)
+                    self.cluster.unassign(each.uid)
                     victims.add(each.uid)
         return victims
 

@@ -119,9 +119,9 @@ class World:
     def forget(self, uid: str) -> None:
         del self.pods[uid]
         self.queue.remove(uid)
-        node_name = self.cluster.place_of(uid) or ""
+        node_name = self.cluster.node_of(uid) or ""
         changes = self.cluster.remove_pod(uid)
-        self.queue.wake(changes, self.now_s, has_room=self.cluster.room_at(node_name))
+        self.queue.wake(changes, self.now_s, has_room=self.cluster.may_fit_on(node_name))
 
     def relabel_pod(self) -> None:
         uid = self.rng.choice([*self.pods])

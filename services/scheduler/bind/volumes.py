@@ -24,7 +24,7 @@ class _Waiting:
     plan: Plan
     written: Mapping[str, int]
     """The resourceVersions of the written PVs and PVCs, by name."""
-    woken: asyncio.Event
+    wakeup: asyncio.Event
 
 
 class VolumeBinder:
@@ -34,7 +34,7 @@ class VolumeBinder:
         self._client = client
         self._cluster = cluster
         self._waiting: dict[str, _Waiting] = {}
-        self._interested: dict[str, set[str]] = {}  # PVC or PV name to the uids of waiting pods
+        self._waiters: dict[str, set[str]] = {}  # PVC or PV name to the uids of waiting pods
 
     def waits(self, uid: str) -> bool:
         """Whether a pod is still waiting for its PVCs to be bound."""
@@ -45,13 +45,13 @@ class VolumeBinder:
 
     def moved(self, name: str) -> None:
         """Wake the pods that wait for this PVC or PV."""
-        for uid in self._interested.get(name, ()):
-            self._waiting[uid].woken.set()
+        for uid in self._waiters.get(name, ()):
+            self._waiting[uid].wakeup.set()
 
     def vanished(self, uid: str) -> None:
         """Stop waiting for a deleted pod."""
         if (found := self._waiting.get(uid)) is not None:
-            found.woken.set()
+            found.wakeup.set()
 
     async def bind(self, uid: str, plan: Plan, timeout_s: float) -> tuple[Outcome, str]:
         """Bind a pod's PVCs; return the outcome and any error message.
@@ -61,23 +61,23 @@ class VolumeBinder:
         written: dict[str, int] = {}
         try:
             for volume, claim in plan.bindings:
-                written[volume.metadata.name] = await self._promise(volume, claim)
+                written[volume.metadata.name] = await self._set_claim_ref(volume, claim)
             for claim in plan.provisions:
-                written[key_of(claim)] = await self._select(claim, plan.node)
+                written[key_of(claim)] = await self._set_selected_node(claim, plan.node)
         except errors.ApiError as error:
-            return _told(error.message)
+            return _result(error.message)
         waiting = self._waiting[uid] = _Waiting(plan, written, asyncio.Event())
         names = {*written, *(key_of(claim) for _, claim in plan.bindings)}
         for name in names:
-            self._interested.setdefault(name, set()).add(uid)
+            self._waiters.setdefault(name, set()).add(uid)
         try:
             return await self._wait(uid, waiting, timeout_s)
         finally:
             del self._waiting[uid]
             for name in names:
-                self._interested[name].discard(uid)
-                if not self._interested[name]:
-                    del self._interested[name]
+                self._waiters[name].discard(uid)
+                if not self._waiters[name]:
+                    del self._waiters[name]
 
     async def _wait(self, uid: str, waiting: _Waiting, timeout_s: float) -> tuple[Outcome, str]:
         try:
@@ -85,20 +85,20 @@ class VolumeBinder:
                 while self._cluster.is_assumed(uid):
                     outcome = self._cluster.volumes.outcome(waiting.plan, waiting.written)
                     if outcome is not None:
-                        return _told(outcome)
-                    await waiting.woken.wait()
-                    waiting.woken.clear()
+                        return _result(outcome)
+                    await waiting.wakeup.wait()
+                    waiting.wakeup.clear()
         except TimeoutError:
-            return _told("context deadline exceeded")
+            return _result("context deadline exceeded")
         return Outcome.SETTLED_ELSEWHERE, ""
 
-    async def _promise(self, volume: PersistentVolume, claim: PersistentVolumeClaim) -> int:
+    async def _set_claim_ref(self, volume: PersistentVolume, claim: PersistentVolumeClaim) -> int:
         """Set a PV's claimRef; return its resourceVersion."""
         ref, meta = volume.spec.claim_ref, claim.metadata
         if ref is not None and ref.uid == meta.uid:
             return int(volume.metadata.resource_version)
         change: Json = {
-            "metadata": _as_seen(volume),
+            "metadata": _preconditions(volume),
             "spec": {
                 "claimRef": {
                     "apiVersion": "v1",
@@ -114,19 +114,21 @@ class VolumeBinder:
         written = await self._client.patch(PersistentVolume, volume.metadata.name, change)
         return int(written.metadata.resource_version)
 
-    async def _select(self, claim: PersistentVolumeClaim, node: str) -> int:
+    async def _set_selected_node(self, claim: PersistentVolumeClaim, node: str) -> int:
         """Set a PVC's selected-node annotation; return its resourceVersion."""
         meta = claim.metadata
         if meta.annotations.get(volumes.SELECTED_NODE) == node:
             return int(meta.resource_version)
-        change = {"metadata": {**_as_seen(claim), "annotations": {volumes.SELECTED_NODE: node}}}
+        change = {
+            "metadata": {**_preconditions(claim), "annotations": {volumes.SELECTED_NODE: node}}
+        }
         written = await self._client.patch(PersistentVolumeClaim, meta.name, change, meta.namespace)
         return int(written.metadata.resource_version)
 
 
-def _told(why: str) -> tuple[Outcome, str]:
-    return (Outcome.FAILED, f"binding volumes: {why}") if why else (Outcome.BOUND, "")
+def _result(error: str) -> tuple[Outcome, str]:
+    return (Outcome.FAILED, f"binding volumes: {error}") if error else (Outcome.BOUND, "")
 
 
-def _as_seen(obj: PersistentVolume | PersistentVolumeClaim) -> Json:
+def _preconditions(obj: PersistentVolume | PersistentVolumeClaim) -> Json:
     return {"uid": obj.metadata.uid, "resourceVersion": obj.metadata.resource_version}

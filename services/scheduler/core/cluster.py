@@ -31,9 +31,9 @@ class Cluster:
 
     def __init__(self) -> None:
         self._nodes: dict[str, NodeInfo] = {}
-        self._places: dict[str, str] = {}  # pod uid to node name
+        self._node_by_pod: dict[str, str] = {}  # pod uid to node name
         self._assumed: set[str] = set()
-        self._users: dict[str, set[str]] = {}  # PVC key to pod uids
+        self._claim_users: dict[str, set[str]] = {}  # PVC key to pod uids
         self.volumes = Volumes()
         """The PVC, PV and StorageClass cache."""
         self.devices = Devices()
@@ -58,7 +58,7 @@ class Cluster:
         found: V = self._views[make]
         return found
 
-    def follow_touched(self) -> set[str]:
+    def track_changed_nodes(self) -> set[str]:
         """Return a set to which the name of every node is added when it or its pods change."""
         self._touched = set(self._nodes)
         return self._touched
@@ -72,130 +72,136 @@ class Cluster:
         pods = sum(len(node.pods) for node in self._nodes.values())
         return {"nodes": len(self.snapshot()), "pods": pods, "assumed_pods": len(self._assumed)}
 
-    def place_of(self, uid: str) -> str | None:
+    def node_of(self, uid: str) -> str | None:
         """Return the node that a pod is bound to or assumed on."""
-        return self._places.get(uid)
+        return self._node_by_pod.get(uid)
 
     def node(self, name: str) -> NodeInfo | None:
         return self._nodes.get(name)
 
     def pod(self, uid: str) -> PodInfo | None:
         """Return a bound or assumed pod."""
-        place = self._places.get(uid)
-        return None if place is None else self._nodes[place].pods[uid]
+        node_name = self._node_by_pod.get(uid)
+        return None if node_name is None else self._nodes[node_name].pods[uid]
 
     def is_assumed(self, uid: str) -> bool:
         """Whether the pod's binding has not appeared in the watch yet."""
         return uid in self._assumed
 
-    def room_at(self, place: str) -> Callable[[Size], bool]:
+    def may_fit_on(self, node_name: str) -> Callable[[Size], bool]:
         """Return a predicate for the pod sizes that may fit now that a pod has left this node.
 
         A pod with a higher priority than some assigned pod always passes, since it may preempt.
         """
-        node, least = self._nodes.get(place), min(self.priorities, default=0)
-        return lambda size: node is None or size.priority > least or node.has_room(size.requests)
+        node, min_priority = self._nodes.get(node_name), min(self.priorities, default=0)
+        return lambda size: (
+            node is None or size.priority > min_priority or node.has_room(size.requests)
+        )
 
     def users(self, claim: str) -> int:
         """Return how many assigned pods use a PVC."""
-        return len(self._users.get(claim, ()))
+        return len(self._claim_users.get(claim, ()))
 
     def set_node(self, node: Node) -> frozenset[Change]:
         """Add or update a node."""
-        known = self._nodes.setdefault(node.metadata.name, NodeInfo(node.metadata.name))
-        old = known.node
-        changes = frozenset({Change.NODE_ADDED}) if old is None else _differences(old, node)
+        node_info = self._nodes.setdefault(node.metadata.name, NodeInfo(node.metadata.name))
+        old = node_info.node
+        changes = frozenset({Change.NODE_ADDED}) if old is None else _node_changes(old, node)
         if old is None or old.status.images != node.status.images:
-            self.images.set_node(known.name, node.status.images)
-            self._touch(known.name)
+            self.images.set_node(node_info.name, node.status.images)
+            self._touch(node_info.name)
         if not changes:
-            known.set_node(node)
+            node_info.set_node(node)
             return changes
-        self._touch(known.name)
+        self._touch(node_info.name)
         if old is not None:
-            self.counts.remove_node(known)
-        known.set_node(node)
-        self.counts.add_node(known)
+            self.counts.remove_node(node_info)
+        node_info.set_node(node)
+        self.counts.add_node(node_info)
         return changes
 
     def remove_node(self, name: str) -> frozenset[Change]:
         """Remove a node; its pods stay in the cache until they are deleted too."""
-        known = self._nodes.get(name)
-        if known is None or known.node is None:
+        node_info = self._nodes.get(name)
+        if node_info is None or node_info.node is None:
             return frozenset()
-        self.counts.remove_node(known)
+        self.counts.remove_node(node_info)
         self.images.remove_node(name)
-        known.node = None
+        node_info.node = None
         self._touch(name)
-        self._drop_if_empty(known)
+        self._drop_if_empty(node_info)
         return frozenset({Change.NODE_REMOVED})
 
     def set_pod(self, pod: Pod) -> frozenset[Change]:
         """Add or update a bound, non-terminal pod."""
-        uid, place = pod.metadata.uid, pod.spec.node_name
-        was_at = self._places.get(uid)
-        held = self._nodes[was_at].pods[uid] if was_at is not None else None
-        is_new = held is None or was_at != place or uid in self._assumed
+        uid, node_name = pod.metadata.uid, pod.spec.node_name
+        old_node_name = self._node_by_pod.get(uid)
+        cached = self._nodes[old_node_name].pods[uid] if old_node_name is not None else None
+        is_new = cached is None or old_node_name != node_name or uid in self._assumed
         self._assumed.discard(uid)
-        looks_the_same = held is not None and _looks(held.pod) == _looks(pod)
-        if held is not None and looks_the_same and held.pod.spec == pod.spec:
+        has_same_metadata = cached is not None and _visible_metadata(
+            cached.pod
+        ) == _visible_metadata(pod)
+        if cached is not None and has_same_metadata and cached.pod.spec == pod.spec:
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
-        if held is not None and was_at == place and held.weighs_like(info):
-            self._nodes[place].pods[uid] = info  # typically the confirmation of an assumed pod
+        if cached is not None and old_node_name == node_name and cached.weighs_like(info):
+            self._nodes[node_name].pods[uid] = info  # typically the confirmation of an assumed pod
         else:
-            if was_at != place:
+            if old_node_name != node_name:
                 self.remove_pod(uid)
-            self.put(info, place)
+            self.put(info, node_name)
         changes = {Change.POD_ADDED} if is_new else set()
-        if held is not None and (was_at != place or _gives_back(held.requests, info.requests)):
+        if cached is not None and (
+            old_node_name != node_name or _has_decreased(cached.requests, info.requests)
+        ):
             changes.add(Change.POD_REMOVED)
-        if held is not None and not looks_the_same:
+        if cached is not None and not has_same_metadata:
             changes.add(Change.POD_CHANGED)
         return frozenset(changes)
 
     def remove_pod(self, uid: str) -> frozenset[Change]:
         """Remove a terminal, deleted or unassigned pod."""
         self._assumed.discard(uid)
-        return frozenset({Change.POD_REMOVED}) if self.lift(uid) else frozenset()
+        return frozenset({Change.POD_REMOVED}) if self.unassign(uid) else frozenset()
 
     @contextmanager
-    def with_pods(self, pods: Sequence[PodInfo], place: str) -> Iterator[None]:
+    def with_pods(self, pods: Sequence[PodInfo], node_name: str) -> Iterator[None]:
         """Temporarily add unassigned pods to a node, for a simulation."""
         for pod in pods:
-            self.put(pod, place)
+            self.put(pod, node_name)
         try:
             yield
         finally:
             for pod in pods:
-                self.lift(pod.uid)
+                self.unassign(pod.uid)
 
     @contextmanager
-    def without_pods(self, pods: Sequence[PodInfo], place: str) -> Iterator[None]:
+    def without_pods(self, pods: Sequence[PodInfo], node_name: str) -> Iterator[None]:
         """Temporarily remove pods from their node, for a simulation."""
         for pod in pods:
-            self.lift(pod.uid)
+            self.unassign(pod.uid)
         try:
             yield
         finally:
             for pod in pods:
-                self.put(pod, place)
+                self.put(pod, node_name)
 
-    def lift(self, uid: str) -> bool:
+    def unassign(self, uid: str) -> bool:
         """Remove a pod from its node; return whether it had one. Also used by simulations."""
-        place = self._places.pop(uid, None)
-        if place is None:
+        node_name = self._node_by_pod.pop(uid, None)
+        if node_name is None:
             return False
-        node = self._nodes[place]
+        node = self._nodes[node_name]
         for claim in node.pods[uid].claims:
-            self._users[claim].discard(uid)
-            if not self._users[claim]:
-                del self._users[claim]
+            self._claim_users[claim].discard(uid)
+            if not self._claim_users[claim]:
+                del self._claim_users[claim]
         if node.node is not None:
             self.counts.remove(node.pods[uid], node)
         self._count_priority(node.pods[uid], -1)
         node.remove(uid)
-        self._touch(place)
+        self._touch(node_name)
         self._drop_if_empty(node)
         return True
 
@@ -219,9 +225,9 @@ class Cluster:
         changes = self.remove_pod(uid) if uid in self._assumed else frozenset()
         return changes | {Change.DEVICES} if self.devices.forget(uid) else changes
 
-    def put(self, pod: PodInfo, place: str) -> None:
+    def put(self, pod: PodInfo, node_name: str) -> None:
         """Add a pod to a node, or replace its entry there."""
-        node = self._nodes.setdefault(place, NodeInfo(place))
+        node = self._nodes.setdefault(node_name, NodeInfo(node_name))
         if (old := node.pods.get(pod.uid)) is not None:
             self._count_priority(old, -1)
             if node.node is not None:
@@ -230,13 +236,13 @@ class Cluster:
             self.counts.add(pod, node)
         self._count_priority(pod, 1)
         node.add(pod)
-        self._touch(place)
-        self._places[pod.uid] = place
+        self._touch(node_name)
+        self._node_by_pod[pod.uid] = node_name
         for claim in pod.claims:
-            self._users.setdefault(claim, set()).add(pod.uid)
+            self._claim_users.setdefault(claim, set()).add(pod.uid)
 
-    def _count_priority(self, pod: PodInfo, by: int) -> None:
-        self.priorities[pod.priority] += by
+    def _count_priority(self, pod: PodInfo, delta: int) -> None:
+        self.priorities[pod.priority] += delta
         if not self.priorities[pod.priority]:
             del self.priorities[pod.priority]
 
@@ -249,17 +255,17 @@ class Cluster:
             self._nodes.pop(node.name, None)
 
 
-def _looks(pod: Pod) -> tuple[dict[str, str], bool]:
+def _visible_metadata(pod: Pod) -> tuple[dict[str, str], bool]:
     """Return the metadata that other pods' affinity and spread rules depend on."""
     return pod.metadata.labels, pod.metadata.deletion_timestamp is not None
 
 
-def _gives_back(old: Amounts, new: Amounts) -> bool:
+def _has_decreased(old: Amounts, new: Amounts) -> bool:
     """Whether any of a pod's requests decreased."""
     return any(new.get(name, 0) < amount for name, amount in old.items())
 
 
-def _differences(old: Node, new: Node) -> frozenset[Change]:
+def _node_changes(old: Node, new: Node) -> frozenset[Change]:
     """Return the node changes that matter to plugins; a heartbeat yields none."""
     changes = set()
     if old.metadata.labels != new.metadata.labels:

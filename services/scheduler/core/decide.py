@@ -17,15 +17,15 @@ def decide(
         from .columns.decide import Columns  # loads NumPy
 
         return cluster.view(Columns).decide(pod, profile, nominations, rng)
-    promised = cluster.node(nominations.node_of(pod.uid))
-    if promised is not None and promised.node is not None:
-        found = schedule(pod, [promised], profile, rng, nominations.rejection)
+    nominated = cluster.node(nominations.node_of(pod.uid))
+    if nominated is not None and nominated.node is not None:
+        found = schedule(pod, [nominated], profile, rng, nominations.rejection)
         if isinstance(found, Assigned):
             return found
     return schedule(pod, cluster.snapshot(), profile, rng, nominations.rejection)
 
 
-def best_left(
+def best_still_feasible(
     pod: PodInfo,
     totals: Mapping[str, int],
     profile: Profile,
@@ -48,9 +48,9 @@ def best_left(
     return None
 
 
-def refused_everywhere(
+def unschedulable_after_extenders(
     pod: PodInfo,
-    refused: Mapping[str, Rejection],
+    rejected: Mapping[str, Rejection],
     profile: Profile,
     cluster: Cluster,
     nominations: Nominations,
@@ -61,8 +61,8 @@ def refused_everywhere(
     """
     rejections = {}
     for node in cluster.snapshot():
-        why = refused.get(node.name) or nominations.rejection(pod, node, profile)
-        if why is None:
+        rejection = rejected.get(node.name) or nominations.rejection(pod, node, profile)
+        if rejection is None:
             return None
-        rejections[node.name] = why
+        rejections[node.name] = rejection
     return Unschedulable(rejections)

@@ -56,7 +56,7 @@ def explain(
 
     Raises PluginError.
     """
-    place = cluster.place_of(pod.uid)
+    place = cluster.node_of(pod.uid)
     if place is None:
         return _explain(pod, profile, cluster, nominations, preempting)
     free = msgspec.structs.replace(pod.pod.spec, node_name="")

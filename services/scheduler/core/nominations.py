@@ -65,7 +65,7 @@ class Nominations:
     def _waiting(self, node: str) -> Iterator[PodInfo]:
         """Yield those who are promised room on a node and have none yet, not even assumed."""
         for each in self._pods.get(node, {}).values():
-            if self._cluster.place_of(each.uid) is None:
+            if self._cluster.node_of(each.uid) is None:
                 yield each
 
     def rejection(self, pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:

@@ -135,7 +135,7 @@ class Preempting:
 
     def has_place(self, pod: PodInfo) -> bool:
         """Whether a pod has got a node meanwhile."""
-        return self._cluster.place_of(pod.uid) is not None
+        return self._cluster.node_of(pod.uid) is not None
 
     def still(self, pod: PodInfo, chosen: Preemption, profile: Profile) -> Preemption | None:
         """Return what is left of a preemption that was decided earlier; None if it does not help.

@@ -73,7 +73,7 @@ class Victims:
                 self._cluster.put(each, node.name)
                 if self._nominations.rejection(self._pod, node, self._tried) is None:
                     return True
-                self._cluster.lift(each.uid)
+                self._cluster.unassign(each.uid)
                 return False
 
             return _spare(lower, excesses, stays)

@@ -56,7 +56,7 @@ class Explainer:
         if why := unasked(pod, self._profiles):
             return pod.spec.node_name, why, None
         uid = pod.metadata.uid
-        queued, place = self._queue.find(uid), self._cluster.place_of(uid) or ""
+        queued, place = self._queue.find(uid), self._cluster.node_of(uid) or ""
         if place:
             state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
         else:

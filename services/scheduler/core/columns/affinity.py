@@ -6,7 +6,7 @@ from ..framework import SCORE_MAX, PodInfo
 from ..plugins.inter_pod_affinity import KEPT_APART, NOT_APART, NOT_NEAR, InterPodAffinity
 from .counts import at_nodes
 from .table import Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 
 class InterPodAffinityForm:
@@ -15,19 +15,19 @@ class InterPodAffinityForm:
     def __init__(self, plugin: InterPodAffinity) -> None:
         self._plugin = plugin
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes that violate required pod affinity or anti-affinity."""
-        known = self._plugin.answers(pod)
-        is_first = known.is_first
-        for term, tally in known.near:
+        state = self._plugin.answers(pod)
+        is_first = state.is_first
+        for term, tally in state.near:
             if is_first:
-                refusals.refuse(table.places(term.topology_key)[0] == 0, NOT_NEAR)
+                refusals.reject(table.places(term.topology_key)[0] == 0, NOT_NEAR)
             else:
-                refusals.refuse(at_nodes(tally, term.topology_key, table) == 0, NOT_NEAR)
-        for places, why in ((known.apart, NOT_APART), (known.kept_apart, KEPT_APART)):
-            for term, tally in places:
+                refusals.reject(at_nodes(tally, term.topology_key, table) == 0, NOT_NEAR)
+        for terms, rejection in ((state.apart, NOT_APART), (state.kept_apart, KEPT_APART)):
+            for term, tally in terms:
                 if tally:
-                    refusals.refuse(at_nodes(tally, term.topology_key, table) > 0, why)
+                    refusals.reject(at_nodes(tally, term.topology_key, table) > 0, rejection)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -35,6 +35,6 @@ class InterPodAffinityForm:
         total = np.zeros(len(rows), np.int64)
         for key, tally, weight in self._plugin.answers(pod).wishes:
             total += weight * at_nodes(tally, key, table)[rows]
-        least = total.min()
-        spread = total.max() - least
-        return SCORE_MAX * (total - least) // spread if spread else np.zeros(len(rows), np.int64)
+        minimum = total.min()
+        spread = total.max() - minimum
+        return SCORE_MAX * (total - minimum) // spread if spread else np.zeros(len(rows), np.int64)

@@ -14,27 +14,27 @@ class _Copy:
     counts: Ints
 
 
-FEW = 8
+SPARSE_RATIO = 8
 """A tally with fewer than one in this many domains non-zero is cheap to convert, so not cached."""
 
 
-def by_place(tally: Tally, codes: Codes) -> Ints:
+def by_domain(tally: Tally, codes: Codes) -> Ints:
     """Return the pod count by domain code; code 0, for nodes without the label, counts none."""
     copy, touched = tally.copy_of, tally.touched
-    if FEW * len(tally) < len(codes):
+    if SPARSE_RATIO * len(tally) < len(codes):
         tally.copy_of = tally.touched = None
         counts = np.zeros(len(codes), np.int64)
-        for place, count in tally.items():
-            if (code := codes.known(place)) > 0:
+        for domain, count in tally.items():
+            if (code := codes.known(domain)) > 0:
                 counts[code] = count
         return counts
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
         counts = np.zeros(2 * len(codes), np.int64)
         copy = tally.copy_of = _Copy(codes, counts)
         touched = tally.touched = set(tally)
-    for place in touched or ():
-        if (code := codes.known(place)) > 0:
-            copy.counts[code] = tally.get(place, 0)
+    for domain in touched or ():
+        if (code := codes.known(domain)) > 0:
+            copy.counts[code] = tally.get(domain, 0)
     if touched:
         touched.clear()
     return copy.counts[: len(codes)]
@@ -42,6 +42,6 @@ def by_place(tally: Tally, codes: Codes) -> Ints:
 
 def at_nodes(tally: Tally, topology_key: str, table: Table) -> Ints:
     """Return the pod count in each node's topology domain."""
-    places, codes = table.places(topology_key)
-    found: Ints = by_place(tally, codes)[places]
+    domains, codes = table.places(topology_key)
+    found: Ints = by_domain(tally, codes)[domains]
     return found

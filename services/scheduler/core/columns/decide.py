@@ -18,18 +18,18 @@ from ..nominations import Nominations
 from ..optional_methods import concerns
 from ..schedule import Assigned, SameForAll, Unschedulable
 from .kinds import Kinds
-from .known_refusals import KnownRefusals
+from .known_refusals import UnschedulableCache
 from .nominated import nominated
 from .resources import FitForm
 from .table import Ints, Table
-from .verdicts import Refusals, Rejections, Totals
+from .verdicts import FilterResults, Rejections, Totals
 
-ENOUGH = 100
+FEASIBLE_NODES_MIN = 100
 """The feasible nodes to find when a plugin runs per node. Source: minFeasibleNodesToFind."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _PerNodeFilter:
     """A filter that must be called for each node."""
 
     plugin: Filter
@@ -42,7 +42,7 @@ class Columns:
 
     def __init__(self, cluster: Cluster) -> None:
         self.table = cluster.view(Table)
-        self._known = KnownRefusals(cluster)
+        self._cache = UnschedulableCache(cluster)
         # by id; holding the plugin keeps its id valid
         self._forms: dict[int, tuple[object, Any]] = {}
 
@@ -52,29 +52,31 @@ class Columns:
         """Return the pod's nominated node if it fits, else the best node; `rng` breaks ties."""
         table = self.table
         table.refresh()
-        self._known.check(nominations)
-        place = nominations.node_of(pod.uid)
-        if not place and (known := self._known.get(pod, profile)) is not None:
-            return known
+        self._cache.check(nominations)
+        nominated_node = nominations.node_of(pod.uid)
+        if not nominated_node and (cached := self._cache.get(pod, profile)) is not None:
+            return cached
         for prefilter in profile.prefilters:
-            if why := prefilter.prefilter(pod):
-                return Unschedulable(SameForAll(table.names, why), is_for_all=True)
-        refusals = Refusals(len(table))
-        asked = self._refuse(pod, profile.filters, refusals)
-        by_arrays = len(refusals.reasons)
-        self._keep_promises(pod, profile, nominations, refusals)
-        rows = refusals.fitting
-        own = table.row(place)
-        if own in rows and not _objection(pod, table.nodes[own], asked):
-            rows = np.array([own])
-        elif asked or any(self._form(plugin) is None for plugin, _ in profile.scores):
-            rows = self._in_turn(pod, profile, rows, rng)
-            rows = self._find(pod, rows, asked, refusals, ENOUGH)
+            if rejection := prefilter.prefilter(pod):
+                return Unschedulable(SameForAll(table.names, rejection), is_for_all=True)
+        refusals = FilterResults(len(table))
+        per_node = self._filter_vectorised(pod, profile.filters, refusals)
+        vectorised_count = len(refusals.reasons)
+        self._filter_nominated(pod, profile, nominations, refusals)
+        rows = refusals.feasible
+        nominated_row = table.row(nominated_node)
+        if nominated_row in rows and not _first_rejection(
+            pod, table.nodes[nominated_row], per_node
+        ):
+            rows = np.array([nominated_row])
+        elif per_node or any(self._form(plugin) is None for plugin, _ in profile.scores):
+            rows = self._candidate_order(pod, profile, rows, rng)
+            rows = self._filter_per_node(pod, rows, per_node, refusals, FEASIBLE_NODES_MIN)
         if not len(rows):
-            self._complete(pod, asked, refusals, by_arrays)
+            self._fix_reason_order(pod, per_node, refusals, vectorised_count)
             found = Unschedulable(Rejections(table.names, refusals))
-            if not asked and not place and all(map(self._form, profile.prefilters)):
-                self._known.put(pod, profile, found)
+            if not per_node and not nominated_node and all(map(self._form, profile.prefilters)):
+                self._cache.put(pod, profile, found)
             return found
         totals = self._totals(pod, profile, rows)
         best = np.flatnonzero(totals == totals.max())
@@ -89,88 +91,101 @@ class Columns:
         Unlike `decide`, this evaluates every node, even with per-node plugins.
         """
         self.table.refresh()
-        refusals = Refusals(len(self.table))
-        asked = self._refuse(pod, profile.filters, refusals)
-        by_arrays = len(refusals.reasons)
-        self._keep_promises(pod, profile, nominations, refusals)
-        rows = refusals.fitting
-        if asked:
-            rows = self._find(pod, rows, asked, refusals, len(rows))
-            self._complete(pod, asked, refusals, by_arrays)
+        refusals = FilterResults(len(self.table))
+        per_node = self._filter_vectorised(pod, profile.filters, refusals)
+        vectorised_count = len(refusals.reasons)
+        self._filter_nominated(pod, profile, nominations, refusals)
+        rows = refusals.feasible
+        if per_node:
+            rows = self._filter_per_node(pod, rows, per_node, refusals, len(rows))
+            self._fix_reason_order(pod, per_node, refusals, vectorised_count)
         scores = [each.tolist() for each in self._scores(pod, profile, rows)] if len(rows) else []
         return refusals.by_name(self.table.names), [self.table.names[row] for row in rows], scores
 
-    def _refuse(self, pod: PodInfo, filters: Sequence[Filter], refusals: Refusals) -> list[_Asked]:
+    def _filter_vectorised(
+        self, pod: PodInfo, filters: Sequence[Filter], refusals: FilterResults
+    ) -> list[_PerNodeFilter]:
         """Run the vectorised filters; return the filters that must still run per node."""
-        asked = []
+        per_node = []
         for plugin in filters:
             form = self._form(plugin)
-            is_done = form is not None and form.refuse(pod, self.table, refusals)
+            is_done = form is not None and form.reject(pod, self.table, refusals)
             if not is_done and concerns(plugin, pod):
-                asked.append(_Asked(plugin, len(refusals.reasons) - 1))
-        return asked
+                per_node.append(_PerNodeFilter(plugin, len(refusals.reasons) - 1))
+        return per_node
 
-    def _keep_promises(
-        self, pod: PodInfo, profile: Profile, nominations: Nominations, refusals: Refusals
+    def _filter_nominated(
+        self, pod: PodInfo, profile: Profile, nominations: Nominations, refusals: FilterResults
     ) -> None:
         """Reject nodes on which the pod would take resources reserved for nominated pods."""
         names = nominations.ahead_of(pod)
         if not names:
             return
 
-        def ask(pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        def check(pod: PodInfo, node: NodeInfo) -> Rejection | None:
             return nominations.rejection(pod, node, profile)
 
-        owed = nominated(pod, self.table, nominations)
+        reserved = nominated(pod, self.table, nominations)
         for plugin in profile.filters:
             if isinstance(form := self._form(plugin), FitForm):
-                form.refuse_beside(owed, pod, self.table, refusals, ask)
+                form.reject_with_reserved(reserved, pod, self.table, refusals, check)
         for row in map(self.table.row, names):
             if row < 0 or refusals.codes[row]:
                 continue  # an already rejected node keeps its reason
-            if why := ask(pod, self.table.nodes[row]):
-                refusals.refuse_one(row, why)
+            if rejection := check(pod, self.table.nodes[row]):
+                refusals.reject_one(row, rejection)
         self.table.refresh()  # the simulation added nominated pods temporarily
 
-    def _in_turn(self, pod: PodInfo, profile: Profile, rows: Ints, rng: random.Random) -> Ints:
+    def _candidate_order(
+        self, pod: PodInfo, profile: Profile, rows: Ints, rng: random.Random
+    ) -> Ints:
         """Order the nodes for the per-node filters.
 
         Half of the first batch are the best by vectorised score, half are random. If an extender
         rejects them all, the next attempt thus tries different ones.
         """
-        if len(rows) <= ENOUGH:
+        if len(rows) <= FEASIBLE_NODES_MIN:
             return rows
         rows = np.roll(rows, rng.randrange(len(rows)))
-        order = np.argsort(-self._quick_totals(pod, profile, rows), kind="stable")
+        order = np.argsort(-self._vectorised_totals(pod, profile, rows), kind="stable")
         best = np.zeros(len(rows), np.bool_)
-        best[order[: ENOUGH // 2]] = True
+        best[order[: FEASIBLE_NODES_MIN // 2]] = True
         return np.concatenate((rows[best], rows[~best]))
 
-    def _find(
-        self, pod: PodInfo, rows: Ints, asked: Sequence[_Asked], refusals: Refusals, enough: int
+    def _filter_per_node(
+        self,
+        pod: PodInfo,
+        rows: Ints,
+        per_node: Sequence[_PerNodeFilter],
+        refusals: FilterResults,
+        limit: int,
     ) -> Ints:
         """Run the per-node filters until `limit` feasible nodes are found."""
         found: list[int] = []
         for row in rows.tolist():
-            if why := _objection(pod, self.table.nodes[row], asked):
-                refusals.refuse_one(row, why)
+            if rejection := _first_rejection(pod, self.table.nodes[row], per_node):
+                refusals.reject_one(row, rejection)
                 continue
             found.append(row)
-            if len(found) == enough:
+            if len(found) == limit:
                 break
         return np.array(found, np.int64)
 
-    def _complete(
-        self, pod: PodInfo, asked: Sequence[_Asked], refusals: Refusals, by_arrays: int
+    def _fix_reason_order(
+        self,
+        pod: PodInfo,
+        per_node: Sequence[_PerNodeFilter],
+        refusals: FilterResults,
+        vectorised_count: int,
     ) -> None:
         """Run per-node filters on nodes that later filters rejected, so that the first
         reason wins.
         """
-        for each in asked:
-            later = (refusals.codes > each.after) & (refusals.codes < by_arrays)
+        for each in per_node:
+            later = (refusals.codes > each.after) & (refusals.codes < vectorised_count)
             for row in np.flatnonzero(later).tolist():
-                if why := each.plugin.filter(pod, self.table.nodes[row]):
-                    refusals.refuse_one(row, why)
+                if rejection := each.plugin.filter(pod, self.table.nodes[row]):
+                    refusals.reject_one(row, rejection)
 
     def _totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
         """Return the weighted sum of all plugins' scores."""
@@ -195,7 +210,7 @@ class Columns:
                 scores = plugin.normalise({node.name: plugin.score(pod, node) for node in nodes})
                 yield np.array([scores[node.name] for node in nodes], np.int64)
 
-    def _quick_totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
+    def _vectorised_totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
         """Return the weighted sum of the vectorised scores only."""
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
@@ -205,19 +220,21 @@ class Columns:
 
     def _form(self, plugin: Any) -> Any:
         """Return the vectorised form of a plugin; None if it has none."""
-        known = self._forms.get(id(plugin))
-        if known is None:
+        cached = self._forms.get(id(plugin))
+        if cached is None:
             form: object = None
             if hasattr(plugin, "columnar"):
                 form = plugin.columnar()
             elif hasattr(plugin, "question"):
                 form = Kinds(plugin)
-            known = self._forms[id(plugin)] = plugin, form
-        return known[1]
+            cached = self._forms[id(plugin)] = plugin, form
+        return cached[1]
 
 
-def _objection(pod: PodInfo, node: NodeInfo, asked: Sequence[_Asked]) -> Rejection | None:
-    for each in asked:
-        if why := each.plugin.filter(pod, node):
-            return why
+def _first_rejection(
+    pod: PodInfo, node: NodeInfo, per_node: Sequence[_PerNodeFilter]
+) -> Rejection | None:
+    for each in per_node:
+        if rejection := each.plugin.filter(pod, node):
+            return rejection
     return None

@@ -5,7 +5,7 @@ import numpy as np
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.dynamic_resources import DynamicResources
 from .table import Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 
 class DynamicResourcesForm:
@@ -14,7 +14,7 @@ class DynamicResourcesForm:
     def __init__(self, plugin: DynamicResources) -> None:
         self._plugin = plugin
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes without devices; the plugin checks the others if the pod needs devices."""
         if not self._plugin.concerns(pod):
             return True
@@ -25,15 +25,15 @@ class DynamicResourcesForm:
             for name in resources:
                 lacking &= table.allocatable(name) == 0
             for row in np.flatnonzero(lacking)[:1].tolist():
-                if why := self._plugin.filter(pod, table.nodes[row]):
-                    refusals.refuse(lacking, why)
+                if rejection := self._plugin.filter(pod, table.nodes[row]):
+                    refusals.reject(lacking, rejection)
         return False
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Score nodes by the rank of the firstAvailable subrequests that they satisfy."""
-        if not (known := self._plugin.ranks(pod)):
+        if not (ranks_by_node := self._plugin.ranks(pod)):
             return np.zeros(len(rows), np.int64)
         names = (table.names[row] for row in rows.tolist())
-        ranks = np.array([known.get(name, 0) for name in names], np.int64)
+        ranks = np.array([ranks_by_node.get(name, 0) for name in names], np.int64)
         scores: Ints = SCORE_MAX * ranks // max(1, ranks.max(initial=0))
         return scores

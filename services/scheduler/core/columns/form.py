@@ -4,13 +4,13 @@ from typing import Protocol, TypeAlias
 
 from ..framework import PodInfo
 from .table import Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 
 class ArrayFilter(Protocol):
     """A filter that handles all nodes at once."""
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes; return False if the plugin must still be called for each remaining node."""
         ...
 

@@ -22,8 +22,10 @@ class ImageLocalityForm:
         for name, share in shares(pod, self._images).items():
             sizes = table.column(("image", name), partial(self._size, name))
             size += (sizes[rows] * share).astype(np.int64)
-        most = most_of(pod)
-        scores: Ints = SCORE_MAX * (np.clip(size, SIZE_MIN, most) - SIZE_MIN) // (most - SIZE_MIN)
+        max_size = most_of(pod)
+        scores: Ints = (
+            SCORE_MAX * (np.clip(size, SIZE_MIN, max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
+        )
         return scores
 
     def _size(self, name: str, node: NodeInfo) -> int:

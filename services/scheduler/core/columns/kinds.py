@@ -11,9 +11,9 @@ from pybernetes.machinery.dataclass import dataclass
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import ByKind
 from .table import Codes, Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
-QUESTIONS_MAX = 200
+POD_KEYS_MAX = 200
 """The number of pod keys whose results are cached per plugin."""
 
 _UNKNOWN = -1
@@ -22,7 +22,7 @@ _PODS = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED})
 
 
 @dataclass(slots=True)
-class _Answers:
+class _Results:
     """A plugin's cached results for one pod key, by node group."""
 
     codes: Codes
@@ -36,57 +36,57 @@ class Kinds:
     def __init__(self, plugin: ByKind) -> None:
         self._plugin: Any = plugin  # a Filter, a Score, or both
         self._with_pods = bool(plugin.wakes_on & _PODS)
-        self._refused: OrderedDict[Hashable, _Answers] = OrderedDict()
-        self._scored: OrderedDict[Hashable, _Answers] = OrderedDict()
+        self._filter_results: OrderedDict[Hashable, _Results] = OrderedDict()
+        self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes, calling the filter once per group."""
-        question = self._plugin.question(pod)
-        if question is not None:
+        pod_key = self._plugin.question(pod)
+        if pod_key is not None:
 
-            def ask(node: NodeInfo) -> int:
-                if (why := self._plugin.filter(pod, node)) is None:
+            def evaluate(node: NodeInfo) -> int:
+                if (rejection := self._plugin.filter(pod, node)) is None:
                     return 0
-                answers.reasons.append(why)
-                return len(answers.reasons) - 1
+                results.reasons.append(rejection)
+                return len(results.reasons) - 1
 
-            kinds, answers = self._answers(question, table, self._refused)
-            refusals.refuse_each(_ask(kinds, answers, table, ask), answers.reasons)
+            kinds, results = self._results(pod_key, table, self._filter_results)
+            refusals.reject_each(_evaluate(kinds, results, table, evaluate), results.reasons)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Score nodes, calling the plugin once per group."""
-        kinds, answers = self._answers(self._plugin.question(pod), table, self._scored)
-        raw = _ask(kinds, answers, table, lambda node: self._plugin.score(pod, node))[rows]
-        distinct, places = np.unique(raw, return_inverse=True) if np.ptp(raw) else (raw[:1], 0)
+        kinds, results = self._results(self._plugin.question(pod), table, self._score_results)
+        raw = _evaluate(kinds, results, table, lambda node: self._plugin.score(pod, node))[rows]
+        distinct, inverse = np.unique(raw, return_inverse=True) if np.ptp(raw) else (raw[:1], 0)
         common = self._plugin.normalise({str(score): score for score in distinct.tolist()})
         scores = np.array([common[str(score)] for score in distinct.tolist()], np.int64)
-        return np.broadcast_to(scores[places], len(rows))
+        return np.broadcast_to(scores[inverse], len(rows))
 
-    def _answers(
-        self, question: Hashable, table: Table, known: OrderedDict[Hashable, _Answers]
-    ) -> tuple[Ints, _Answers]:
+    def _results(
+        self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
+    ) -> tuple[Ints, _Results]:
         """Return each node's group, and the cached results for a pod key."""
         kinds, codes = table.coded(self, self._plugin.kind, with_pods=self._with_pods)
-        answers = known.get(question)
-        if answers is None or answers.codes is not codes:
-            answers = known[question] = _Answers(codes, np.zeros(0, np.int64), [None])
-            if len(known) > QUESTIONS_MAX:
-                known.popitem(last=False)
-        known.move_to_end(question)
-        if len(answers.values) < len(codes):
-            new = np.full(2 * len(codes) - len(answers.values), _UNKNOWN, np.int64)
-            answers.values = np.concatenate((answers.values, new))
-        return kinds, answers
+        results = cache.get(pod_key)
+        if results is None or results.codes is not codes:
+            results = cache[pod_key] = _Results(codes, np.zeros(0, np.int64), [None])
+            if len(cache) > POD_KEYS_MAX:
+                cache.popitem(last=False)
+        cache.move_to_end(pod_key)
+        if len(results.values) < len(codes):
+            new = np.full(2 * len(codes) - len(results.values), _UNKNOWN, np.int64)
+            results.values = np.concatenate((results.values, new))
+        return kinds, results
 
 
-def _ask(kinds: Ints, answers: _Answers, table: Table, ask: Any) -> Ints:
+def _evaluate(kinds: Ints, results: _Results, table: Table, evaluate: Any) -> Ints:
     """Return the result for each node, evaluating groups that are not cached yet."""
-    found: Ints = answers.values[kinds]
+    found: Ints = results.values[kinds]
     unknown = np.flatnonzero(found == _UNKNOWN)
     if len(unknown):
         new, first = np.unique(kinds[unknown], return_index=True)
-        for kind, place in zip(new.tolist(), first.tolist(), strict=True):
-            answers.values[kind] = ask(table.nodes[unknown[place]])
-        found = answers.values[kinds]
+        for kind, index in zip(new.tolist(), first.tolist(), strict=True):
+            results.values[kind] = evaluate(table.nodes[unknown[index]])
+        found = results.values[kinds]
     return found

@@ -13,12 +13,12 @@ from ..schedule import Unschedulable
 _encode: Final = msgpack.Encoder().encode
 
 
-class KnownRefusals:
+class UnschedulableCache:
     """Unschedulable results, cached until anything that plugins depend on changes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._found: dict[Hashable, Unschedulable] = {}
+        self._results: dict[Hashable, Unschedulable] = {}
         self._revisions: Hashable = None
 
     def check(self, nominations: Nominations) -> None:
@@ -26,32 +26,32 @@ class KnownRefusals:
         counts, owners = self._cluster.counts, self._cluster.owners
         revisions = counts.revision, owners.revision, nominations.revision
         if revisions != self._revisions:
-            self._found.clear()
+            self._results.clear()
             self._revisions = revisions
 
     def get(self, pod: PodInfo, profile: Profile) -> Unschedulable | None:
         """Return the cached result of an equivalent pod."""
-        return self._found.get(_asked(pod, profile)) if self._found else None
+        return self._results.get(_cache_key(pod, profile)) if self._results else None
 
-    def put(self, pod: PodInfo, profile: Profile, why: Unschedulable) -> None:
+    def put(self, pod: PodInfo, profile: Profile, result: Unschedulable) -> None:
         """Cache a result, unless it depends on volumes or devices.
 
         The pod must not be nominated.
         """
         # extended resources may be backed by DRA
         if not pod.claims and not any("/" in name for name in pod.requests):
-            self._found[_asked(pod, profile)] = why
+            self._results[_cache_key(pod, profile)] = result
 
 
-def _asked(pod: PodInfo, profile: Profile) -> Hashable:
+def _cache_key(pod: PodInfo, profile: Profile) -> Hashable:
     """Return the cache key: every input of the filters except PVCs and ResourceClaims."""
     spec = pod.pod.spec
     owners = [(each.kind, each.name) for each in pod.pod.metadata.owner_references]
-    places = spec.node_name, spec.node_selector, spec.affinity, spec.tolerations
+    placement = spec.node_name, spec.node_selector, spec.affinity, spec.tolerations
     others = (
         spec.topology_spread_constraints,
         spec.preemption_policy,
         owners,
         sorted(pod.host_ports),
     )
-    return id(profile), pod.alike, pod.priority, _encode((pod.requests, places, others))
+    return id(profile), pod.alike, pod.priority, _encode((pod.requests, placement, others))

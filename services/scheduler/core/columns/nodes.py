@@ -10,7 +10,7 @@ from ..plugins.node_affinity import ELSEWHERE, NOT_ALLOWED, affinity_of, picks_n
 from ..plugins.node_name import OTHER_NODE
 from ..pod_counts import NODE
 from .table import Flags, Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 _NO_FIELD = ":"
 """An invalid label key, which stands for fields that nodes do not have."""
@@ -19,13 +19,13 @@ _NO_FIELD = ":"
 class NodeNameForm:
     """The vectorised form of NodeName."""
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject all other nodes if the pod sets spec.nodeName."""
-        if wanted := pod.pod.spec.node_name:
+        if node_name := pod.pod.spec.node_name:
             others = np.ones(len(table), np.bool_)
-            if (row := table.row(wanted)) >= 0:
+            if (row := table.row(node_name)) >= 0:
                 others[row] = False
-            refusals.refuse(others, OTHER_NODE)
+            refusals.reject(others, OTHER_NODE)
         return True
 
 
@@ -36,12 +36,12 @@ class NodeAffinityForm:
         """`added` is the profile's addedAffinity, which applies to all pods."""
         self._added = added
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes that do not match the pod's node selector and affinity."""
         if self._added is not None:
-            refusals.refuse(~allowed_by(self._added, table), NOT_ALLOWED)
+            refusals.reject(~allowed_by(self._added, table), NOT_ALLOWED)
         if picks_nodes(pod):
-            refusals.refuse(~selected_by(pod.pod, table), ELSEWHERE)
+            refusals.reject(~selected_by(pod.pod, table), ELSEWHERE)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -55,17 +55,17 @@ class NodeAffinityForm:
                 if each.weight and not (term.match_expressions or term.match_fields):
                     total += each.weight
                 elif each.weight:
-                    total += each.weight * meant_by(term, table)[rows]
-        most = total.max()
-        return SCORE_MAX * total // most if most else total
+                    total += each.weight * match_term(term, table)[rows]
+        max_score = total.max()
+        return SCORE_MAX * total // max_score if max_score else total
 
 
 def selected_by(pod: Pod, table: Table) -> Flags:
     """Return which nodes a pod selects, by `nodeSelector` and required affinity."""
     selected = np.ones(len(table), np.bool_)
     for key, value in pod.spec.node_selector.items():
-        places, codes = table.places(key)
-        selected &= places == codes.known(value)
+        value_codes, codes = table.places(key)
+        selected &= value_codes == codes.known(value)
     affinity = affinity_of(pod)
     return selected if affinity is None else selected & allowed_by(affinity, table)
 
@@ -75,44 +75,44 @@ def allowed_by(affinity: NodeAffinity, table: Table) -> Flags:
     required = affinity.required_during_scheduling_ignored_during_execution
     if not required:
         return np.ones(len(table), np.bool_)
-    return meant_by_any(required.node_selector_terms, table)
+    return match_any_term(required.node_selector_terms, table)
 
 
-def meant_by_any(terms: tuple[NodeSelectorTerm, ...], table: Table) -> Flags:
+def match_any_term(terms: tuple[NodeSelectorTerm, ...], table: Table) -> Flags:
     """Return which nodes match at least one of the terms."""
     found = np.zeros(len(table), np.bool_)
     for term in terms:
-        found |= meant_by(term, table)
+        found |= match_term(term, table)
     return found
 
 
-def meant_by(term: NodeSelectorTerm, table: Table) -> Flags:
+def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
     """Return which nodes match a term; an empty term matches none."""
     if not (term.match_expressions or term.match_fields):
         return np.zeros(len(table), np.bool_)
     found = np.ones(len(table), np.bool_)
     for each in term.match_expressions:
-        found &= _hold(each, each.key, table)
+        found &= _match_requirement(each, each.key, table)
     for each in term.match_fields:
-        found &= _hold(each, NODE if each.key == "metadata.name" else _NO_FIELD, table)
+        found &= _match_requirement(each, NODE if each.key == "metadata.name" else _NO_FIELD, table)
     return found
 
 
-def _hold(requirement: NodeSelectorRequirement, key: str, table: Table) -> Flags:
+def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Table) -> Flags:
     """Return which nodes meet a requirement, evaluating each distinct label value once."""
-    places, codes = table.places(key)
+    value_codes, codes = table.places(key)
     match requirement.operator:
         case "In" | "NotIn":
             inside = np.zeros(len(table), np.bool_)
             for value in requirement.values:
-                inside |= places == codes.known(value)
+                inside |= value_codes == codes.known(value)
             return inside if requirement.operator == "In" else ~inside
         case "Exists" | "DoesNotExist":
-            there: Flags = places > 0
-            return there if requirement.operator == "Exists" else ~there
+            has_label: Flags = value_codes > 0
+            return has_label if requirement.operator == "Exists" else ~has_label
     term = NodeSelectorTerm(match_expressions=(requirement,))
-    holds = np.zeros(len(codes), np.bool_)
-    for known, code in codes.items():
-        holds[code] = code > 0 and matches(term, "", {requirement.key: str(known)})
-    found: Flags = holds[places]
+    is_match = np.zeros(len(codes), np.bool_)
+    for label_value, code in codes.items():
+        is_match[code] = code > 0 and matches(term, "", {requirement.key: str(label_value)})
+    found: Flags = is_match[value_codes]
     return found

@@ -13,7 +13,7 @@ from .table import Ints, Table
 
 def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
     """Return a function from a resource to each node's amount nominated ahead of the pod."""
-    owed = [
+    nominees = [
         (row, each)
         for name in nominations.ahead_of(pod)
         if (row := table.row(name)) >= 0
@@ -22,7 +22,7 @@ def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[
 
     def amounts(resource: str) -> Ints:
         found = np.zeros(len(table), np.int64)
-        for row, each in owed:
+        for row, each in nominees:
             found[row] += 1 if resource == PODS else each.requests.get(resource, 0)
         return found
 

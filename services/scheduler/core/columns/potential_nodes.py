@@ -23,7 +23,7 @@ Amounts = Mapping[str, Ints]
 
 def potential_nodes(
     pod: PodInfo,
-    why: Unschedulable,
+    unschedulable: Unschedulable,
     profile: Profile,
     cluster: Cluster,
     nominations: Nominations,
@@ -36,44 +36,44 @@ def potential_nodes(
     """
     table = cluster.view(Table)
     table.refresh()
-    rows = _open(why, table)
+    rows = _resolvable_rows(unschedulable, table)
     if not len(rows):
         return
     rows = np.roll(rows, rng.randrange(len(rows)))
-    missing = _lacks(_wanted(pod, profile), pod, table, nominations)
-    lacks = {name: amounts[rows] for name, amounts in missing.items()}
-    freed = {name: np.zeros(len(rows), np.int64) for name in (PODS, *lacks)}
-    left = np.ones(len(rows), np.bool_)
+    missing = _shortfall(_checked_requests(pod, profile), pod, table, nominations)
+    shortfall = {name: amounts[rows] for name, amounts in missing.items()}
+    freed = {name: np.zeros(len(rows), np.int64) for name in (PODS, *shortfall)}
+    remaining = np.ones(len(rows), np.bool_)
     for priority in sorted(each for each in cluster.priorities if each < pod.priority):
-        held = {name: _held(table, priority, name)[rows] for name in freed}
-        for name, amounts in held.items():
+        requested = {name: _requested_at(table, priority, name)[rows] for name in freed}
+        for name, amounts in requested.items():
             freed[name] += amounts
-        fit = left & (held[PODS] > 0)
-        for name, amounts in lacks.items():
+        fit = remaining & (requested[PODS] > 0)
+        for name, amounts in shortfall.items():
             fit &= amounts <= freed[name]
-        left &= ~fit
-        places = np.flatnonzero(fit)
-        order = np.argsort(_victims(lacks, freed, held)[places], kind="stable")
-        for place in places[order].tolist():
-            yield table.nodes[rows[place]], 1
+        remaining &= ~fit
+        indexes = np.flatnonzero(fit)
+        order = np.argsort(_victims(shortfall, freed, requested)[indexes], kind="stable")
+        for index in indexes[order].tolist():
+            yield table.nodes[rows[index]], 1
     kinds = (freed[PODS] > 0).astype(np.int64)
-    for name, amounts in lacks.items():
+    for name, amounts in shortfall.items():
         kinds = 2 * kinds + (amounts > freed[name])
-    _, first, counts = np.unique(kinds[left], return_index=True, return_counts=True)
-    for place, count in zip(first.tolist(), counts.tolist(), strict=True):
-        yield table.nodes[rows[left][place]], count
+    _, first, counts = np.unique(kinds[remaining], return_index=True, return_counts=True)
+    for index, count in zip(first.tolist(), counts.tolist(), strict=True):
+        yield table.nodes[rows[remaining][index]], count
 
 
-def _open(why: Unschedulable, table: Table) -> Ints:
+def _resolvable_rows(unschedulable: Unschedulable, table: Table) -> Ints:
     """Return the rows of nodes whose rejection preemption might resolve."""
-    refused = why.rejections
-    if isinstance(refused, Rejections) and refused.names is table.names:
-        return refused.rows(lambda reason: not reason.is_final)
-    rows = map(table.row, why.not_final())
+    rejections = unschedulable.rejections
+    if isinstance(rejections, Rejections) and rejections.names is table.names:
+        return rejections.rows(lambda reason: not reason.is_final)
+    rows = map(table.row, unschedulable.not_final())
     return np.array([row for row in rows if row >= 0], np.int64)
 
 
-def _wanted(pod: PodInfo, profile: Profile) -> dict[str, int]:
+def _checked_requests(pod: PodInfo, profile: Profile) -> dict[str, int]:
     """Return the requests that NodeResourcesFit checks."""
     for plugin in profile.filters:
         if isinstance(plugin, NodeResourcesFit):
@@ -85,33 +85,35 @@ def _wanted(pod: PodInfo, profile: Profile) -> dict[str, int]:
     return {}
 
 
-def _lacks(
-    wanted: Mapping[str, int], pod: PodInfo, table: Table, nominations: Nominations
+def _shortfall(
+    requests: Mapping[str, int], pod: PodInfo, table: Table, nominations: Nominations
 ) -> dict[str, Ints]:
     """Return each node's shortfall per resource, including nominated pods."""
-    owed = nominated(pod, table, nominations)
+    reserved = nominated(pod, table, nominations)
     return {
-        name: amount + owed(name) + table.requested(name) - table.allocatable(name)
-        for name, amount in wanted.items()
+        name: amount + reserved(name) + table.requested(name) - table.allocatable(name)
+        for name, amount in requests.items()
         if amount
     }
 
 
-def _held(table: Table, priority: int, resource: str) -> Ints:
+def _requested_at(table: Table, priority: int, resource: str) -> Ints:
     """Return each node's requests by the pods of one priority."""
     return table.column(
-        ("held", priority, resource), partial(_of, priority, resource), with_pods=True
+        ("held", priority, resource), partial(_requested_on, priority, resource), with_pods=True
     )
 
 
-def _of(priority: int, resource: str, node: NodeInfo) -> int:
+def _requested_on(priority: int, resource: str, node: NodeInfo) -> int:
     return node.priorities.get(priority, {}).get(resource, 0)
 
 
-def _victims(lacks: Amounts, freed: Amounts, held: Amounts) -> Ints:
+def _victims(shortfall: Amounts, freed: Amounts, requested: Amounts) -> Ints:
     """Estimate the number of highest-priority victims, assuming equally sized pods."""
-    most = np.zeros(len(freed[PODS]), np.int64)
-    for name, amounts in lacks.items():
-        short = np.maximum(amounts - freed[name] + held[name], 0)
-        most = np.maximum(most, -(-short * held[PODS] // np.maximum(held[name], 1)))
-    return most
+    estimate = np.zeros(len(freed[PODS]), np.int64)
+    for name, amounts in shortfall.items():
+        short = np.maximum(amounts - freed[name] + requested[name], 0)
+        estimate = np.maximum(
+            estimate, -(-short * requested[PODS] // np.maximum(requested[name], 1))
+        )
+    return estimate

@@ -12,7 +12,7 @@ from ..plugins.node_resources import NodeResourcesFit, on_line
 from ..settings.arguments import ScoringStrategy
 from .nominated import none_nominated
 from .table import Flags, Floats, Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 _LAST_BIT = 62
 """Further resources share this bit, so nodes that lack different ones may get the same reason."""
@@ -30,18 +30,18 @@ class FitForm:
             rates = [on_line(ratio.shape, used) for used in range(SCORE_MAX + 1)]
             self._rates = np.array(rates, np.int64)
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes with insufficient resources."""
-        self.refuse_beside(none_nominated, pod, table, refusals, self._plugin.filter)
+        self.reject_with_reserved(none_nominated, pod, table, refusals, self._plugin.filter)
         return True
 
-    def refuse_beside(
+    def reject_with_reserved(
         self,
-        owed: Callable[[str], Ints | int],
+        reserved: Callable[[str], Ints | int],
         pod: PodInfo,
         table: Table,
-        refusals: Refusals,
-        ask: Callable[[PodInfo, NodeInfo], Rejection | None],
+        refusals: FilterResults,
+        check: Callable[[PodInfo, NodeInfo], Rejection | None],
     ) -> None:
         """Reject nodes with insufficient resources after subtracting `reserved`.
 
@@ -49,36 +49,38 @@ class FitForm:
         them.
         """
         # a bit per resource; bit 0 if the request exceeds allocatable
-        lacks = np.zeros(len(table), np.int64)
-        for place, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
+        insufficient = np.zeros(len(table), np.int64)
+        for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
             if amount > 0 and not self._plugin.ignores(name):
-                most = table.allocatable(name)
-                short = amount > most - table.requested(name) - owed(name)
+                allocatable = table.allocatable(name)
+                short = amount > allocatable - table.requested(name) - reserved(name)
                 if name in self._plugin.devices:
-                    short &= most > 0
+                    short &= allocatable > 0
                 if short.any():
-                    lacks |= short.astype(np.int64) << min(place, _LAST_BIT)
-                    lacks |= short & (amount > most)
-        lacks[refusals.codes > 0] = 0
-        if lacks.any():
-            kinds, first, codes = np.unique(lacks, return_index=True, return_inverse=True)
-            reasons = [ask(pod, table.nodes[row]) for row in first[kinds > 0].tolist()]
-            refusals.refuse_each(codes + (kinds[0] > 0), [None, *reasons])
+                    insufficient |= short.astype(np.int64) << min(bit, _LAST_BIT)
+                    insufficient |= short & (amount > allocatable)
+        insufficient[refusals.codes > 0] = 0
+        if insufficient.any():
+            kinds, first, codes = np.unique(insufficient, return_index=True, return_inverse=True)
+            reasons = [check(pod, table.nodes[row]) for row in first[kinds > 0].tolist()]
+            refusals.reject_each(codes + (kinds[0] > 0), [None, *reasons])
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Return the weighted average of the resources' scores."""
-        wanted = tuple(pod.counted.get(each.name, 0) for each in self._strategy.resources)
-        return table.computed((self, wanted), partial(self._scores, wanted, table))[rows]
+        requested = tuple(pod.counted.get(each.name, 0) for each in self._strategy.resources)
+        return table.computed((self, requested), partial(self._scores, requested, table))[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         total, weights = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
-        for each, wanted in zip(self._strategy.resources, amounts, strict=True):
-            if not wanted and each.name not in ALWAYS_SCORED:
+        for each, requested in zip(self._strategy.resources, amounts, strict=True):
+            if not requested and each.name not in ALWAYS_SCORED:
                 continue
-            most = table.allocatable(each.name)[rows]
-            weight = np.where(most > 0, each.weight, 0)
-            most = np.maximum(most, 1)
-            score = self._rate(np.minimum(table.counted(each.name)[rows] + wanted, most), most)
+            allocatable = table.allocatable(each.name)[rows]
+            weight = np.where(allocatable > 0, each.weight, 0)
+            allocatable = np.maximum(allocatable, 1)
+            score = self._rate(
+                np.minimum(table.counted(each.name)[rows] + requested, allocatable), allocatable
+            )
             if self._rates is not None:
                 weight[score == 0] = 0
             total += score * weight
@@ -88,13 +90,13 @@ class FitForm:
         scores: Ints = total // np.maximum(weights, 1)
         return scores
 
-    def _rate(self, used: Ints, most: Ints) -> Ints:
+    def _rate(self, used: Ints, allocatable: Ints) -> Ints:
         """Return the score for one resource's usage with the pod added."""
         if self._rates is not None:
-            rates: Ints = self._rates[used * SCORE_MAX // most]
+            rates: Ints = self._rates[used * SCORE_MAX // allocatable]
             return rates
-        left: Ints = used if self._strategy.type == "MostAllocated" else most - used
-        return left * SCORE_MAX // most
+        left: Ints = used if self._strategy.type == "MostAllocated" else allocatable - used
+        return left * SCORE_MAX // allocatable
 
 
 class BalancedForm:
@@ -105,19 +107,19 @@ class BalancedForm:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Score nodes by how balanced their resource utilization is; 100 is even."""
-        wanted = tuple(pod.requests.get(name, 0) for name in self._resources)
-        if not any(wanted):
+        requested = tuple(pod.requests.get(name, 0) for name in self._resources)
+        if not any(requested):
             return np.zeros(len(rows), np.int64)
-        return table.computed((self, wanted), partial(self._scores, wanted, table))[rows]
+        return table.computed((self, requested), partial(self._scores, requested, table))[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         shares = []
-        for name, wanted in zip(self._resources, amounts, strict=True):
-            if not wanted and name not in ALWAYS_SCORED:
+        for name, requested in zip(self._resources, amounts, strict=True):
+            if not requested and name not in ALWAYS_SCORED:
                 continue
-            most = table.allocatable(name)[rows]
-            used = table.requested(name)[rows] + wanted
-            shares.append((most > 0, np.minimum(1.0, used / np.maximum(most, 1))))
+            allocatable = table.allocatable(name)[rows]
+            used = table.requested(name)[rows] + requested
+            shares.append((allocatable > 0, np.minimum(1.0, used / np.maximum(allocatable, 1))))
         return ((1 - _deviation(shares)) * SCORE_MAX).astype(np.int64)
 
 
@@ -125,17 +127,17 @@ def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
     """Return each node's standard deviation of utilization, over the resources that it has."""
     size = len(shares[0][0])
     count, total, squares = np.zeros(size, np.int64), np.zeros(size), np.zeros(size)
-    least, most = np.ones(size), np.zeros(size)
-    for known, share in shares:
-        count += known
-        total += np.where(known, share, 0.0)
-        least, most = np.where(
-            known, (np.minimum(least, share), np.maximum(most, share)), (least, most)
+    lowest, highest = np.ones(size), np.zeros(size)
+    for has_resource, share in shares:
+        count += has_resource
+        total += np.where(has_resource, share, 0.0)
+        lowest, highest = np.where(
+            has_resource, (np.minimum(lowest, share), np.maximum(highest, share)), (lowest, highest)
         )
-    deviation: Floats = np.maximum(most - least, 0.0) / 2
+    deviation: Floats = np.maximum(highest - lowest, 0.0) / 2
     if len(shares) > 2:
         mean = total / np.maximum(count, 1)
-        for known, share in shares:
-            squares += np.where(known, (share - mean) * (share - mean), 0.0)
+        for has_resource, share in shares:
+            squares += np.where(has_resource, (share - mean) * (share - mean), 0.0)
         deviation = np.where(count > 2, np.sqrt(squares / np.maximum(count, 1)), deviation)
     return deviation

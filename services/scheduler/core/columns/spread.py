@@ -18,22 +18,22 @@ from ..plugins.pod_topology_spread import (
 )
 from ..plugins.taint_toleration import TaintToleration
 from ..pod_counts import NODE
-from .counts import at_nodes, by_place
+from .counts import at_nodes, by_domain
 from .kinds import Kinds
 from .nodes import selected_by
 from .table import Codes, Flags, Ints, Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
 
 @dataclass(frozen=True, slots=True)
-class _Pods:
+class _DomainCounts:
     """The number of matching pods by topology domain."""
 
     codes: Codes
     counts: Ints
 
-    def get(self, place: str, default: int, /) -> int:
-        code = self.codes.known(place)
+    def get(self, domain: str, default: int, /) -> int:
+        code = self.codes.known(domain)
         return int(self.counts[code]) if 0 < code < len(self.counts) else default
 
 
@@ -44,21 +44,21 @@ class PodTopologySpreadForm:
         self._plugin = plugin
         self._taints = Kinds(taints)
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes on which the pod would exceed maxSkew."""
         if not self._plugin.needs_labels(pod):
             return True
         found = self._plugin.constraints(pod, "DoNotSchedule")
         keys = {each.key for each in found}
         for each in found:
-            places, _ = table.places(each.key)
-            pods, is_place = self._pods(pod, each, keys, table)
-            counts = pods[is_place]
-            is_enough = len(counts) >= (each.said.min_domains or 1)
-            least = int(counts.min()) if is_enough else 0
-            itself = each.selector.matches(pod.pod.metadata.labels)
-            refusals.refuse(places == 0, NOWHERE)
-            refusals.refuse(pods[places] > each.said.max_skew + least - itself, TOO_MANY)
+            domains, _ = table.places(each.key)
+            pods, is_eligible = self._pods(pod, each, keys, table)
+            counts = pods[is_eligible]
+            has_min_domains = len(counts) >= (each.said.min_domains or 1)
+            minimum = int(counts.min()) if has_min_domains else 0
+            self_match = each.selector.matches(pod.pod.metadata.labels)
+            refusals.reject(domains == 0, NOWHERE)
+            refusals.reject(pods[domains] > each.said.max_skew + minimum - self_match, TOO_MANY)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -68,27 +68,27 @@ class PodTopologySpreadForm:
         if not found:
             return scores
         keys = {each.key for each in found} if self._plugin.needs_labels(pod) else set()
-        places = {each.key: table.places(each.key)[0][rows] for each in found}
+        domains = {each.key: table.places(each.key)[0][rows] for each in found}
         scored = np.ones(len(rows), np.bool_)
         for key in keys:
-            scored &= places[key] > 0
+            scored &= domains[key] > 0
         if not scored.any():
             return scores
         total = np.zeros(len(rows), np.float64)
         for each in found:
-            here = places[each.key]
+            node_domains = domains[each.key]
             if each.key == HOSTNAME:
                 size = int(scored.sum())
                 pods = at_nodes(self._plugin.count(pod, each.selector, NODE), NODE, table)[rows]
             else:
-                size = int(np.count_nonzero(np.bincount(here[scored])))
-                pods = self._pods(pod, each, keys, table)[0][here]
-            more = pods * math.log(size + 2) + each.said.max_skew - 1
-            total += np.where(here > 0, more, 0.0)
+                size = int(np.count_nonzero(np.bincount(node_domains[scored])))
+                pods = self._pods(pod, each, keys, table)[0][node_domains]
+            contribution = pods * math.log(size + 2) + each.said.max_skew - 1
+            total += np.where(node_domains > 0, contribution, 0.0)
         counted = np.floor(total + 0.5).astype(np.int64)
-        least, most = int(counted[scored].min()), int(counted[scored].max())
-        if most:
-            scores[scored] = SCORE_MAX * (most + least - counted[scored]) // most
+        minimum, maximum = int(counted[scored].min()), int(counted[scored].max())
+        if maximum:
+            scores[scored] = SCORE_MAX * (maximum + minimum - counted[scored]) // maximum
         else:
             scores[scored] = SCORE_MAX
         return scores
@@ -100,31 +100,31 @@ class PodTopologySpreadForm:
 
         A node that lacks any label in `keys` is not eligible.
         """
-        said = constraint.said
-        places, codes = table.places(said.topology_key)
-        counted: Flags = places > 0
-        for key in keys - {said.topology_key}:
+        spec = constraint.said
+        domains, codes = table.places(spec.topology_key)
+        counted: Flags = domains > 0
+        for key in keys - {spec.topology_key}:
             counted = counted & (table.places(key)[0] > 0)
-        if said.node_affinity_policy != "Ignore" and picks_nodes(pod):
+        if spec.node_affinity_policy != "Ignore" and picks_nodes(pod):
             counted = counted & selected_by(pod.pod, table)
-        if said.node_taints_policy == "Honor":
-            refusals = Refusals(len(table))
-            self._taints.refuse(pod, table, refusals)
+        if spec.node_taints_policy == "Honor":
+            refusals = FilterResults(len(table))
+            self._taints.reject(pod, table, refusals)
             counted = counted & (refusals.codes == 0)
-        is_place = np.bincount(places[counted], minlength=len(codes)) > 0
+        is_eligible = np.bincount(domains[counted], minlength=len(codes)) > 0
         if not self._plugin.is_limited(pod, constraint, keys):
-            tally = self._plugin.count(pod, constraint.selector, said.topology_key)
-            return by_place(tally, codes), is_place
-        at = at_nodes(self._plugin.count(pod, constraint.selector, NODE), NODE, table)
-        pods = np.bincount(places[counted], weights=at[counted], minlength=len(codes))
-        return pods.astype(np.int64), is_place
+            tally = self._plugin.count(pod, constraint.selector, spec.topology_key)
+            return by_domain(tally, codes), is_eligible
+        per_node = at_nodes(self._plugin.count(pod, constraint.selector, NODE), NODE, table)
+        pods = np.bincount(domains[counted], weights=per_node[counted], minlength=len(codes))
+        return pods.astype(np.int64), is_eligible
 
     def places(self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table) -> Places:
         """Return the eligible domains and their counts, for the per-node filter."""
         table.refresh()
-        pods, is_place = self._pods(pod, constraint, keys, table)
-        counts = pods[is_place]
+        pods, is_eligible = self._pods(pod, constraint, keys, table)
+        counts = pods[is_eligible]
         fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts
         return Places(
-            _Pods(table.places(constraint.key)[1], pods), len(counts), (*fewest.tolist(),)
+            _DomainCounts(table.places(constraint.key)[1], pods), len(counts), (*fewest.tolist(),)
         )

@@ -30,21 +30,21 @@ class Codes:
     """Integer codes for the values of one column; 0 stands for None."""
 
     def __init__(self) -> None:
-        self._known: dict[Hashable, int] = {None: 0}
+        self._by_value: dict[Hashable, int] = {None: 0}
 
     def __len__(self) -> int:
-        return len(self._known)
+        return len(self._by_value)
 
     def of(self, value: Hashable) -> int:
         """Return a value's code, assigning a new one if needed."""
-        return self._known.setdefault(value, len(self._known))
+        return self._by_value.setdefault(value, len(self._by_value))
 
     def known(self, value: Hashable) -> int:
         """Return a value's code; -1 if no node has it."""
-        return self._known.get(value, -1)
+        return self._by_value.get(value, -1)
 
     def items(self) -> ItemsView[Hashable, int]:
-        return self._known.items()
+        return self._by_value.items()
 
 
 @dataclass(slots=True)
@@ -77,13 +77,13 @@ class Table:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._touched = cluster.follow_touched()
+        self._touched = cluster.track_changed_nodes()
         self.names: list[str] = []
         """By row. Replaced, never mutated, when nodes are added or removed."""
         self.nodes: list[NodeInfo] = []
         """By row."""
         self._rows: dict[str, int] = {}
-        self._seen: list[object] = []  # the Node object from which each row was read
+        self._sources: list[object] = []  # the Node object from which each row was read
         self._resources: dict[str, int] = {}
         self._amounts: Ints = np.zeros((3, 8, 128), np.int64)  # kind, resource, row
         self._node_changes, self._pod_changes = _Changes([]), _Changes([])
@@ -110,41 +110,41 @@ class Table:
         return self._amount(2, resource)
 
     def column(
-        self, key: Hashable, of: Callable[[NodeInfo], int], *, with_pods: bool = False
+        self, key: Hashable, compute: Callable[[NodeInfo], int], *, with_pods: bool = False
     ) -> Ints:
         """Return a cached number per node, recomputed only for changed nodes.
 
         `with_pods` means that the number also depends on the node's pods.
         """
 
-        def ask(rows: Ints) -> Ints:
+        def compute_rows(rows: Ints) -> Ints:
             nodes = (self.nodes[row] for row in rows.tolist())
-            return np.fromiter(map(of, nodes), np.int64, len(rows))
+            return np.fromiter(map(compute, nodes), np.int64, len(rows))
 
-        return self.computed(key, ask, with_pods=with_pods)
+        return self.computed(key, compute_rows, with_pods=with_pods)
 
     def computed(
-        self, key: Hashable, of: Callable[[Ints], Ints], *, with_pods: bool = True
+        self, key: Hashable, compute: Callable[[Ints], Ints], *, with_pods: bool = True
     ) -> Ints:
         """Like `column`, but vectorised: `compute` takes an array of rows."""
         changes = self._pod_changes if with_pods else self._node_changes
         found = self._columns.get(key)
         if found is None or found.seen < changes.start:
-            found = self._columns[key] = _Column(of(np.arange(len(self))), changes.end)
+            found = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
             if len(self._columns) > COLUMNS_MAX:
                 self._codes.pop(self._columns.popitem(last=False)[0], None)
         elif found.seen < changes.end:
             if len(found.rows) < len(self):
-                found.rows = _longer(found.rows, len(self))
+                found.rows = _grow(found.rows, len(self))
             changed = set(changes.rows[found.seen - changes.start :])
             rows = np.array([row for row in changed if row < len(self)], np.int64)
-            found.rows[rows] = of(rows)
+            found.rows[rows] = compute(rows)
             found.seen = changes.end
         self._columns.move_to_end(key)
         return found.rows[: len(self)]
 
     def coded(
-        self, key: Hashable, of: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
+        self, key: Hashable, compute: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
     ) -> tuple[Ints, Codes]:
         """Return a cached value per node as codes, with 0 for None."""
         codes = self._codes.get(key)
@@ -152,7 +152,7 @@ class Table:
         if codes is None or len(codes) > 2 * len(self) + CHANGES_MIN:
             codes = self._codes[key] = Codes()
             self._columns.pop(key, None)
-        return self.column(key, lambda node: codes.of(of(node)), with_pods=with_pods), codes
+        return self.column(key, lambda node: codes.of(compute(node)), with_pods=with_pods), codes
 
     def places(self, topology_key: str) -> tuple[Ints, Codes]:
         """Return each node's topology domain, as codes."""
@@ -175,9 +175,9 @@ class Table:
     def _remove(self, name: str, row: int) -> None:
         """Remove a row by moving the last row into its position."""
         del self._rows[name]
-        last, self._seen[row] = self.nodes.pop(), None
+        last, self._sources[row] = self.nodes.pop(), None
         self.names.pop()
-        self._seen.pop()
+        self._sources.pop()
         if last.name != name:
             self._rows[last.name] = row
             self.names[row], self.nodes[row] = last.name, last
@@ -188,37 +188,37 @@ class Table:
         if row == len(self.nodes):
             self.names.append(node.name)
             self.nodes.append(node)
-            self._seen.append(None)
+            self._sources.append(None)
             if row == self._amounts.shape[2]:
                 self._amounts = np.concatenate((self._amounts, 0 * self._amounts), axis=2)
         keep = max(len(self), CHANGES_MIN)
-        if self._seen[row] is not node.node or self.nodes[row] is not node:
-            self._seen[row], self.nodes[row] = node.node, node
+        if self._sources[row] is not node.node or self.nodes[row] is not node:
+            self._sources[row], self.nodes[row] = node.node, node
             self._node_changes.add(row, keep)
         self._pod_changes.add(row, keep)
         self._amounts[:, :, row] = 0
         requested = {**node.requested, PODS: len(node.pods)}
         for kind, amounts in enumerate((node.allocatable, requested, node.counted)):
             for name, amount in amounts.items():
-                place = self._resource(name)
-                self._amounts[kind, place, row] = min(amount, AMOUNT_MAX)
+                index = self._resource(name)
+                self._amounts[kind, index, row] = min(amount, AMOUNT_MAX)
 
     def _resource(self, name: str) -> int:
-        place = self._resources.setdefault(name, len(self._resources))
-        if place == self._amounts.shape[1]:
+        index = self._resources.setdefault(name, len(self._resources))
+        if index == self._amounts.shape[1]:
             self._amounts = np.concatenate((self._amounts, 0 * self._amounts), axis=1)
-        return place
+        return index
 
     def _amount(self, kind: int, resource: str) -> Ints:
-        place = self._resources.get(resource)
-        if place is None:
+        index = self._resources.get(resource)
+        if index is None:
             return np.zeros(len(self), np.int64)
-        found: Ints = self._amounts[kind, place, : len(self)]
+        found: Ints = self._amounts[kind, index, : len(self)]
         return found
 
 
-def _longer(column: Ints, size: int) -> Ints:
+def _grow(column: Ints, size: int) -> Ints:
     """Return a copy of a column with capacity for more rows."""
-    longer = np.zeros(max(size, 2 * len(column)), np.int64)
-    longer[: len(column)] = column
-    return longer
+    grown = np.zeros(max(size, 2 * len(column)), np.int64)
+    grown[: len(column)] = column
+    return grown

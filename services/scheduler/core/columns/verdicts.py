@@ -10,7 +10,7 @@ from ..schedule import ByNode
 from .table import Flags, Ints
 
 
-class Refusals:
+class FilterResults:
     """The rejection of each node while filters run in order; the first rejection wins."""
 
     def __init__(self, size: int) -> None:
@@ -20,32 +20,34 @@ class Refusals:
         """
         self.reasons: list[Rejection | None] = [None]
 
-    def refuse(self, rows: Flags, why: Rejection) -> None:
+    def reject(self, rows: Flags, rejection: Rejection) -> None:
         """Reject the flagged nodes with one reason."""
         if rows.any():
-            self.reasons.append(why)
+            self.reasons.append(rejection)
             self.codes[rows & (self.codes == 0)] = len(self.reasons) - 1
 
-    def refuse_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
+    def reject_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
         """Reject nodes with a non-zero code, each with the reason at that index."""
         if codes.any():
             new = (codes > 0) & (self.codes == 0)
             self.codes[new] = codes[new] + (len(self.reasons) - 1)
             self.reasons.extend(reasons[1:])
 
-    def refuse_one(self, row: int, why: Rejection) -> None:
+    def reject_one(self, row: int, rejection: Rejection) -> None:
         """Reject one node, overriding any earlier reason."""
-        if self.reasons[-1] != why:
-            self.reasons.append(why)
+        if self.reasons[-1] != rejection:
+            self.reasons.append(rejection)
         self.codes[row] = len(self.reasons) - 1
 
     def by_name(self, names: Sequence[str]) -> dict[str, Rejection]:
         """Return the rejections by node name."""
         found = zip(names, self.codes.tolist(), strict=True)
-        return {name: why for name, code in found if (why := self.reasons[code]) is not None}
+        return {
+            name: rejection for name, code in found if (rejection := self.reasons[code]) is not None
+        }
 
     @property
-    def fitting(self) -> Ints:
+    def feasible(self) -> Ints:
         """The rows of the nodes that are not rejected."""
         return np.flatnonzero(self.codes == 0)
 
@@ -53,31 +55,33 @@ class Refusals:
 class Rejections(ByNode[Rejection]):
     """Each node's rejection, as a mapping by node name."""
 
-    def __init__(self, names: Sequence[str], refusals: Refusals) -> None:
+    def __init__(self, names: Sequence[str], refusals: FilterResults) -> None:
         super().__init__(names)
         self._codes, self._reasons = refusals.codes, refusals.reasons
 
-    def at(self, place: int) -> Rejection:
-        why = self._reasons[int(self._codes[place])]
-        assert why is not None
-        return why
+    def at(self, index: int) -> Rejection:
+        rejection = self._reasons[int(self._codes[index])]
+        assert rejection is not None
+        return rejection
 
     def counts(self) -> Counter[Rejection]:
         """Return the number of nodes for each rejection."""
         total: Counter[Rejection] = Counter()
         for code, count in enumerate(np.bincount(self._codes).tolist()):
-            if count and (why := self._reasons[code]) is not None:
-                total[why] += count
+            if count and (rejection := self._reasons[code]) is not None:
+                total[rejection] += count
         return total
 
-    def where(self, holds: Callable[[Rejection], bool]) -> Iterator[str]:
+    def where(self, predicate: Callable[[Rejection], bool]) -> Iterator[str]:
         """Yield the names of the nodes whose rejection satisfies the predicate."""
-        return (self.names[row] for row in self.rows(holds).tolist())
+        return (self.names[row] for row in self.rows(predicate).tolist())
 
-    def rows(self, holds: Callable[[Rejection], bool]) -> Ints:
+    def rows(self, predicate: Callable[[Rejection], bool]) -> Ints:
         """Return the rows of the nodes whose rejection satisfies the predicate."""
-        known = np.array([why is not None and holds(why) for why in self._reasons])
-        return np.flatnonzero(known[self._codes])
+        is_match = np.array(
+            [rejection is not None and predicate(rejection) for rejection in self._reasons]
+        )
+        return np.flatnonzero(is_match[self._codes])
 
 
 class Totals(ByNode[int]):
@@ -95,5 +99,5 @@ class Totals(ByNode[int]):
             self._chosen = [self._names[row] for row in self._rows.tolist()]
         return self._chosen
 
-    def at(self, place: int) -> int:
-        return int(self._totals[place])
+    def at(self, index: int) -> int:
+        return int(self._totals[index])

@@ -5,12 +5,12 @@ import numpy as np
 from ..framework import PodInfo, Rejection
 from ..plugins.volume_binding import NAME
 from ..volumes import ELSEWHERE, NO_VOLUME, Volumes
-from .nodes import meant_by_any
+from .nodes import match_any_term
 from .table import Table
-from .verdicts import Refusals
+from .verdicts import FilterResults
 
-_GONE = Rejection(NAME, (NO_VOLUME,), is_final=True)
-_ELSEWHERE = Rejection(NAME, (ELSEWHERE,), is_final=True)
+_MISSING_VOLUME = Rejection(NAME, (NO_VOLUME,), is_final=True)
+_AFFINITY_CONFLICT = Rejection(NAME, (ELSEWHERE,), is_final=True)
 
 
 class VolumeBindingForm:
@@ -19,16 +19,16 @@ class VolumeBindingForm:
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
 
-    def refuse(self, pod: PodInfo, table: Table, refusals: Refusals) -> bool:
+    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
         """Reject nodes outside a bound PV's node affinity; unbound PVCs are checked per node."""
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):
             if volume is None:
-                refusals.refuse(np.ones(len(table), np.bool_), _GONE)
+                refusals.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
                 return True
             affinity = volume.spec.node_affinity
             if affinity is not None and affinity.required is not None:
-                here = meant_by_any(affinity.required.node_selector_terms, table)
-                refusals.refuse(~here, _ELSEWHERE)
+                is_match = match_any_term(affinity.required.node_selector_terms, table)
+                refusals.reject(~is_match, _AFFINITY_CONFLICT)
         return not self._volumes.has_unbound(pod.pod)

@@ -20,17 +20,17 @@ from .usage import DeviceId, Usage
 
 RESULTS_MAX = 32
 """The most devices in one ResourceClaim."""
-RETREATS_FREE = 256
+BACKTRACKS_PER_NODE = 256
 """The backtracking steps allowed on every node."""
-RETREATS_MAX = 10_000
+BACKTRACKS_MAX = 10_000
 """Additional backtracking steps per pod, across all nodes. Differs: Kubernetes stops after 10 s."""
 
-TOO_LONG = "timed out trying to allocate devices"
-NONE = "cannot allocate all claims"
+TIMED_OUT = "timed out trying to allocate devices"
+CANNOT_ALLOCATE = "cannot allocate all claims"
 INVALID = "invalid resource pools were encountered"
 
 
-class _Stopped(Exception):
+class _SearchAborted(Exception):
     """Aborts the search on a node."""
 
 
@@ -38,23 +38,23 @@ class _Stopped(Exception):
 class SearchBudget:
     """The remaining backtracking budget of one pod."""
 
-    retreats_left: int = RETREATS_MAX
+    backtracks_left: int = BACKTRACKS_MAX
 
 
 def allocate(
-    claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, effort: SearchBudget
+    claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, budget: SearchBudget
 ) -> list[list[AllocatedDevice]] | str:
     """Return the devices for each ResourceClaim, or the reason why the node has none."""
     search = _Search(claims, node, pools, usage)
-    search.retreats_left = RETREATS_FREE + effort.retreats_left
+    search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
     try:
-        return search.chosen.given if search.run() else search.refusal
-    except _Stopped as why:
-        return str(why)
+        return search.chosen.allocated if search.run() else search.refusal
+    except _SearchAborted as error:
+        return str(error)
     except RecursionError:
-        return TOO_LONG
+        return TIMED_OUT
     finally:
-        effort.retreats_left = min(effort.retreats_left, search.retreats_left)
+        budget.backtracks_left = min(budget.backtracks_left, search.backtracks_left)
 
 
 class _Search:
@@ -67,33 +67,36 @@ class _Search:
         self._node = node
         self._usage = usage
         self._pools = pools.at(node)
-        self.retreats_left = 0
+        self.backtracks_left = 0
         self._found: dict[tuple[int, str], Sequence[Candidate | Fault]] = {}
-        self._meant: Sequence[frozenset[DeviceId]] | None = None
-        self._kinds: dict[DeviceId, tuple[object, ...]] = {}
+        self._selected_ids: Sequence[frozenset[DeviceId]] | None = None
+        self._equivalence_keys: dict[DeviceId, tuple[object, ...]] = {}
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
 
     @property
     def refusal(self) -> str:
         """The reason why no allocation was found."""
-        return INVALID if any(pool.content.is_invalid for pool, _ in self._pools) else NONE
+        return (
+            INVALID if any(pool.content.is_invalid for pool, _ in self._pools) else CANNOT_ALLOCATE
+        )
 
     def run(self) -> bool:
         """Return whether an allocation exists; if so, `chosen` holds it."""
-        for claim, asked in enumerate(self._claims):
-            least = 0
-            for request in asked.requests:
+        for claim, pending in enumerate(self._claims):
+            minimum = 0
+            for request in pending.requests:
                 numbers = [
                     number
-                    for wanted in request
-                    if (number := self._number(claim, wanted)) <= len(self._devices(claim, wanted))
+                    for class_request in request
+                    if (number := self._number(claim, class_request))
+                    <= len(self._devices(claim, class_request))
                 ]
                 if not numbers:
                     return False
-                least += min(numbers)
-            if least > RESULTS_MAX:
-                text = f"claim {asked.key}: number of requested devices {least}"
-                raise _Stopped(f"{text} exceeds the claim limit of {RESULTS_MAX}")
+                minimum += min(numbers)
+            if minimum > RESULTS_MAX:
+                text = f"claim {pending.key}: number of requested devices {minimum}"
+                raise _SearchAborted(f"{text} exceeds the claim limit of {RESULTS_MAX}")
         return self._request(0, 0)
 
     def _request(self, claim: int, request: int) -> bool:
@@ -106,110 +109,130 @@ class _Search:
         return any(
             self._choose(
                 claim,
-                wanted,
-                self._number(claim, wanted),
+                class_request,
+                self._number(claim, class_request),
                 0,
                 lambda: self._request(claim, request + 1),
             )
-            for wanted in requests[request]
-            if len(self.chosen.given[claim]) + self._number(claim, wanted) <= RESULTS_MAX
+            for class_request in requests[request]
+            if len(self.chosen.allocated[claim]) + self._number(claim, class_request) <= RESULTS_MAX
         )
 
     def _choose(
-        self, claim: int, wanted: ClassRequest, number: int, start: int, after: Callable[[], bool]
+        self,
+        claim: int,
+        class_request: ClassRequest,
+        number: int,
+        start: int,
+        after: Callable[[], bool],
     ) -> bool:
         """Choose `number` devices from index `start` on, such that `after` also succeeds."""
         if not number:
             return after()
-        found = self._devices(claim, wanted)
-        in_vain: set[tuple[object, ...]] = set()
+        found = self._devices(claim, class_request)
+        failed: set[tuple[object, ...]] = set()
         for index in range(start, len(found) - number + 1):
-            candidate = self._sound(claim, wanted, found[index])
-            if in_vain and self._kind(candidate) in in_vain:
+            candidate = self._checked(claim, class_request, found[index])
+            if failed and self._equivalence_key(candidate) in failed:
                 continue
-            given = self.chosen.judge(claim, wanted, candidate)
-            if given is None:
+            allocated = self.chosen.judge(claim, class_request, candidate)
+            if allocated is None:
                 continue
-            self.chosen.add(claim, given)
-            if self._choose(claim, wanted, number - 1, index + 1, after):
+            self.chosen.add(claim, allocated)
+            if self._choose(claim, class_request, number - 1, index + 1, after):
                 return True
             self.chosen.undo(claim)
-            self.retreats_left -= 1
-            if self.retreats_left <= 0:
-                raise _Stopped(TOO_LONG)
-            if not wanted.is_admin:
-                in_vain.add(self._kind(candidate))
+            self.backtracks_left -= 1
+            if self.backtracks_left <= 0:
+                raise _SearchAborted(TIMED_OUT)
+            if not class_request.is_admin:
+                failed.add(self._equivalence_key(candidate))
         return False
 
-    def _number(self, claim: int, wanted: ClassRequest) -> int:
+    def _number(self, claim: int, class_request: ClassRequest) -> int:
         """Return how many devices a request needs; mode All needs at least one."""
-        return len(self._devices(claim, wanted)) or 1 if wanted.count is None else wanted.count
+        return (
+            len(self._devices(claim, class_request)) or 1
+            if class_request.count is None
+            else class_request.count
+        )
 
-    def _devices(self, claim: int, wanted: ClassRequest) -> Sequence[Candidate | Fault]:
+    def _devices(self, claim: int, class_request: ClassRequest) -> Sequence[Candidate | Fault]:
         """Return the candidate devices that match a request, in order."""
-        key = claim, wanted.name
+        key = claim, class_request.name
         if key not in self._found:
-            if wanted.count is None:
-                self._found[key] = [*self._all(claim, wanted)]
+            if class_request.count is None:
+                self._found[key] = [*self._all(claim, class_request)]
             else:
-                lists = [found for part in self._parts() if (found := self._of(part, wanted))]
+                lists = [
+                    found
+                    for part in self._parts()
+                    if (found := self._candidates_in(part, class_request))
+                ]
                 self._found[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
         return self._found[key]
 
-    def _of(self, part: Part, wanted: ClassRequest) -> Sequence[Candidate | Fault]:
-        if wanted.is_admin:
-            return part.selected(wanted.selectors, self._node)
-        return part.free(wanted.selectors, self._node, self._usage)
+    def _candidates_in(
+        self, part: Part, class_request: ClassRequest
+    ) -> Sequence[Candidate | Fault]:
+        if class_request.is_admin:
+            return part.selected(class_request.selectors, self._node)
+        return part.free(class_request.selectors, self._node, self._usage)
 
     def _parts(self) -> Iterable[Part]:
         for pool, parts in self._pools:
             if not (pool.content.is_incomplete or pool.content.is_invalid):
                 yield from parts
 
-    def _all(self, claim: int, wanted: ClassRequest) -> Iterable[Candidate]:
+    def _all(self, claim: int, class_request: ClassRequest) -> Iterable[Candidate]:
         """Yield all devices that match a request with allocationMode All."""
         for pool, parts in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
                 state = "invalid" if pool.content.is_invalid else "being updated"
-                text = (
-                    f"claim {self._claims[claim].key}, request {wanted.name}: asks for all devices"
-                )
+                text = f"claim {self._claims[claim].key}, request {class_request.name}: asks for all devices"
                 name = "/".join(pool.id)
-                raise _Stopped(f"{text}, but resource pool {name} is currently {state}")
+                raise _SearchAborted(f"{text}, but resource pool {name} is currently {state}")
             for part in parts:
-                for each in part.selected(wanted.selectors, self._node):
-                    candidate = self._sound(claim, wanted, each)
+                for each in part.selected(class_request.selectors, self._node):
+                    candidate = self._checked(claim, class_request, each)
                     used = self._usage.consumed(candidate.id) or {}
-                    if capacity.taken(candidate.device, wanted.capacity, used) is not None:
+                    if (
+                        capacity.consumption(candidate.device, class_request.capacity, used)
+                        is not None
+                    ):
                         yield candidate
 
-    def _sound(self, claim: int, wanted: ClassRequest, found: Candidate | Fault) -> Candidate:
+    def _checked(
+        self, claim: int, class_request: ClassRequest, found: Candidate | Fault
+    ) -> Candidate:
         """Return the candidate, or abort the search if its selector failed to evaluate."""
         if isinstance(found, Candidate):
             return found
-        name = wanted.of.metadata.name
-        whose = f"class {name}" if found.is_of_class else f"claim {self._claims[claim].key}"
-        raise _Stopped(f"{whose}: {found.text}")
+        name = class_request.of.metadata.name
+        source = f"class {name}" if found.is_of_class else f"claim {self._claims[claim].key}"
+        raise _SearchAborted(f"{source}: {found.text}")
 
-    def _kind(self, candidate: Candidate) -> tuple[object, ...]:
+    def _equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable in this search."""
-        if candidate.id not in self._kinds:
-            is_meant = (candidate.id in each for each in self._selected())
-            self._kinds[candidate.id] = (*self.chosen.kind(candidate), *is_meant)
-        return self._kinds[candidate.id]
+        if candidate.id not in self._equivalence_keys:
+            is_selected = (candidate.id in each for each in self._selected())
+            self._equivalence_keys[candidate.id] = (*self.chosen.kind(candidate), *is_selected)
+        return self._equivalence_keys[candidate.id]
 
     def _selected(self) -> Sequence[frozenset[DeviceId]]:
         """Return the matching devices of each distinct selector set, if there are several."""
-        if self._meant is None:
-            requests = chain(*(asked.requests for asked in self._claims))
-            every = {wanted.selectors for request in requests for wanted in request}
-            self._meant = [
+        if self._selected_ids is None:
+            requests = chain(*(pending.requests for pending in self._claims))
+            selector_sets = {
+                class_request.selectors for request in requests for class_request in request
+            }
+            self._selected_ids = [
                 frozenset(
                     each.id
                     for part in self._parts()
                     for each in part.selected(selectors, self._node)
                     if isinstance(each, Candidate)
                 )
-                for selectors in (every if len(every) > 1 else ())
+                for selectors in (selector_sets if len(selector_sets) > 1 else ())
             ]
-        return self._meant
+        return self._selected_ids

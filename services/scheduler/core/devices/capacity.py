@@ -12,9 +12,11 @@ from pybernetes.machinery import quantity
 Amounts = Mapping[str, Decimal]
 
 
-def taken(device: Device, wanted: Mapping[str, str] | None, used: Amounts) -> dict[str, str] | None:
+def consumption(
+    device: Device, requests: Mapping[str, str] | None, used: Amounts
+) -> dict[str, str] | None:
     """Return a request's consumption of each capacity; None if it cannot be satisfied."""
-    requested = wanted or {}
+    requested = requests or {}
     if not requested.keys() <= device.capacity.keys():
         return None
     amounts = {}
@@ -38,16 +40,16 @@ def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
         return requested
     amount = quantity.parse(requested)
     if policy.valid_range is not None and policy.valid_range.min is not None:
-        least = quantity.parse(policy.valid_range.min)
-        if amount <= least:
+        minimum = quantity.parse(policy.valid_range.min)
+        if amount <= minimum:
             return policy.valid_range.min
         if policy.valid_range.step is None:
             return requested
         step = quantity.value(policy.valid_range.step)
-        steps = -((int(least) - quantity.value(requested)) // step)
-        return quantity.format_like(least + steps * step, policy.valid_range.min)
-    enough = (each for each in policy.valid_values if amount <= quantity.parse(each))
-    return next(enough, requested)
+        steps = -((int(minimum) - quantity.value(requested)) // step)
+        return quantity.format_like(minimum + steps * step, policy.valid_range.min)
+    sufficient = (each for each in policy.valid_values if amount <= quantity.parse(each))
+    return next(sufficient, requested)
 
 
 def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
@@ -57,7 +59,7 @@ def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
     if (allowed := policy.valid_range) is not None:
         if allowed.max is not None and value > quantity.parse(allowed.max):
             return False
-        least = quantity.value(allowed.min or "0")
-        return allowed.step is None or not (int(value) - least) % quantity.value(allowed.step)
+        minimum = quantity.value(allowed.min or "0")
+        return allowed.step is None or not (int(value) - minimum) % quantity.value(allowed.step)
     values = policy.valid_values
     return not values or any(value == quantity.parse(each) for each in values)

@@ -16,7 +16,7 @@ from .requests import ClassRequest, PendingClaim
 from .slices import Candidate
 from .usage import DeviceId, PoolId, Usage
 
-REPELLING = ("NoSchedule", "NoExecute")
+BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 """Device taints with these effects exclude requests that do not tolerate them."""
 
 
@@ -38,62 +38,62 @@ class Chosen:
     def __init__(self, claims: Sequence[PendingClaim], pools: Sequence[Pool], usage: Usage) -> None:
         self._pools = pools
         self._usage = usage
-        self._constraints = [[*map(Constraint, asked.constraints)] for asked in claims]
+        self._constraints = [[*map(Constraint, pending.constraints)] for pending in claims]
         self._holders: dict[DeviceId, list[int]] = {}
         self._shares: dict[DeviceId, list[Mapping[str, str]]] = {}
         self._counters: dict[PoolId, Counters] = {}
-        self.given: list[list[AllocatedDevice]] = [[] for _ in claims]
+        self.allocated: list[list[AllocatedDevice]] = [[] for _ in claims]
 
     def judge(
-        self, claim: int, wanted: ClassRequest, candidate: Candidate
+        self, claim: int, request: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
         """Return the allocation of a device to a request; None if it is not possible."""
         device, holders = candidate.device, self._holders.get(candidate.id, ())
-        if wanted.is_admin:
+        if request.is_admin:
             if claim in holders:
                 return None
         elif holders or self._usage.is_exclusive(candidate.id):
             return None
-        if not _is_tolerated(candidate, wanted):
+        if not _is_tolerated(candidate, request):
             return None
         for constraint in self._constraints[claim]:
-            if constraint.concerns(wanted) and not constraint.allows(candidate):
+            if constraint.concerns(request) and not constraint.allows(candidate):
                 return None
         used = self._used(candidate.id)
-        share = capacity.taken(device, wanted.capacity, used or {})
+        share = capacity.consumption(device, request.capacity, used or {})
         if share is None:
             return None
         is_shared = bool(device.allow_multiple_allocations)
         is_first = used is None or not is_shared
         counters = consumed(device) if is_first else {}
-        if counters and not self._has(candidate.id[:2], counters):
+        if counters and not self._has_counters(candidate.id[:2], counters):
             return None
-        return AllocatedDevice(wanted, candidate, share if is_shared else None, counters)
+        return AllocatedDevice(request, candidate, share if is_shared else None, counters)
 
-    def add(self, claim: int, given: AllocatedDevice) -> None:
-        device = given.candidate.id
+    def add(self, claim: int, allocated: AllocatedDevice) -> None:
+        device = allocated.candidate.id
         for constraint in self._constraints[claim]:
-            if constraint.concerns(given.wanted):
-                constraint.add(given.candidate)
-        self.given[claim].append(given)
-        if given.share is None:
+            if constraint.concerns(allocated.wanted):
+                constraint.add(allocated.candidate)
+        self.allocated[claim].append(allocated)
+        if allocated.share is None:
             self._holders.setdefault(device, []).append(claim)
         else:
-            self._shares.setdefault(device, []).append(given.share)
-        self._count(device[:2], given.counters, 1)
+            self._shares.setdefault(device, []).append(allocated.share)
+        self._count(device[:2], allocated.counters, 1)
 
     def undo(self, claim: int) -> None:
         """Undo the last choice for a ResourceClaim."""
-        given = self.given[claim].pop()
-        device = given.candidate.id
+        allocated = self.allocated[claim].pop()
+        device = allocated.candidate.id
         for constraint in self._constraints[claim]:
-            if constraint.concerns(given.wanted):
+            if constraint.concerns(allocated.wanted):
                 constraint.undo()
-        if given.share is None:
+        if allocated.share is None:
             self._holders[device].pop()
         else:
             self._shares[device].pop()
-        self._count(device[:2], given.counters, -1)
+        self._count(device[:2], allocated.counters, -1)
 
     def kind(self, candidate: Candidate) -> tuple[object, ...]:
         """Return the properties, apart from selectors, that distinguish a free device in this
@@ -104,7 +104,9 @@ class Chosen:
             return (candidate.id,)
         return (
             device.taints,
-            tuple(each.value(candidate) for every in self._constraints for each in every),
+            tuple(
+                each.value(candidate) for constraints in self._constraints for each in constraints
+            ),
             msgspec.json.encode(device.capacity) if device.capacity else b"",
             (candidate.id[:2], msgspec.json.encode(device.consumes_counters))
             if device.consumes_counters
@@ -122,23 +124,24 @@ class Chosen:
                 used[name] = used.get(name, Decimal()) + quantity.parse(amount)
         return used
 
-    def _has(self, pool_id: PoolId, counters: Counters) -> bool:
+    def _has_counters(self, pool_id: PoolId, counters: Counters) -> bool:
         """Whether a pool has enough of the shared counters left for a device."""
-        left = next(pool.left(self._usage) for pool in self._pools if pool.id == pool_id)
-        taken = self._counters.get(pool_id, {})
+        available = next(pool.left(self._usage) for pool in self._pools if pool.id == pool_id)
+        in_use = self._counters.get(pool_id, {})
         return all(
-            amount <= left[key] - taken.get(key, Decimal()) for key, amount in counters.items()
+            amount <= available[key] - in_use.get(key, Decimal())
+            for key, amount in counters.items()
         )
 
-    def _count(self, pool_id: PoolId, counters: Counters, by: int) -> None:
-        taken = self._counters.setdefault(pool_id, {}) if counters else {}
+    def _count(self, pool_id: PoolId, counters: Counters, sign: int) -> None:
+        in_use = self._counters.setdefault(pool_id, {}) if counters else {}
         for key, amount in counters.items():
-            taken[key] = taken.get(key, Decimal()) + by * amount
+            in_use[key] = in_use.get(key, Decimal()) + sign * amount
 
 
-def _is_tolerated(candidate: Candidate, wanted: ClassRequest) -> bool:
+def _is_tolerated(candidate: Candidate, request: ClassRequest) -> bool:
     return all(
-        any(device_claims.tolerates(each, taint) for each in wanted.tolerations)
+        any(device_claims.tolerates(each, taint) for each in request.tolerations)
         for taint in candidate.device.taints
-        if taint.effect in REPELLING
+        if taint.effect in BLOCKING_EFFECTS
     )

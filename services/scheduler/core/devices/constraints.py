@@ -21,9 +21,9 @@ class Constraint:
         self._attribute = found.match_attribute or found.distinct_attribute or ""
         self._values: list[Any] = []
 
-    def concerns(self, wanted: ClassRequest) -> bool:
+    def concerns(self, request: ClassRequest) -> bool:
         """Whether the constraint applies to a request."""
-        return wanted.is_among(self._requests)
+        return request.is_among(self._requests)
 
     def allows(self, candidate: Candidate) -> bool:
         """Whether another device can be added."""

@@ -25,7 +25,7 @@ from pybernetes.machinery.pod_resources import Amounts
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """The prefix of a DeviceClass's implicit extended resource name."""
 
-Mapped = ContainerExtendedResourceRequest
+RequestMapping = ContainerExtendedResourceRequest
 
 
 class ExtendedResources:
@@ -61,11 +61,11 @@ class ExtendedResources:
 
 
 @dataclass(frozen=True, slots=True)
-class Extended:
+class ExtendedClaim:
     """The ResourceClaim for a pod's extended resources, and its container request mappings."""
 
     claim: ResourceClaim
-    mappings: tuple[Mapped, ...]
+    mappings: tuple[RequestMapping, ...]
 
 
 def claim_name(pod: Pod) -> str:
@@ -73,10 +73,10 @@ def claim_name(pod: Pod) -> str:
     return f"{pod.metadata.name[:200]}-extended-resources-{pod.metadata.uid[:8]}"
 
 
-def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> Extended:
+def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     """Build the ResourceClaim for a pod's extended resources from their DeviceClasses."""
     requests: list[DeviceRequest] = []
-    mappings: list[Mapped] = []
+    mappings: list[RequestMapping] = []
     for resource, found in classes.items():
         more, mapped = _requests(pod, resource, found.metadata.name)
         requests += more
@@ -96,50 +96,56 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> Extended:
         ),
         spec=ResourceClaimSpec(devices=DeviceClaim(requests=tuple(requests))),
     )
-    return Extended(claim, tuple(mappings))
+    return ExtendedClaim(claim, tuple(mappings))
 
 
-def _requests(pod: Pod, resource: str, of: str) -> tuple[list[DeviceRequest], list[Mapped]]:
+def _requests(
+    pod: Pod, resource: str, class_name: str
+) -> tuple[list[DeviceRequest], list[RequestMapping]]:
     """Return the requests for one resource; init containers reuse those of later containers."""
     first, spec = len(pod.spec.init_containers), pod.spec
     containers = [*spec.init_containers, *spec.containers]
-    lasting: dict[int, DeviceRequest] = {}
-    mappings: list[Mapped] = []
+    long_running: dict[int, DeviceRequest] = {}
+    mappings: list[RequestMapping] = []
     for index, each in enumerate(containers):
         amount = _amount(each, resource)
         if amount and (index >= first or each.restart_policy == "Always"):
-            lasting[index] = _request(index, each, resource, of, amount)
-            mappings.append(_mapped(each, resource, lasting[index].name))
-    most: DeviceRequest | None = None
-    borrowing: list[tuple[Container, str]] = []
+            long_running[index] = _request(index, each, resource, class_name, amount)
+            mappings.append(_mapped(each, resource, long_running[index].name))
+    largest: DeviceRequest | None = None
+    reusing: list[tuple[Container, str]] = []
     for index, each in enumerate(containers[:first]):
-        left = 0 if index in lasting else _amount(each, resource)
-        for lender, request in lasting.items():
-            if left > 0 and lender > index and request.exactly is not None:
-                left -= request.exactly.count
+        remaining = 0 if index in long_running else _amount(each, resource)
+        for later_index, request in long_running.items():
+            if remaining > 0 and later_index > index and request.exactly is not None:
+                remaining -= request.exactly.count
                 mappings.append(_mapped(each, resource, request.name))
-        if left > 0:
-            made = _request(index, each, resource, of, left)
-            borrowing.append((each, made.name))
-            if most is None or left > _count(most):
-                most = made
-    if most is not None:
-        mappings += [_mapped(each, resource, most.name) for each, _ in borrowing]
-    return [*([most] if most is not None else []), *lasting.values()], mappings
+        if remaining > 0:
+            extra = _request(index, each, resource, class_name, remaining)
+            reusing.append((each, extra.name))
+            if largest is None or remaining > _count(largest):
+                largest = extra
+    if largest is not None:
+        mappings += [_mapped(each, resource, largest.name) for each, _ in reusing]
+    return [*([largest] if largest is not None else []), *long_running.values()], mappings
 
 
-def _request(index: int, of: Container, resource: str, kind: str, count: int) -> DeviceRequest:
-    place = sorted(of.resources.requests if of.resources else ()).index(resource)
+def _request(
+    index: int, container: Container, resource: str, kind: str, count: int
+) -> DeviceRequest:
+    position = sorted(container.resources.requests if container.resources else ()).index(resource)
     exactly = ExactDeviceRequest(device_class_name=kind, allocation_mode="ExactCount", count=count)
-    return DeviceRequest(name=f"container-{index}-request-{place}", exactly=exactly)
+    return DeviceRequest(name=f"container-{index}-request-{position}", exactly=exactly)
 
 
 def _count(request: DeviceRequest) -> int:
     return request.exactly.count if request.exactly is not None else 0
 
 
-def _mapped(container: Container, resource: str, request: str) -> Mapped:
-    return Mapped(container_name=container.name, resource_name=resource, request_name=request)
+def _mapped(container: Container, resource: str, request: str) -> RequestMapping:
+    return RequestMapping(
+        container_name=container.name, resource_name=resource, request_name=request
+    )
 
 
 def _amount(container: Container, resource: str) -> int:

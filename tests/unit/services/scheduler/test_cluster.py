@@ -36,7 +36,7 @@ def test_a_pod_found_elsewhere_than_assumed_moves() -> None:
     moved = cluster.set_pod(pod("web", requests={"cpu": "1"}, node="b"))
     assert moved == {Change.POD_REMOVED, Change.POD_ADDED}
     assert load(cluster) == {"a": {}, "b": {"cpu": 1000}}
-    assert cluster.place_of("web") == "b"
+    assert cluster.node_of("web") == "b"
 
 
 def test_pods_may_be_known_before_their_node_and_after_it() -> None:

@@ -49,7 +49,7 @@ def test_a_pod_with_a_node_is_judged_as_if_it_had_none() -> None:
     here = pod("web", requests={"cpu": "2"}, node="a")
     cluster = cluster_of(here)
     assert {each.node for each in explained(cluster, here).candidates} == {"a", "b"}
-    assert cluster.place_of("web") == "a"
+    assert cluster.node_of("web") == "a"
 
 
 def test_those_who_would_have_to_go_are_named() -> None:
@@ -58,7 +58,7 @@ def test_those_who_would_have_to_go_are_named() -> None:
     )
     found = explained(cluster, pod("new", requests={"cpu": "2"}, priority=5)).eviction
     assert isinstance(found, Preemption)
-    assert cluster.place_of(found.victims[0].uid) == found.node
+    assert cluster.node_of(found.victims[0].uid) == found.node
     assert isinstance(explained(cluster, pod("new", requests={"cpu": "2"})).eviction, Declined)
 
 

@@ -162,7 +162,7 @@ def test_a_promise_that_is_heard_late_takes_no_pod_off_its_node() -> None:
     world.cluster.assume(promised, "a")
     world.nominations.set(promised, "a")
     assert isinstance(world.place(wanting("other", 0)), Unschedulable)
-    assert world.cluster.place_of("promised") == "a"
+    assert world.cluster.node_of("promised") == "a"
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -52,7 +52,7 @@ def test_a_pod_that_leaves_helps_those_for_whom_there_is_room_then() -> None:
         popped(queue)
         queue.refused(each.uid, frozenset({"NodeResourcesFit"}), 0.0)
     changes = cluster.remove_pod("one")
-    queue.wake(changes, 100.0, has_room=cluster.room_at("a"))
+    queue.wake(changes, 100.0, has_room=cluster.may_fit_on("a"))
     assert [popped(queue, 100.0) for _ in range(3)] == ["important", "small", None]
 
 

@@ -19,9 +19,13 @@ READY = {"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00
 
 
 def cidr(
-    name: str, *cidrs: str, ready: bool = True, deleted: datetime | None = None, held: bool = True
+    name: str,
+    *cidrs: str,
+    ready: bool = True,
+    deleted: datetime | None = None,
+    has_finalizer: bool = True,
 ) -> ServiceCIDR:
-    metadata: dict[str, Any] = {"name": name, "finalizers": [FINALIZER] if held else []}
+    metadata: dict[str, Any] = {"name": name, "finalizers": [FINALIZER] if has_finalizer else []}
     if deleted is not None:
         metadata["deletionTimestamp"] = deleted.isoformat()
     tree = {
@@ -52,7 +56,7 @@ def ready(action: Action) -> str:
 
 
 def test_new_service_cidr_gets_the_finalizer_before_it_is_ready() -> None:
-    (patch,) = actions(cidr("a", "10.1.0.0/24", ready=False, held=False))
+    (patch,) = actions(cidr("a", "10.1.0.0/24", ready=False, has_finalizer=False))
     assert finalizers(patch) == [FINALIZER]
     (status_patch,) = actions(cidr("a", "10.1.0.0/24", ready=False))
     assert ready(status_patch) == "True"
@@ -79,4 +83,4 @@ def test_deletion_proceeds_if_another_ready_cidr_covers_the_addresses() -> None:
 
 def test_finalizer_removal_waits_for_the_deletion_grace_period() -> None:
     assert actions(cidr("a", "10.1.0.0/24", deleted=NOW)) == [RecheckAt(NOW + DELETION_GRACE)]
-    assert actions(cidr("a", "10.1.0.0/24", deleted=NOW, held=False)) == []
+    assert actions(cidr("a", "10.1.0.0/24", deleted=NOW, has_finalizer=False)) == []
