@@ -5,8 +5,8 @@ import numpy as np
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.inter_pod_affinity import KEPT_APART, NOT_APART, NOT_NEAR, InterPodAffinity
 from .counts import at_nodes
+from .results import FilterResults
 from .table import Ints, Table
-from .verdicts import FilterResults
 
 
 class InterPodAffinityForm:

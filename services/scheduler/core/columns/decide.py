@@ -18,11 +18,11 @@ from ..nominations import Nominations
 from ..optional_methods import concerns
 from ..schedule import Assigned, SameForAll, Unschedulable
 from .kinds import Kinds
-from .known_refusals import UnschedulableCache
 from .nominated import nominated
 from .resources import FitForm
+from .results import FilterResults, Rejections, Totals
 from .table import Ints, Table
-from .verdicts import FilterResults, Rejections, Totals
+from .unschedulable_cache import UnschedulableCache
 
 FEASIBLE_NODES_MIN = 100
 """The feasible nodes to find when a plugin runs per node. Source: minFeasibleNodesToFind."""

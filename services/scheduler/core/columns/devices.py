@@ -4,8 +4,8 @@ import numpy as np
 
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.dynamic_resources import DynamicResources
+from .results import FilterResults
 from .table import Ints, Table
-from .verdicts import FilterResults
 
 
 class DynamicResourcesForm:

@@ -3,8 +3,8 @@
 from typing import Protocol, TypeAlias
 
 from ..framework import PodInfo
+from .results import FilterResults
 from .table import Ints, Table
-from .verdicts import FilterResults
 
 
 class ArrayFilter(Protocol):

@@ -10,8 +10,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import ByKind
+from .results import FilterResults
 from .table import Codes, Ints, Table
-from .verdicts import FilterResults
 
 POD_KEYS_MAX = 200
 """The number of pod keys whose results are cached per plugin."""

@@ -9,8 +9,8 @@ from ..framework import SCORE_MAX, PodInfo
 from ..plugins.node_affinity import ELSEWHERE, NOT_ALLOWED, affinity_of, picks_nodes
 from ..plugins.node_name import OTHER_NODE
 from ..pod_counts import NODE
+from .results import FilterResults
 from .table import Flags, Ints, Table
-from .verdicts import FilterResults
 
 _NO_FIELD = ":"
 """An invalid label key, which stands for fields that nodes do not have."""

@@ -14,8 +14,8 @@ from ..nominations import Nominations
 from ..plugins.node_resources import NodeResourcesFit
 from ..schedule import Unschedulable
 from .nominated import nominated
+from .results import Rejections
 from .table import Ints, Table
-from .verdicts import Rejections
 
 Amounts = Mapping[str, Ints]
 """Per resource that the pod requests, one amount per node."""

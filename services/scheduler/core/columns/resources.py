@@ -11,8 +11,8 @@ from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
 from ..plugins.node_resources import NodeResourcesFit, on_line
 from ..settings.arguments import ScoringStrategy
 from .nominated import none_nominated
+from .results import FilterResults
 from .table import Flags, Floats, Ints, Table
-from .verdicts import FilterResults
 
 _LAST_BIT = 62
 """Further resources share this bit, so nodes that lack different ones may get the same reason."""

@@ -21,8 +21,8 @@ from ..pod_counts import NODE
 from .counts import at_nodes, by_domain
 from .kinds import Kinds
 from .nodes import selected_by
+from .results import FilterResults
 from .table import Codes, Flags, Ints, Table
-from .verdicts import FilterResults
 
 
 @dataclass(frozen=True, slots=True)

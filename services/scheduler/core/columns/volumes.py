@@ -6,8 +6,8 @@ from ..framework import PodInfo, Rejection
 from ..plugins.volume_binding import NAME
 from ..volumes import ELSEWHERE, NO_VOLUME, Volumes
 from .nodes import match_any_term
+from .results import FilterResults
 from .table import Table
-from .verdicts import FilterResults
 
 _MISSING_VOLUME = Rejection(NAME, (NO_VOLUME,), is_final=True)
 _AFFINITY_CONFLICT = Rejection(NAME, (ELSEWHERE,), is_final=True)
