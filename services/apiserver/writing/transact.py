@@ -5,6 +5,7 @@ one transaction. Otherwise the failed transaction returns the current value, and
 made again. An error based on cached objects is raised only after the store confirms them.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import field
@@ -29,8 +30,8 @@ from ..storage.expiry import Leases
 from .charge import Charge
 from .namespaces import NAMESPACES, check_open, is_certainly_active
 
-ATTEMPTS_MAX = 50
-"""Maximum attempts when the object is written concurrently."""
+RETRY_S = 34.0
+"""How long a write that loses to concurrent ones is retried. Source: requestTimeoutUpperBound."""
 
 SELF_CONFIGURING_GROUPS = frozenset({"admissionregistration.k8s.io"})
 """Groups that configure this server: a write returns only once the caches have it."""
@@ -126,7 +127,9 @@ class Transactor:
         state = self._read_cache(resource, namespace, name)
         if dry_run:
             await self._read_store(state)
-        for _ in range(ATTEMPTS_MAX):
+        now = asyncio.get_running_loop().time
+        deadline_s = now() + RETRY_S
+        while now() < deadline_s:
             try:
                 if prepare is not None:
                     await prepare(state.found.tree() if state.found else None)

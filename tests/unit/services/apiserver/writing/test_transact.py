@@ -1,5 +1,6 @@
 """Writes: decisions on cached objects, and what happens when the cache was wrong."""
 
+import asyncio
 import dataclasses
 import random
 from collections.abc import Callable
@@ -35,6 +36,7 @@ from pybernetes.services.apiserver.writing.transact import (
     Transactor,
     value_of,
 )
+from tests.support.loop import simulate
 
 MAPS = Resource("", "v1", "ConfigMap", "configmaps", namespaced=True)
 EVENTS = Resource("", "v1", "Event", "events", namespaced=True)
@@ -246,28 +248,37 @@ async def test_nothing_slips_into_a_namespace_that_just_began_to_end(world: Worl
     assert world.stored(MAPS, "a") is None
 
 
-async def test_who_never_wins_is_told_so(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={}))
-    world.catch_up()
-    real = world.store.commit
+def write_after_losing(rounds: int) -> Json:
+    """Write a ConfigMap that a rival changes just before each of the first commits."""
 
-    async def interfering(transaction: Transaction) -> Committed | Refused:
-        await world.given(MAPS, tree(MAPS, "a", data={"n": str(world.store.revision)}))
-        return await real(transaction)
+    async def main(_: object) -> Json:
+        world = World()
+        await world.given(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
+        await world.given(MAPS, tree(MAPS, "a", data={}))
+        world.catch_up()
+        commit, key, rivals = world.store.commit, world.key(MAPS, "a"), list(range(rounds))
 
-    def decide(old: Json | None) -> Decision:
-        return Store(tree(MAPS, "a", data={"ours": "x"}))
+        async def interfering(transaction: Transaction) -> Committed | Refused:
+            await asyncio.sleep(0.1)
+            if rivals:
+                value = value_of(tree(MAPS, "a", data={"rival": str(rivals.pop())}))
+                await commit(Transaction({key: world.store.data[key].revision}, {key: value}))
+            return await commit(transaction)
 
-    world.store.commit, given = interfering, real
+        world.store.commit = interfering
+        await world.transactor.write(MAPS, "default", "a", adding("ours"))
+        return world.stored(MAPS, "a")["data"]
 
-    async def plain(resource: Resource, made: Json) -> None:
-        key = world.key(resource, made["metadata"]["name"])
-        guards = {key: world.store.data[key].revision}
-        await given(Transaction(guards, {key: value_of(made)}))
+    return simulate(main, seed=1)
 
-    world.given = plain
+
+def test_write_that_loses_many_rounds_succeeds() -> None:
+    assert write_after_losing(200) == {"rival": "0", "ours": "x"}
+
+
+def test_write_that_loses_until_the_deadline_gets_a_conflict() -> None:
     with pytest.raises(Conflict, match="too many concurrent writes"):
-        await world.transactor.write(MAPS, "default", "a", decide)
+        write_after_losing(1000)
 
 
 async def test_events_share_a_lease_and_get_another_when_it_is_lost(world: World) -> None:
