@@ -1,7 +1,7 @@
 """A cache entry: one object at one revision, with its bytes and its selectable fields.
 
-The bytes are made once, when the object changes, and shared by every list and every watcher. What
-selectors need is read from them only if there ever is a selector.
+The JSON is built once per change and shared by all lists and watchers. Labels and fields are parsed
+lazily, when a selector needs them.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,7 +18,7 @@ _METADATA: Final = b'"metadata":{'
 _VERSION: Final = b'"resourceVersion":"'
 
 FieldsOf = Callable[[Json], Mapping[str, str]]
-"""From an object to the values of what field selectors can name."""
+"""Extracts an object's selectable fields."""
 
 
 class _Labels(msgspec.Struct, gc=False):
@@ -34,15 +34,15 @@ _LABELLED: Final = msgspec.json.Decoder(_Labelled)
 
 
 class Encoding(Protocol):
-    """A form in which objects are sent: JSON in this or that version, or protobuf."""
+    """A wire encoding of objects: JSON in some API version, or protobuf."""
 
     @property
     def separator(self) -> bytes:
-        """What stands between two objects of a list."""
+        """The bytes between two items of a list."""
         ...
 
     def of(self, entry: "Entry") -> bytes:
-        """Return an object as it stands in a list."""
+        """Encode an object as a list item."""
         ...
 
 
@@ -66,10 +66,10 @@ class Entry:
     ) -> None:
         self.key: Final = key
         self.namespace: Final = namespace
-        """Empty: it belongs to the whole cluster."""
+        """Empty for cluster-scoped objects."""
         self.name: Final = key[key.rfind("/") + 1 :]
         self.raw: Final = raw
-        """Its JSON, resourceVersion included."""
+        """The object's JSON, including its resourceVersion."""
         self.revision: Final = revision
         self._fields_of = fields_of
         self._labels: Mapping[str, str] | None = None
@@ -78,7 +78,7 @@ class Entry:
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """Its labels."""
+        """The object's labels, parsed on first use."""
         if self._labels is None:
             labels = _LABELLED.decode(self.raw).metadata.labels or {}
             self._labels = {intern(name): intern(value) for name, value in labels.items()}
@@ -86,19 +86,19 @@ class Entry:
 
     @property
     def fields(self) -> Mapping[str, str]:
-        """What field selectors can name, but for what is empty."""
+        """The non-empty selectable fields, parsed on first use."""
         if self._fields is None:
             fields = self._fields_of(orjson.loads(self.raw))
             self._fields = {name: intern(value) for name, value in fields.items() if value}
         return self._fields
 
     def tree(self) -> Json:
-        """Return the object; the caller may change it."""
+        """Return a fresh copy of the object, which the caller may modify."""
         decoded: Json = orjson.loads(self.raw)
         return decoded
 
     def form(self, name: str, make: Callable[[bytes], bytes]) -> bytes:
-        """Return the object in another form than JSON, made from its JSON the first time."""
+        """Return the object in another encoding, converted from its JSON once and cached."""
         forms = self._forms
         if forms is None:
             forms = self._forms = {}
@@ -108,13 +108,13 @@ class Entry:
         return made
 
     def at(self, revision: int) -> "Entry":
-        """Return the same object as seen at a later revision."""
+        """Return the same object with a later resourceVersion."""
         raw = with_version(without_version(self.raw), revision)
         return Entry(self.key, self.namespace, raw, revision, self._fields_of)
 
 
 def value_of(tree: Json) -> bytes:
-    """Return what the store holds of an object: no resourceVersion, and metadata early."""
+    """Encode an object for the store: without resourceVersion, and with metadata near the start."""
     metadata = {key: value for key, value in tree["metadata"].items() if key != "resourceVersion"}
     value = {"kind": tree["kind"], "apiVersion": tree["apiVersion"], "metadata": metadata}
     value.update((key, part) for key, part in tree.items() if key not in value)

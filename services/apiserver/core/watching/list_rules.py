@@ -20,12 +20,12 @@ _MATCH, _INITIAL = "resourceVersionMatch", "sendInitialEvents"
 def check_list(
     *, match: str, version: str, continue_: str, send_initial_events: bool | None
 ) -> None:
-    """Raise Invalid for options of a list that contradict each other."""
+    """Raise Invalid for conflicting list options."""
     _raise_if_any(list(_list_causes(match, version, continue_, send_initial_events)))
 
 
 def check_watch(*, match: str, continue_: str, send_initial_events: bool | None) -> None:
-    """Raise Invalid for options of a watch that contradict each other."""
+    """Raise Invalid for conflicting watch options."""
     _raise_if_any(list(_watch_causes(match, continue_, send_initial_events)))
 
 

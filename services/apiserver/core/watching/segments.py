@@ -1,8 +1,7 @@
 """A resource's objects in key order, in segments from which list responses are joined.
 
-A segment never changes: a write puts another one in its place. So a list is a handful of segments,
-valid as long as anybody holds them, and each is deflated once for all lists, until one of its
-objects changes.
+Segments are immutable: a write replaces one. A list is therefore a few segments that stay valid
+while referenced, and each is deflated once for all lists until one of its objects changes.
 """
 
 from bisect import bisect_left, bisect_right
@@ -13,27 +12,27 @@ from . import deflate
 from .entry import Encoding, Entry
 
 LENGTH: Final = 128
-"""Objects in a segment: one with twice as many is cut, one with a quarter joins its neighbour."""
+"""Target objects per segment: it is split at twice this size, and merged at a quarter."""
 
 
 class Segment:
-    """Some neighbours, fixed."""
+    """An immutable run of consecutive entries."""
 
     __slots__ = ("_deflated", "_sizes", "entries", "keys")
 
     def __init__(self, keys: list[str], entries: list[Entry]) -> None:
-        """Take over both lists; they are sorted by key."""
+        """Takes ownership of both lists, which must be sorted by key."""
         self.keys: Final = keys
         self.entries: Final = entries
         self._sizes: dict[Encoding, int] = {}
         self._deflated: dict[Encoding, deflate.Piece] = {}
 
     def joined(self, encoding: Encoding) -> bytes:
-        """Return its objects, a separator between them; not kept: the objects' own bytes are."""
+        """Join the encoded objects with the separator. Only the objects' own bytes are cached."""
         return encoding.separator.join([encoding.of(entry) for entry in self.entries])
 
     def size(self, encoding: Encoding) -> int:
-        """Return how many bytes `joined` has; counted once."""
+        """Return the length of `joined`, cached."""
         size = self._sizes.get(encoding)
         if size is None:
             size = sum([len(encoding.of(entry)) for entry in self.entries])
@@ -42,35 +41,37 @@ class Segment:
         return size
 
     def is_measured(self, encoding: Encoding) -> bool:
-        """Return whether `size` is at hand, and so every object's form."""
+        """Return whether `size` is cached, and thus every object is already encoded."""
         return encoding in self._sizes
 
     def deflated(self, encoding: Encoding) -> deflate.Piece:
-        """Return its objects, joined and deflated; made once."""
+        """Return the joined objects deflated, cached."""
         made = self._deflated.get(encoding)
         if made is None:
             made = self._deflated[encoding] = deflate.piece(self.joined(encoding))
         return made
 
     def is_deflated(self, encoding: Encoding) -> bool:
-        """Return whether `deflated` is at hand."""
+        """Return whether `deflated` is cached."""
         return encoding in self._deflated
 
     def between(self, first: int, last: int) -> "Segment":
-        """Return a part of it."""
+        """Return a slice of the segment."""
         return Segment(self.keys[first:last], self.entries[first:last])
 
 
 class Ordered:
-    """Objects in the order of their keys; as a snapshot they stay as they are."""
+    """Objects in key order; immutable when used as a snapshot."""
 
     def __init__(self, segments: list[Segment]) -> None:
-        """Take over a list of segments that follow each other, none of them empty."""
+        """Takes ownership of a list of consecutive, non-empty segments."""
         self._segments = segments
         self._firsts = [segment.keys[0] for segment in segments]
 
     def below(self, prefix: str, after: str = "") -> Iterator[Segment]:
-        """Yield everything below a prefix, past the key `after`; whole segments where possible."""
+        """Yield the objects under a prefix, past the key `after`, as whole segments where
+        possible.
+        """
         start = max(prefix, after)
         end = prefix + "\U0010ffff"
         for number in range(self._number(start), len(self._segments)):
@@ -84,7 +85,7 @@ class Ordered:
                 yield segment.between(*first_last)
 
     def at(self, key: str) -> Entry | None:
-        """Return one object."""
+        """Look up an entry by key."""
         if not self._segments:
             return None
         segment = self._segments[self._number(key)]
@@ -93,19 +94,19 @@ class Ordered:
         return segment.entries[place] if is_there else None
 
     def count(self, prefix: str, after: str = "") -> int:
-        """Return how many objects there are below a prefix, past the key `after`."""
+        """Count the objects under a prefix, past the key `after`."""
         return sum(len(segment.keys) for segment in self.below(prefix, after))
 
     def _number(self, key: str) -> int:
-        """Return which segment a key is in, or would be."""
+        """Return the index of the segment that has or would have a key."""
         return max(bisect_right(self._firsts, key) - 1, 0)
 
 
 class Segments(Ordered):
-    """Objects by key, in order."""
+    """A mutable map of objects in key order."""
 
     def __init__(self, entries: Iterable[Entry] = (), length: int = LENGTH) -> None:
-        """Take objects in any order, to be kept in segments of about `length`."""
+        """`entries` may be in any order; they are stored in segments of about `length`."""
         self._length = length
         self._entries = {entry.key: entry for entry in entries}
         ordered = sorted(self._entries.values(), key=lambda entry: entry.key)
@@ -115,15 +116,14 @@ class Segments(Ordered):
         return len(self._entries)
 
     def get(self, key: str) -> Entry | None:
-        """Return one object."""
         return self._entries.get(key)
 
     def snapshot(self) -> Ordered:
-        """Return the objects as they are now: it costs a pointer for each segment."""
+        """Return a snapshot, at the cost of one pointer per segment."""
         return Ordered(self._segments.copy())
 
     def put(self, entry: Entry) -> Entry | None:
-        """Take an object; return the one that stood there before."""
+        """Insert or replace an entry, and return the previous one."""
         key = entry.key
         previous = self._entries.get(key)
         self._entries[key] = entry
@@ -151,7 +151,7 @@ class Segments(Ordered):
         return None
 
     def remove(self, key: str) -> Entry | None:
-        """Drop an object; return it, None if there was none."""
+        """Remove an entry and return it, or None if it is absent."""
         previous = self._entries.pop(key, None)
         if previous is None:
             return None
@@ -175,7 +175,7 @@ class Segments(Ordered):
 
 
 def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:
-    """Yield sorted objects as segments."""
+    """Split sorted entries into segments."""
     for start in range(0, len(entries), length):
         piece = entries[start : start + length]
         yield Segment([entry.key for entry in piece], piece)

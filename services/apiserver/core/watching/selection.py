@@ -11,12 +11,12 @@ NAMESPACE = "metadata.namespace"
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Which objects of a resource a list or a watch is about."""
+    """The namespace, name and selectors of a list or watch."""
 
     namespace: str = ""
-    """Empty: those of all namespaces."""
+    """Empty for all namespaces."""
     name: str = ""
-    """Empty: of every name."""
+    """Empty for any name."""
     by_labels: labels.Selector | None = None
     by_fields: fields.FieldSelector | None = None
 
@@ -27,7 +27,7 @@ class Selection:
 
     @property
     def pin(self) -> tuple[str, str] | None:
-        """Return a field and the one value of it that every selected object has."""
+        """A (field, value) pair that every selected object must have, for indexing; or None."""
         if self.name:
             return NAME, self.name
         for term in self.by_fields.terms if self.by_fields is not None else ():
@@ -49,7 +49,7 @@ class Selection:
 
 
 def value_of(entry: Entry, field: str) -> str:
-    """Return an object's value of a field that selectors can name."""
+    """Return the value of an object's selectable field."""
     if field == NAME:
         return entry.name
     if field == NAMESPACE:

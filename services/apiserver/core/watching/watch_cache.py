@@ -1,8 +1,7 @@
 """The watch cache of one resource: current objects and recent events, for lists and watches.
 
-Pure: one feeder applies the store's changes in order, and everything else reads. An object's JSON
-is made once, when it changes, and shared by every list and every watcher.
-
+Pure: a single writer applies the store's changes in order, and everything else reads. An object's
+JSON is built once per change and shared by all lists and watchers.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher.
 """
 
@@ -17,18 +16,18 @@ from .selection import Selection
 from .watchers import Watchers
 
 HISTORY_EVENTS_MAX = 4_096
-"""Changes that a watch can resume over; one that needs more has to list again."""
+"""The number of events that a watch can resume across; an older watch must relist."""
 
 HISTORY_BYTES_MAX = 32 << 20
-"""As many pods as that; of larger objects less is remembered."""
+"""Enough for HISTORY_EVENTS_MAX pods; larger objects get a shorter history."""
 
 PENDING_EVENTS_MAX = 10_000
 PENDING_BYTES_MAX = 8 << 20
-"""A watcher further behind than either is cut off: it resumes, or lists again."""
+"""A watcher that exceeds either limit is terminated, and must resume or relist."""
 
 
 class Delivery:
-    """What one event means to those watchers for whom it is, say, an addition."""
+    """An event as one type (ADDED, MODIFIED or DELETED), shared by the watchers that see it so."""
 
     __slots__ = ("_forms", "_frame", "entry", "previous", "type")
 
@@ -36,19 +35,19 @@ class Delivery:
         self.type = type
         self.entry = entry
         self.previous = previous
-        """What a modified object was."""
+        """The old object of a MODIFIED event."""
         self._frame: bytes | None = None
         self._forms: dict[str, bytes] | None = None
 
     @property
     def frame(self) -> bytes:
-        """The line of a JSON watch stream; made once."""
+        """The event's line in a JSON watch stream, cached."""
         if self._frame is None:
             self._frame = b'{"type":"%b","object":%b}\n' % (self.type.encode(), self.entry.raw)
         return self._frame
 
     def form(self, name: str, make: Callable[["Delivery"], bytes]) -> bytes:
-        """Return another form of the event, made the first time and shared by those who want it."""
+        """Return the event in another encoding, built once and shared by all watchers."""
         forms = self._forms
         if forms is None:
             forms = self._forms = {}
@@ -59,7 +58,7 @@ class Delivery:
 
 
 class Event:
-    """One change: the object after it and before it."""
+    """One change, with the new and the old object."""
 
     __slots__ = ("_deliveries", "entry", "previous", "revision")
 
@@ -71,11 +70,13 @@ class Event:
 
     @property
     def size(self) -> int:
-        """How many bytes it keeps that the cache itself does not: the object as it was."""
+        """The bytes that only the history retains: those of the old object."""
         return 0 if self.previous is None else len(self.previous.raw)
 
     def seen_through(self, selection: Selection) -> Delivery | None:
-        """Return what a watcher of this selection is told: a change can look like a deletion."""
+        """Return the event as a watcher of this selection sees it; an update can look like a
+        deletion.
+        """
         is_selected = self.entry is not None and selection.matches(self.entry)
         was_selected = self.previous is not None and selection.matches(self.previous)
         if is_selected:
@@ -97,7 +98,7 @@ class Event:
 
 
 class Watcher:
-    """One watch: what it has not been sent yet."""
+    """One watch and its queue of unsent events."""
 
     __slots__ = (
         "_bytes",
@@ -113,19 +114,19 @@ class Watcher:
     def __init__(self, selection: Selection, after: int, wake: Callable[[], None]) -> None:
         self.selection = selection
         self.after = after
-        """Only events of later revisions are for it."""
+        """Only events after this revision are delivered."""
         self.pending: list[Delivery] = []
         self.is_cut = False
-        """It fell too far behind, or the cache was refilled: it must end."""
+        """The watch must end: it fell too far behind, or the cache was refilled."""
         self.owes_progress = False
-        """Somebody asked how far it is; whoever sends its events says so after them."""
+        """A progress notification was requested; it is sent after the pending events."""
         self._bytes = 0
         self._is_over = False
         self.wake = wake
-        """Called whenever there is something to take."""
+        """Called whenever the sender has something to do."""
 
     def offer(self, delivery: Delivery, revision: int) -> None:
-        """Queue what happened at a revision, and wake the one who sends it."""
+        """Queue an event and wake the sender; terminate the watch if its queue is full."""
         if self.is_cut or revision <= self.after:
             return
         self._bytes += len(delivery.entry.raw)
@@ -136,7 +137,7 @@ class Watcher:
         self.wake()
 
     def take(self) -> list[Delivery]:
-        """Return everything pending; nothing is pending then."""
+        """Return and clear the pending events."""
         taken, self.pending = self.pending, []
         self._bytes = 0
         if self._is_over and not self.is_cut:
@@ -149,19 +150,19 @@ class Watcher:
         self.wake() if self.pending else self.cut()
 
     def ask_progress(self) -> None:
-        """Have it said how far this watch is."""
+        """Request a progress notification for this watch."""
         self.owes_progress = True
         self.wake()
 
     def cut(self) -> None:
-        """End this watch: it cannot be kept complete."""
+        """Terminate the watch and drop its pending events."""
         self.is_cut = True
         self.pending = []
         self.wake()
 
 
 class Clock:
-    """How far caches are that are fed from one stream."""
+    """The current revision, shared by the caches that one watch stream feeds."""
 
     __slots__ = ("revision",)
 
@@ -170,13 +171,13 @@ class Clock:
 
 
 class WatchCache:
-    """The objects of one resource as of `revision`, and the changes that led there."""
+    """The objects of one resource as of `revision`, and a history of recent events."""
 
     def __init__(self, clock: Clock | None = None, floor: int = 0) -> None:
-        """Begin empty, as the resource has been since the revision `floor`."""
+        """Start empty; `floor` is the revision since which the resource has been empty."""
         self._clock = clock or Clock()
         self._floor = floor  # every later event is in the history
-        self._progress_asked = 0  # the revision at which somebody asked last
+        self._progress_asked = 0  # the revision of the last progress request
         self._objects = Segments()
         self._history: deque[Event] = deque()
         self._history_bytes = 0
@@ -185,7 +186,7 @@ class WatchCache:
 
     @property
     def revision(self) -> int:
-        """Every change up to here is known."""
+        """The revision up to which all changes have been applied."""
         return self._clock.revision
 
     @revision.setter
@@ -199,7 +200,7 @@ class WatchCache:
         return isinstance(key, str) and self._objects.get(key) is not None
 
     def refill(self, entries: Iterable[Entry], revision: int) -> None:
-        """Begin anew at a revision: the history is forgotten, and every watch ends."""
+        """Replace the contents at a revision, clear the history and terminate all watches."""
         self._objects = Segments(entries)
         self._history.clear()
         self._history_bytes = 0
@@ -209,7 +210,7 @@ class WatchCache:
             listener()
 
     def apply(self, key: str, entry: Entry | None, revision: int) -> None:
-        """Take one change, None for a deletion, and tell the watchers."""
+        """Apply one change (None for a deletion) and notify the watchers."""
         previous = self._objects.remove(key) if entry is None else self._objects.put(entry)
         if entry is None and previous is None:
             return
@@ -224,7 +225,7 @@ class WatchCache:
                     watcher.offer(delivery, revision)
 
     def expire(self, revision: int) -> None:
-        """End every watch; those that have not seen a revision get Gone and must list again."""
+        """Terminate all watches; resuming from before `revision` then gets Gone and must relist."""
         history = self._history
         while history and history[0].revision <= revision:
             self._history_bytes -= history.popleft().size
@@ -232,20 +233,20 @@ class WatchCache:
         self.cut_all()
 
     def replace(self, key: str, entry: Entry | None) -> None:
-        """Change an object without an event. Watchers learn of it only after `expire`."""
+        """Replace an object without an event. Watchers see the change only after `expire`."""
         self._objects.remove(key) if entry is None else self._objects.put(entry)
         for listener in self._listeners:
             listener()
 
     def last_change_of(self, matches: Callable[[Entry], object]) -> int:
-        """Return the newest revision in the history from or to a matching object; 0 if none."""
+        """Return the latest revision in the history whose old or new object matches, or 0."""
         for event in reversed(self._history):
             if any(entry and matches(entry) for entry in (event.entry, event.previous)):
                 return event.revision
         return 0
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """Have somebody told, for as long as we live, that some object is another one now."""
+        """Register a permanent callback that is called whenever any object changes."""
         self._listeners.append(listener)
 
     def _remember(self, event: Event) -> None:
@@ -258,23 +259,22 @@ class WatchCache:
             self._floor = forgotten.revision
 
     def get(self, key: str) -> Entry | None:
-        """Return one object."""
         return self._objects.get(key)
 
     def snapshot(self) -> Ordered:
-        """Return the objects as they are now."""
+        """Return an immutable snapshot of the objects."""
         return self._objects.snapshot()
 
     def segments(self, prefix: str) -> Iterator[Segment]:
-        """Yield the objects below a prefix by key."""
+        """Yield the segments under a prefix, in key order."""
         return self._objects.below(prefix)
 
     def select(self, prefix: str, selection: Selection) -> Iterator[Entry]:
-        """Yield the selected objects below a prefix by key."""
+        """Yield the selected objects under a prefix, in key order."""
         return selected(self._objects, prefix, selection)
 
     def watch(self, selection: Selection, after: int, wake: Callable[[], None]) -> Watcher:
-        """Begin a watch of everything after a revision. Raises Gone if that is too long ago.
+        """Start a watch after a revision. Raises Gone if the revision is too old.
 
         The caller ends it with `unwatch`.
         """
@@ -292,23 +292,25 @@ class WatchCache:
         return watcher
 
     def ask_progress(self) -> None:
-        """Have it said how far every watch is, also of those yet to begin from before now."""
+        """Request progress notifications for all watches, including later ones from older
+        revisions.
+        """
         self._progress_asked = self.revision
         for watcher in self._watchers:
             watcher.ask_progress()
 
     def cut_all(self) -> None:
-        """End every watch: the server is about to stop."""
+        """Terminate all watches immediately, as on shutdown."""
         for watcher in self._watchers:
             watcher.cut()
 
     def finish_all(self) -> None:
-        """End every watch after what has happened so far: there will be no more."""
+        """End all watches once their pending events are sent; no more events will follow."""
         for watcher in self._watchers:
             watcher.finish()
 
     def unwatch(self, watcher: Watcher) -> None:
-        """Forget a watch."""
+        """Unregister a watcher."""
         self._watchers.remove(watcher)
 
     def _since(self, revision: int) -> list[Event]:
@@ -324,13 +326,13 @@ class WatchCache:
 def selected(
     objects: Ordered, prefix: str, selection: Selection, after: str = ""
 ) -> Iterator[Entry]:
-    """Yield the selected objects below a prefix by key, those past the key `after`."""
+    """Yield the selected objects under a prefix in key order, past the key `after`."""
     if selection.name:
         only = objects.at(prefix + selection.name)
         if only is not None and only.key > after and selection.matches(only):
             yield only
         if only is not None or prefix.endswith(f"/{selection.namespace}/"):
-            return  # other namespaces may have more of that name
+            return  # otherwise, other namespaces may have objects of that name
     takes_all = selection.takes_all
     for segment in objects.below(prefix, after):
         for entry in segment.entries:

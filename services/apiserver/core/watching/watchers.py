@@ -1,8 +1,7 @@
 """The watchers of one resource, indexed so that an event visits only those it may match.
 
-Watchers of equal selections form a group: what an event means to them is worked out once. Groups
-that insist on one value of a field, as every node agent insists on its node's name, are found by
-that value.
+Watchers with equal selections form a group, so each event is matched once per group. Groups that
+require one value of a field, as node agents do with their node's name, are indexed by that value.
 """
 
 from collections import Counter
@@ -21,7 +20,7 @@ class Member(Protocol):
 
     @property
     def selection(self) -> Selection:
-        """What it wants to know of."""
+        """The objects that it watches."""
         ...
 
 
@@ -43,15 +42,15 @@ class Watchers(Generic[W]):
         self._groups: dict[Selection, Group[W]] = {}
         self._pinned: dict[tuple[str, str], dict[Selection, Group[W]]] = {}
         self._loose: dict[Selection, Group[W]] = {}
-        self._fields: Counter[str] = Counter()  # fields that groups insist on: how many do
+        self._fields: Counter[str] = Counter()  # number of groups indexed by each field
 
     def __iter__(self) -> Iterator[W]:
-        """Every watcher; they may change meanwhile."""
+        """Iterate over all watchers; safe against adding and removing meanwhile."""
         for group in list(self._groups.values()):
             yield from list(group.watchers.values())
 
     def add(self, watcher: W) -> None:
-        """Let a watcher be told."""
+        """Register a watcher."""
         selection = watcher.selection
         group = self._groups.get(selection)
         if group is None:
@@ -65,7 +64,7 @@ class Watchers(Generic[W]):
         group.watchers[id(watcher)] = watcher
 
     def remove(self, watcher: W) -> None:
-        """Forget a watcher; nothing if it is not here."""
+        """Unregister a watcher, if it is registered."""
         selection = watcher.selection
         group = self._groups.get(selection)
         if group is None or group.watchers.pop(id(watcher), None) is None or group.watchers:
@@ -84,7 +83,7 @@ class Watchers(Generic[W]):
             del self._fields[pin[0]]
 
     def concerned(self, *states: Entry | None) -> Iterator[Group[W]]:
-        """Yield the groups that may care for a change between these states of an object."""
+        """Yield the groups that may match the old or new state of an object."""
         yield from self._loose.values()
         for name in self._fields:
             values = {value_of(state, name) for state in states if state is not None}

@@ -16,26 +16,26 @@ _PORTS: Final = {HTTPS: 443, "http": 80}
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """An address, or a port of a service."""
+    """A webhook's endpoint: a URL, or a port of a Service."""
 
     scheme: str
     authority: str
-    """Host and port, as errors and the Host header name them."""
+    """Host and port, for error messages and the Host header."""
     path: str
     host: str
-    """Also whom the webhook's certificate must name."""
+    """Also the name to verify in the webhook's certificate."""
     port: int
     namespace: str = ""
-    """That of the service; empty: it is no service."""
+    """The Service's namespace; empty for a URL."""
     service: str = ""
 
     def target(self, timeout_s: int) -> str:
-        """Return the path, which says how long we wait."""
+        """Return the request path with the `timeout` parameter."""
         return f"{self.path}?timeout={timeout_s}s"
 
 
 def place_of(config: Json) -> Place:
-    """Return the place. Raises ValueError without one."""
+    """Parse a clientConfig. Raises ValueError if it has no usable endpoint."""
     service = config.get("service")
     if service is not None:
         port = service.get("port") or _PORTS[HTTPS]
@@ -54,5 +54,5 @@ def place_of(config: Json) -> Place:
 
 
 def _path(path: str) -> str:
-    """Return a path without empty steps."""
+    """Normalize a path, removing empty segments."""
     return normpath(f"/{path.lstrip('/')}")

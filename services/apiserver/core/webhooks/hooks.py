@@ -18,41 +18,41 @@ class Hook:
     """One webhook."""
 
     configuration: str
-    """The name of the object that it stands in."""
+    """The name of its webhook configuration."""
     name: str
     index: int
-    """Its place among all webhooks."""
+    """The webhook's position in the call order."""
     config: Json
     matcher: Matcher
 
     @property
     def id(self) -> str:
-        """A name that no other webhook has."""
+        """A unique name: `<configuration>/<webhook>`."""
         return f"{self.configuration}/{self.name}"
 
     @property
     def timeout_s(self) -> int:
-        """How long it may take."""
+        """The call timeout."""
         return self.config.get("timeoutSeconds") or TIMEOUT_S
 
     @property
     def may_fail(self) -> bool:
-        """Whether it does not matter if it cannot be asked."""
+        """Whether call failures are ignored (failurePolicy Ignore)."""
         return self.config.get("failurePolicy") == "Ignore"
 
     @property
     def is_reinvocable(self) -> bool:
-        """Whether it is asked again when others change the object after it."""
+        """Whether it is called again if a later plugin changes the object."""
         return self.config.get("reinvocationPolicy") == "IfNeeded"
 
     @property
     def allows_dry_run(self) -> bool:
-        """Whether it does nothing that a dry run must not."""
+        """Whether its sideEffects allow dry-run requests."""
         return self.config.get("sideEffects") in ("None", "NoneOnDryRun")
 
 
 class Hooks(HookIndex[Hook]):
-    """All webhooks of a kind, by the name of their configuration and in its order."""
+    """All mutating or all validating webhooks, ordered by configuration name and position."""
 
     def __init__(self, configurations: Iterable[Json]) -> None:
         found = [

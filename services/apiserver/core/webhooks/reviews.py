@@ -27,7 +27,7 @@ REFUSED_CODE_MIN: Final = 400
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """Of which kind the objects of a request are: subresources have their own."""
+    """The kind of a request's objects; subresources have their own."""
 
     group: str
     version: str
@@ -35,7 +35,7 @@ class Kind:
 
 
 def version_of(webhook: Json) -> str:
-    """Return the first version that a webhook and we understand. Raises ValueError."""
+    """Return the first of a webhook's review versions that we support. Raises ValueError."""
     for version in webhook.get("admissionReviewVersions") or ():
         if version in VERSIONS:
             return str(version)
@@ -46,7 +46,7 @@ def version_of(webhook: Json) -> str:
 
 
 def place(resource: Resource, kind: Kind, subresource: str, prefix: str = "") -> Json:
-    """Return how a review names a place in the API; `request` is before what the caller said."""
+    """Return a review's kind and resource fields; with `prefix`, the `request*` variants."""
     names = ("requestKind", "requestResource", "requestSubResource")
     kind_key, resource_key, part_key = names if prefix else ("kind", "resource", "subResource")
     found: Json = {
@@ -63,7 +63,7 @@ def place(resource: Resource, kind: Kind, subresource: str, prefix: str = "") ->
 
 
 def user_info(user: Requester | None) -> Json:
-    """Return who asks."""
+    """Return the request's UserInfo."""
     if user is None:  # the server itself
         return {"username": "system:apiserver", "groups": ["system:masters"]}
     found: Json = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
@@ -72,26 +72,26 @@ def user_info(user: Requester | None) -> Json:
 
 
 def review(version: str, uid: str, request: Json) -> bytes:
-    """Return the whole review."""
+    """Encode an AdmissionReview request."""
     tree = {"kind": KIND, "apiVersion": f"{GROUP}/{version}", "request": {"uid": uid, **request}}
     return orjson.dumps(tree)
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What a webhook said."""
+    """A parsed webhook response."""
 
     is_allowed: bool
     status: Json
-    """Why not."""
+    """The Status of a denial."""
     patch: Sequence[Json]
     warnings: Sequence[str]
     annotations: Mapping[str, str]
-    """For the audit log."""
+    """Audit annotations."""
 
 
 def verdict(version: str, uid: str, answer: Json, *, is_mutating: bool) -> Verdict:
-    """Return what an answer says. Raises ValueError if it cannot be right."""
+    """Parse an AdmissionReview response. Raises ValueError if it is invalid."""
     response = answer.get("response")
     if not isinstance(response, dict):
         raise ValueError("webhook response was absent")
@@ -111,7 +111,7 @@ def verdict(version: str, uid: str, answer: Json, *, is_mutating: bool) -> Verdi
 
 
 def refusal(name: str, status: Json) -> ApiError:
-    """Return the error that a caller gets when a webhook says no."""
+    """Return the API error for a webhook's denial."""
     text = f'admission webhook "{name}" denied the request'
     why = status.get("message") or status.get("reason")
     found = {

@@ -14,15 +14,15 @@ from .. import trees
 _REQUIRED = frozenset(
     f"{prefix}{name}" for prefix in ("", "requests.", "limits.") for name in ("cpu", "memory")
 )
-"""If a quota counts these, every container has to say how much of them it takes."""
+"""If a quota tracks one of these, every container must specify it."""
 
 
 class RefusedError(Exception):
-    """A quota does not allow the object; the text is for its maker."""
+    """A ResourceQuota rejects the object; the message is returned to the client."""
 
 
 def concerns(verb: str, which: quota.GroupResource, subresource: str) -> bool:
-    """Return whether such a write may ever take more than before."""
+    """Return whether this kind of write can increase quota usage."""
     if not quota.is_counted(which):
         return False
     if verb == "create":
@@ -44,13 +44,13 @@ def charge(
     subresource: str = "",
     usage: quota.Amounts | None = None,
 ) -> list[Json]:
-    """Return the quotas whose usage grows, as they are with it. Raises RefusedError.
+    """Return the quotas whose usage grows, with the new usage. Raises RefusedError.
 
-    `usage` is that of `new`, if it depends on other objects.
+    `usage` is the usage of `new`, if it depends on other objects.
     """
     is_plain = (which, subresource) == (quota.PODS, "")
     if old is not None and is_plain and quota.is_terminating(old) == quota.is_terminating(new):
-        return []  # nothing else that a plain update may change counts
+        return []  # no other change in a plain pod update affects quota
     concerned = [found for found in quotas if _concerned(found, which, new)]
     for found in concerned:
         _check_counted(found, which, new)
@@ -76,7 +76,7 @@ def _concerned(found: Json, which: quota.GroupResource, obj: Json) -> bool:
 
 
 def _limited(found: Json, which: quota.GroupResource) -> list[str]:
-    """Return the names of what a quota limits and objects of a resource take."""
+    """Return the names in a quota's hard limits that the resource consumes."""
     return sorted(
         name for name in trees.members(found, "status.hard") if which in quota.consumers(name)
     )
@@ -93,7 +93,7 @@ def _check_counted(found: Json, which: quota.GroupResource, new: Json) -> None:
 
 
 def _unstated(pod: Json, required: Iterable[str]) -> str:
-    """Return what has to be said of which containers, "" if all is."""
+    """Describe which containers lack required requests or limits; "" if none do."""
     spec = trees.members(pod, "spec")
     if trees.members(spec, "resources.requests") or trees.members(spec, "resources.limits"):
         return ""
@@ -115,7 +115,7 @@ def _check_positive(usage: Mapping[str, str]) -> None:
 
 
 def _more(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
-    """Return by how much an object takes more than before."""
+    """Return the increase in usage since `before`."""
     found = {}
     for name, amount in usage.items():
         more = quantity.parse(amount) - quantity.parse(before.get(name, "0"))
@@ -125,7 +125,7 @@ def _more(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]
 
 
 def _charged(found: Json, more: Mapping[str, str], *, is_forced: bool) -> Json:
-    """Return a quota with more used. Raises RefusedError if that is too much, unless forced."""
+    """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
     hard, used = trees.members(found, "status.hard"), trees.members(found, "status.used")
     new = {name: quota.total((used.get(name, "0"), amount)) for name, amount in more.items()}
     exceeded = [name for name in more if quantity.parse(new[name]) > quantity.parse(hard[name])]

@@ -1,8 +1,7 @@
 """Client-side `kubectl apply`: the last-applied-configuration annotation.
 
-Who goes on from there with server-side apply, as the manager "kubectl", takes over what the
-annotation says without conflicts, and finds the annotation up to date when going back.
-
+On switching to server-side apply as the field manager "kubectl", the fields in the annotation are
+taken over without conflicts. The annotation is kept up to date for switching back.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/
 lastapplied{manager,updater}.go.
 """
@@ -23,11 +22,11 @@ MANAGER: Final = "kubectl"
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 _ESCAPED: Final = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
-"""What Go does not write into JSON as it is."""
+"""The characters that Go's JSON encoder escapes."""
 
 
 def contested(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Conflict]:
-    """Return the conflicts but those about fields that are still as they were applied last."""
+    """Drop the conflicts on fields that still have their last-applied values."""
     try:
         last = json.loads(trees.annotations_of(live).get(LAST_APPLIED) or "")
         if last.get("apiVersion") != live.get("apiVersion"):
@@ -35,14 +34,14 @@ def contested(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Confli
         shape = of_type(type_)
         found = apply.compare(shape, last, live)
         same = fieldsets.difference(apply.fields_of(shape, last), found.changed)
-    except (ValueError, AttributeError, TypeError):  # nobody's JSON, or of nothing like the object
+    except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
         return conflicts
     allowed = set(fieldsets.paths(fieldsets.difference(same, found.removed)))
     return [each for each in conflicts if each.path not in allowed]
 
 
 def noted(tree: Json, config: Json) -> Json:
-    """Return an object whose annotation, if it has one, holds what has been applied now."""
+    """Update the last-applied annotation to `config`, if the object has one."""
     annotations = trees.annotations_of(tree)
     if not annotations.get(LAST_APPLIED):
         return tree

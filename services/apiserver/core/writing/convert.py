@@ -3,8 +3,9 @@
 Events are stored as v1 and served as events.k8s.io/v1 too; HorizontalPodAutoscalers are stored as
 autoscaling/v2 and served as v1 too. All other kinds are stored as they are served.
 
-What autoscaling/v1 cannot say travels in annotations, as in Kubernetes. Differs: `behavior`
-has v2's form. Source: Kubernetes pkg/apis/events/v1/conversion.go, pkg/apis/autoscaling/v1.
+Fields that autoscaling/v1 lacks round-trip through annotations, as in Kubernetes. Differs:
+`behavior` has v2's form. Source: Kubernetes pkg/apis/events/v1/conversion.go,
+pkg/apis/autoscaling/v1.
 """
 
 import json
@@ -31,7 +32,7 @@ OLD_AUTOSCALERS = Resource(
 )
 
 _CONVERTED = frozenset(each.plural for each in (EVENTS, AUTOSCALERS))
-"""Everything else is not even looked up."""
+"""Fast path: other plurals skip the lookup."""
 
 _EVENT_NAMES = {
     "involvedObject": "regarding",
@@ -54,14 +55,14 @@ _CURRENT_METRICS = "autoscaling.alpha.kubernetes.io/current-metrics"
 
 
 def storage_of(resource: Resource) -> Resource:
-    """Return the resource as which objects of this one are stored: mostly itself."""
+    """Return a resource's storage version, which is usually the resource itself."""
     if resource.plural not in _CONVERTED:
         return resource
     return _STORED_AS.get(resource, resource)
 
 
 def to_storage(obj: Json, resource: Resource) -> Json:
-    """Return an object served as `resource` in the form in which it is stored."""
+    """Convert an object from the served `resource` to the storage version."""
     if resource.plural not in _CONVERTED:
         return obj
     converter = _TO_STORAGE.get(resource)
@@ -69,7 +70,7 @@ def to_storage(obj: Json, resource: Resource) -> Json:
 
 
 def from_storage(obj: Json, resource: Resource) -> Json:
-    """Return a stored object in the form in which `resource` serves it."""
+    """Convert a stored object to the served `resource`."""
     if resource.plural not in _CONVERTED:
         return obj
     converter = _FROM_STORAGE.get(resource)
@@ -77,7 +78,7 @@ def from_storage(obj: Json, resource: Resource) -> Json:
 
 
 def to_version(obj: Json, version: str) -> tuple[Type, Json] | None:
-    """Return an object in another version, and its type there; None if there is no such version."""
+    """Convert an object to another version and return it with its type; None if there is none."""
     kind = obj["kind"]
     source, target = _served(obj["apiVersion"], kind), _served(version, kind)
     if source is None or target is None:
@@ -93,7 +94,7 @@ def _served(version: str, kind: str) -> ResourceType | None:
 
 
 def default_metric() -> Json:
-    """Return the metric by which an autoscaler scales that names none."""
+    """Return the default metric of an HPA."""
     return _cpu_metric("target", CPU_UTILIZATION_PERCENT)
 
 
@@ -166,7 +167,7 @@ def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, sta
 
 
 def _taken(annotations: Json, key: str) -> Any:
-    """Return what an annotation holds, and take it away; malformed ones stay as they are."""
+    """Pop an annotation and parse it as JSON; a malformed one is left in place."""
     try:
         found = json.loads(annotations.get(key) or "null")
     except ValueError:

@@ -21,7 +21,7 @@ FINALIZER_ORPHAN = "orphan"
 _POLICIES = ("Orphan", "Background", "Foreground")
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
-"""Without a propagation policy these leave their pods behind, as their v1 APIs always have."""
+"""These orphan their pods by default, as their v1 APIs always have."""
 _NOT_WITH_UNSAFE = (
     *("dryRun", "propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"),
 )
@@ -33,21 +33,21 @@ _RETURNED = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Take the object out of the store now. `last` is its last state."""
+    """Remove the object from the store now. `last` is its final state."""
 
     last: Json
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Store `obj`, which says that its deletion has begun; whoever holds it lets go later."""
+    """Store `obj` with its deletionTimestamp; finalizers or the grace period delay the removal."""
 
     obj: Json
 
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """The deletion had begun before, and this request does not hasten it."""
+    """The object is already being deleted, and this request changes nothing."""
 
 
 Outcome = Remove | Mark | Keep
@@ -84,7 +84,7 @@ def decide(
 
 
 def is_removable(obj: Json, strategy: Strategy) -> bool:
-    """Return whether nothing holds a deleted object any more: take it out of the store."""
+    """Return whether a terminating object has no grace period or finalizers left."""
     metadata = trees.members(obj, "metadata")
     return (
         bool(metadata.get("deletionTimestamp"))
@@ -95,7 +95,7 @@ def is_removable(obj: Json, strategy: Strategy) -> bool:
 
 
 def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
-    """Write when the object has to be gone. A later request may bring that forward only."""
+    """Set the deletionTimestamp and grace period. A later request may only shorten them."""
     if not metadata.get("deletionTimestamp"):
         metadata["deletionTimestamp"] = timestamps.format(now + timedelta(seconds=grace_s))
         if generation := metadata.get("generation"):
@@ -109,7 +109,7 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
 
 
 def _finalizers(present: list[str], options: Json, *, orphans_by_default: bool) -> list[str]:
-    """Return the finalizers with the one that the propagation policy asks for."""
+    """Return the finalizers, adjusted for the propagation policy."""
     policy = options.get("propagationPolicy")
     if policy is None and options.get("orphanDependents") is not None:
         policy = "Orphan" if options["orphanDependents"] else "Background"
@@ -161,7 +161,10 @@ def warnings(options: Json, resource: Resource) -> list[str]:
 
 
 def is_unsafe(options: Json, *, dry_run: bool, is_collection: bool = False) -> bool:
-    """Return whether options ask to delete an unreadable object. Raises Invalid."""
+    """Return whether the options request the unsafe deletion of an unreadable object.
+
+    Raises Invalid.
+    """
     if not options.get(OPTION):
         return False
     if is_collection:
@@ -173,7 +176,7 @@ def is_unsafe(options: Json, *, dry_run: bool, is_collection: bool = False) -> b
 
 
 def not_unreadable() -> Invalid:
-    """Return the error for an unsafe deletion of an object that can be read."""
+    """Return the error for an unsafe deletion of a readable object."""
     return _invalid_option("only deletes unreadable objects, try again after removing it")
 
 
@@ -182,12 +185,12 @@ def _invalid_option(why: str) -> Invalid:
 
 
 def answers_with_object(resource: Resource) -> bool:
-    """Return whether a deletion answers with what is gone, as for some of the core group."""
+    """Return whether a DELETE responds with the deleted object, as for some core resources."""
     return not resource.group and resource.plural in _RETURNED
 
 
 def success(resource: Resource, last: Json) -> Json:
-    """Return the Status that says what is gone."""
+    """Return the Success Status for a deleted object."""
     details = {
         "name": trees.name_of(last),
         "group": resource.group,

@@ -13,11 +13,11 @@ from .. import trees
 from . import meta
 
 RETRY_S = 10
-"""Until then the controller will have looked at a budget that was just made."""
+"""Retry-After for a PDB that the disruption controller has not processed yet."""
 TRIES_MAX = 20
-"""So often others may change a pod that is being evicted. Source: EvictionsRetry."""
+"""Attempts when concurrent pod updates conflict with the eviction. Source: EvictionsRetry."""
 DISRUPTED_PODS_MAX = 2000
-"""More evictions than that are not let begin before their pods are gone."""
+"""Limit on status.disruptedPods: evictions whose pods have not been deleted yet."""
 
 _TEXT = "Cannot evict pod as it would violate the pod's disruption budget."
 _DONE = ("Succeeded", "Failed")
@@ -25,19 +25,19 @@ _ALLOWED = "DisruptionAllowed"
 
 
 def pins_version(options: Json) -> bool:
-    """Return whether DeleteOptions name the one version that may be deleted."""
+    """Return whether DeleteOptions have a resourceVersion precondition."""
     return bool(trees.text(options, "preconditions.resourceVersion"))
 
 
 def pinned(options: Json, pod: Json) -> Json:
-    """Return the DeleteOptions for no other version of the pod than this one."""
+    """Add the pod's current resourceVersion to the DeleteOptions as a precondition."""
     version = trees.text(pod, "metadata.resourceVersion")
     preconditions = {**trees.members(options, "preconditions"), "resourceVersion": version}
     return {**options, "preconditions": preconditions}
 
 
 def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
-    """Return the pod with the condition that says who takes it down. Raises Conflict."""
+    """Return the pod with the DisruptionTarget condition. Raises Conflict."""
     meta.check_preconditions(options.get("preconditions"), pod, resource)
     status = trees.members(pod, "status")
     said = conditions.put(
@@ -52,12 +52,12 @@ def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
 
 
 def may_become_ready(pod: Json) -> bool:
-    """Return whether a pod that is free now may serve somebody a moment later."""
+    """Return whether a pod that ignores PDBs now could still become ready."""
     return is_free(pod) and trees.text(pod, "status.phase") == "Pending" and not _is_going(pod)
 
 
 def is_free(pod: Json) -> bool:
-    """Return whether a pod's loss disrupts nothing."""
+    """Return whether a pod can be evicted regardless of PDBs: terminating, finished or pending."""
     return _is_going(pod) or trees.text(pod, "status.phase") in (*_DONE, "Pending")
 
 
@@ -66,7 +66,7 @@ def _is_going(pod: Json) -> bool:
 
 
 def spares(budget: Json, pod: Json) -> bool:
-    """Return whether the budget lets a pod go for nothing, because the pod serves nobody."""
+    """Return whether an unready pod may be evicted without using up a disruption."""
     if conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return False
     if trees.text(budget, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow":
@@ -76,10 +76,10 @@ def spares(budget: Json, pod: Json) -> bool:
 
 
 def spend(budget: Json, pod: str, now: datetime, resource: Resource) -> Json:
-    """Return the budget with one disruption less, which remembers whom it was for.
+    """Decrement a PDB's disruptionsAllowed and add the pod to disruptedPods.
 
-    Raises TooManyRequests if none is left, or if nobody has counted yet; Forbidden if the budget
-    makes no sense.
+    Raises TooManyRequests if no disruption is allowed or the status is stale, and Forbidden if the
+    status is invalid.
     """
     name, status = trees.name_of(budget), dict(trees.members(budget, "status"))
     if trees.count(status, "observedGeneration") < trees.count(budget, "metadata.generation"):
@@ -112,13 +112,13 @@ def spend(budget: Json, pod: str, now: datetime, resource: Resource) -> Json:
 
 
 def unsettled(budget: str) -> TooManyRequests:
-    """Return the refusal while nobody can say yet what the budget allows."""
+    """Return the error for a PDB whose status is not up to date."""
     why = f"The disruption budget {budget} is still being processed by the server."
     return _too_many(why, RETRY_S)
 
 
 def _refusal(status: Json) -> str:
-    """Say why nothing is allowed. Counts of a failed pass are not to be trusted."""
+    """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
     healthy, desired = trees.count(status, "currentHealthy"), trees.count(status, "desiredHealthy")
     said = conditions.get(trees.items(status, "conditions"), _ALLOWED) or {}
     why = said.get("message") if said.get("status") == "False" else ""
@@ -131,7 +131,7 @@ def _refusal(status: Json) -> str:
 
 
 def _too_many(why: str, retry_after_s: int = 0) -> TooManyRequests:
-    """Without a time to come back, clients ask in their own rhythm."""
+    """Build the 429 error. Without Retry-After, clients use their own backoff."""
     return TooManyRequests(
         _TEXT,
         retry_after_s=retry_after_s,

@@ -14,7 +14,7 @@ ANNOTATION = "kubernetes.io/limit-ranger"
 
 
 def complete(pod: Json, ranges: Iterable[Json]) -> None:
-    """Give each container the requests and limits that it does not state."""
+    """Set each container's missing requests and limits from the LimitRange defaults."""
     for found in ranges:
         requests, limits = _defaults(found)
         said = [
@@ -41,7 +41,10 @@ def _defaults(found: Json) -> tuple[dict[str, str], dict[str, str]]:
 def _merge(
     container: Json, requests: Mapping[str, str], limits: Mapping[str, str], title: str
 ) -> Iterator[str]:
-    """Set what is missing, and say so. What is limited and not requested is requested as much."""
+    """Apply defaults and yield a note for each.
+
+    Missing requests first default to the set limits.
+    """
     resources = trees.ensure(container, "resources")
     if stated := trees.members(resources, "limits"):
         resources["requests"] = {**stated, **trees.members(resources, "requests")}
@@ -54,7 +57,7 @@ def _merge(
 
 
 def problems(which: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
-    """Return what an object has too much or too little of, by the first range that minds."""
+    """Return an object's violations of the first LimitRange that it violates."""
     for found in ranges:
         said = [
             text
@@ -69,13 +72,13 @@ def problems(which: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> l
 
 Requests = Mapping[str, str]
 Limits = Mapping[str, str] | None
-"""None: there are no limits, only requests."""
+"""None for PVCs, which only have requests."""
 
 
 def _limited(
     which: quota.GroupResource, obj: Json, limit: Json
 ) -> Iterator[tuple[Requests, Limits]]:
-    """Yield the requests and limits that one limit is about."""
+    """Yield the (requests, limits) pairs that a LimitRange item applies to."""
     match which, limit.get("type"):
         case quota.CLAIMS, "PersistentVolumeClaim":
             yield trees.members(obj, "spec.resources.requests"), None
@@ -120,7 +123,7 @@ def _too_little(least: str, request: str | None, limit: str | None) -> str:
 
 
 def _too_much(most: str, amounts: Mapping[str, str | None]) -> str:
-    """The first amount has to be there."""
+    """Check amounts against a maximum; the first one is required."""
     for number, (title, amount) in enumerate(amounts.items()):
         if amount is None and not number:
             return f".  No {title} is specified"

@@ -23,14 +23,14 @@ STALE = (
 )
 VERSION_OF_NEW = "resourceVersion should not be set on objects to be created"
 ANNOTATIONS_BYTES_MAX = 256 * 1024
-"""All annotations of one object together, keys and values. As Kubernetes."""
+"""Limit on the total size of an object's annotation keys and values, as in Kubernetes."""
 
 _DROPPED = ("managedFields", "selfLink", "resourceVersion")
 _SERVER_ONLY = ("deletionTimestamp", "deletionGracePeriodSeconds")
 
 
 class Ids(Protocol):
-    """Where uids and random name suffixes come from."""
+    """A source of UIDs and random name suffixes."""
 
     def uid(self) -> str:
         """Return a new uid."""
@@ -44,7 +44,7 @@ class Ids(Protocol):
 def prepare_metadata_for_create(
     obj: Json, resource: Resource, namespace: str, now: datetime, ids: Ids
 ) -> None:
-    """Fill in, in place, what the server decides about a new object's metadata.
+    """Set the server-owned metadata of a new object, in place.
 
     `namespace` is the request's. Raises BadRequest if the object names another one.
     """
@@ -63,11 +63,11 @@ def prepare_metadata_for_create(
 def prepare_metadata_for_update(
     new: Json, old: Json, resource: Resource, *, name: str, namespace: str
 ) -> None:
-    """Take over, in place, what an update may not change, and check its preconditions.
+    """Copy the immutable metadata from `old`, in place, and check the update's preconditions.
 
-    `name` and `namespace` are the request's. `old` must carry its resourceVersion; `new` carries
-    the one it was read at, or none for "whatever the version". Raises BadRequest if the object
-    is another one than the request's, Conflict if it is stale.
+    `name` and `namespace` are the request's. `old` must have its resourceVersion; `new` has the one
+    it was read at, or none for an unconditional update. Raises BadRequest if the object does not
+    match the request, and Conflict if it is stale.
     """
     metadata, kept = trees.ensure(new, "metadata"), trees.members(old, "metadata")
     agree_on_namespace(metadata, resource, namespace)
@@ -103,21 +103,21 @@ def check_has_name(obj: Json, name: str) -> None:
 
 
 def check_version_is_named(new: Json, resource: Resource, strategy: Strategy, name: str) -> None:
-    """Raise Invalid if an update does not say which version it replaces, where that is a must."""
+    """Raise Invalid if an update lacks a resourceVersion and the strategy requires one."""
     if strategy.needs_resource_version and not named_version(trees.members(new, "metadata")):
         cause = checks.invalid("metadata.resourceVersion", 0, "must be specified for an update")
-        # Kubernetes has no kind at hand there.
+        # Kubernetes reports the plural here, as it lacks the kind.
         raise errors.invalid(replace(resource, kind=resource.plural), name, [cause])
 
 
 def named_version(metadata: Json) -> str:
-    """Return the version that an object was read at; empty for none, which `0` means as well."""
+    """Return the resourceVersion, or "" if it is unset or `0`."""
     version = trees.text(metadata, "resourceVersion")
     return "" if version == "0" else version
 
 
 def check_same(new: Json, old: Json, resource: Resource) -> None:
-    """Raise Invalid if a patch gives an object another uid."""
+    """Raise Invalid if a patch changes an object's UID."""
     uid = trees.text(new, "metadata.uid")
     if uid and uid != trees.text(old, "metadata.uid"):
         cause = checks.invalid("metadata.uid", uid, checks.IMMUTABLE)
@@ -127,7 +127,7 @@ def check_same(new: Json, old: Json, resource: Resource) -> None:
 def check_preconditions(
     preconditions: Mapping[str, Any] | None, current: Json, resource: Resource
 ) -> None:
-    """Raise Conflict unless the object is still the one, or the version, the caller means."""
+    """Raise Conflict unless the object matches the UID and resourceVersion preconditions."""
     wanted = preconditions or {}
     uid, version = wanted.get("uid"), wanted.get("resourceVersion")
     name = trees.name_of(current)
@@ -143,7 +143,7 @@ def check_preconditions(
 
 
 def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Causes:
-    """Yield what is wrong with the metadata of an object about to be stored."""
+    """Validate the metadata of an object before it is stored."""
     metadata = trees.members(obj, "metadata")
     yield from _validate_name(metadata, strategy)
     if resource.namespaced:
@@ -164,7 +164,7 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
 
 
 def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes:
-    """Yield what the metadata of an update may not do."""
+    """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
     after, before = trees.members(new, "metadata"), trees.members(old, "metadata")
     for key in ("name", "namespace", "uid", "creationTimestamp"):
         yield from checks.immutable(f"metadata.{key}", after.get(key), before.get(key))
@@ -180,7 +180,7 @@ def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes
 
 
 def agree_on_name(metadata: Json, name: str) -> None:
-    """Set a missing name to that of the request. Raises BadRequest if it is another one."""
+    """Default the name to the request's. Raises BadRequest if they differ."""
     given = metadata.setdefault("name", name)
     if given != name:
         raise BadRequest(
@@ -189,7 +189,7 @@ def agree_on_name(metadata: Json, name: str) -> None:
 
 
 def agree_on_namespace(metadata: Json, resource: Resource, namespace: str) -> None:
-    """Set the namespace to that of the request. Raises BadRequest if it is another one."""
+    """Default the namespace to the request's. Raises BadRequest if they differ."""
     if not resource.namespaced:
         metadata.pop("namespace", None)
         return
@@ -204,7 +204,7 @@ def agree_on_namespace(metadata: Json, resource: Resource, namespace: str) -> No
 def _validate_name(metadata: Json, strategy: Strategy) -> Causes:
     prefix = metadata.get("generateName")
     if prefix:
-        # A prefix may end with what a name may not: the suffix follows.
+        # A prefix may end with a hyphen, since the suffix follows.
         probe = f"{prefix[:-1]}a" if prefix.endswith("-") else prefix
         for message in strategy.name_rule(probe):
             yield checks.invalid("metadata.generateName", prefix, message)

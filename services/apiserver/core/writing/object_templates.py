@@ -1,8 +1,8 @@
 """Reuses the work done for a new object on later ones that differ only in name.
 
-The pods of one workload are made by the hundred from one template. All that the server decides
-about such a pod follows from what it was sent, save its name, its uid and the time. So a finished
-one is kept as a template with three kinds of gaps, which are filled for the next ones.
+A workload creates hundreds of pods from one template. The stored pod depends only on the request
+body, apart from its name, UID and timestamps. So a finished object is cached as a template with
+these three placeholders, which are filled in for later creates.
 """
 
 import re
@@ -16,23 +16,23 @@ from pybernetes.machinery.resource import Json
 from ..watching.entry import value_of
 
 TEMPLATES_MAX: Final = 256
-"""The oldest is forgotten for one more: far more than there are workloads in a hurry."""
+"""FIFO cache size; far more than the number of workloads that scale up at once."""
 
 BYTES_MAX: Final = 32 << 10
-"""What was sent for a larger object is not kept."""
+"""Larger request bodies are not cached."""
 
 _GAPS: Final = re.compile(rb"\\u0000(name|uid|time)")
 _NAME, _UID, _TIME = "\0name", "\0uid", "\0time"
 
 Key = tuple[Hashable, bytes]
-"""Where an object goes and what admission depends on, and its JSON without its name."""
+"""The object's destination and admission inputs, and its JSON without the name."""
 
 
 def without_name(sent: bytes, name: str) -> bytes | None:
     """Return the JSON of a new object without its name.
 
-    None: it is too large, says its name in more than one place, has one that has to be judged, or
-    brings along accounts of its fields, whose times stay as they are.
+    Returns None if the object is too large, repeats its name elsewhere, has a name that needs full
+    validation, or has managedFields, whose timestamps must be preserved.
     """
     if len(sent) > BYTES_MAX or b"\\u0000" in sent or b'"managedFields"' in sent:
         return None
@@ -48,15 +48,15 @@ def without_name(sent: bytes, name: str) -> bytes | None:
 
 @dataclass(frozen=True, slots=True)
 class ObjectTemplate:
-    """What the objects of one kind have in common."""
+    """A stored object with placeholders for its name, UID and timestamps."""
 
     parts: Sequence[bytes]
-    """Every second one is the name of a gap."""
+    """Literal bytes, alternating with placeholder names."""
     warnings: Sequence[str]
-    """What the author of each is to be told."""
+    """The API warnings to return for each create."""
 
     def instantiate(self, name: str, uid: str, time: str) -> bytes:
-        """Return what the store is to hold of the next such object."""
+        """Fill in the placeholders and return the bytes to store."""
         filling = {b"name": name.encode(), b"uid": uid.encode(), b"time": time.encode()}
         parts = list(self.parts)
         parts[1::2] = [filling[gap] for gap in parts[1::2]]
@@ -64,14 +64,16 @@ class ObjectTemplate:
 
 
 class ObjectTemplates:
-    """The objects made last, by what was sent for them."""
+    """A cache of object templates, keyed by request body."""
 
     def __init__(self) -> None:
         self._known: dict[Key, ObjectTemplate] = {}
         self._seen: dict[int, None] = {}
 
     def is_repeated(self, sent: bytes) -> bool:
-        """Note what was sent; return whether it was sent recently, and so is worth a template."""
+        """Record a request body; return whether it was seen recently, and so is worth a
+        template.
+        """
         digest = hash(sent)
         if digest in self._seen:
             return True
@@ -81,15 +83,15 @@ class ObjectTemplates:
         return False
 
     def forget(self, sent: bytes) -> None:
-        """Undo the note of `is_repeated`."""
+        """Remove a body that `is_repeated` recorded."""
         self._seen.pop(hash(sent), None)
 
     def get(self, key: Key) -> ObjectTemplate | None:
-        """Return the template of an object to be; None: there was none like it."""
+        """Return the cached template, or None."""
         return self._known.get(key)
 
     def add(self, key: Key, made: Json, warnings: Sequence[str] = ()) -> None:
-        """Keep what has been made of an object."""
+        """Cache a finished object as a template."""
         metadata = {**made["metadata"], "name": _NAME, "uid": _UID, "creationTimestamp": _TIME}
         entries = metadata.get("managedFields") or ()
         metadata["managedFields"] = [{**entry, "time": _TIME} for entry in entries]

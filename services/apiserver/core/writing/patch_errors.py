@@ -16,13 +16,13 @@ _KINDS = {"array": "slice", "object": "map", "number": "int64"}
 
 
 def refusal(shown: str, why: str) -> Invalid:
-    """Return the error that shows a patch, or what it would make, and says what is wrong."""
+    """Return the Invalid error for a patch; `value` is the patch or the patched object."""
     found: Cause = checks.invalid("patch", shown, why)
     return Invalid(f' "" is invalid: {found.field}: {found.message}', [found])
 
 
 def converted(why: str) -> str:
-    """Return how a strategic merge, which reads no JSON, words a value of the wrong type."""
+    """Reword a JSON type mismatch as a strategic merge patch reports it."""
     found = _MISMATCH.match(why)
     if found is None:
         return why

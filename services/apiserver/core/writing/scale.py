@@ -17,13 +17,13 @@ from ..tables import columns
 SCALE = Resource("autoscaling", "v1", "Scale", "scales", namespaced=True)
 
 UNSAID: Final = -(1 << 31)
-"""The replicas of an object that has no such field."""
+"""Sentinel for an object whose replicas field is unset."""
 
 _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 class Scales(Strategy):
-    """autoscaling/v1 Scale, as people see it."""
+    """The table columns of autoscaling/v1 Scale."""
 
     columns = (
         columns.NAME,
@@ -34,9 +34,9 @@ class Scales(Strategy):
 
 
 def view(obj: Json, served: ResourceType) -> Json:
-    """Return the Scale of a Deployment, a custom resource, or whatever else has replicas.
+    """Return the Scale of a workload or custom resource.
 
-    Raises BadRequest if something else stands in their place.
+    Raises BadRequest if a value at a scale path has the wrong type.
     """
     paths = _paths(served)
     if paths is not None:
@@ -56,7 +56,7 @@ def view(obj: Json, served: ResourceType) -> Json:
 
 
 def read(obj: Json, served: ResourceType) -> Json:
-    """Return the Scale of an object. Raises Internal if that does not say what is wanted."""
+    """Return the Scale of an object. Raises Internal if its replicas field is unset."""
     found, paths = view(obj, served), _paths(served)
     if paths is not None and found["spec"]["replicas"] == UNSAID:
         raise paths.missing_replicas_error()
@@ -79,17 +79,17 @@ def _scale(obj: Json, replicas: int, status: Json) -> Json:
 
 
 def validate(scale: Json) -> Causes:
-    """Yield what is wrong with a Scale that a caller sent."""
+    """Validate the Scale of a request."""
     replicas = trees.count(scale, "spec.replicas")
     if replicas != UNSAID:
         yield from checks.at_least("spec.replicas", replicas, 0)
 
 
 def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
-    """Return the object with the replicas of a Scale, to be written as an update of it.
+    """Return the object with the replicas of a Scale, to be written as an update.
 
-    The Scale's uid and resourceVersion, if given, become the update's preconditions. Raises
-    BadRequest if it does not say how many are wanted.
+    The Scale's uid and resourceVersion, if set, become the update's preconditions. Raises
+    BadRequest if its replicas are unset.
     """
     given = trees.members(scale, "metadata")
     metadata = dict(trees.members(obj, "metadata"))
@@ -103,7 +103,7 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
 
 
 def with_replicas(obj: Json, replicas: int, served: ResourceType) -> Json:
-    """Return an object that wants so many replicas."""
+    """Return a copy of the object with its desired replicas set."""
     paths = _paths(served)
     if paths is not None:
         return paths.set(obj, replicas)

@@ -1,6 +1,6 @@
 """A cache of specs that passed validation, so that they are not validated again.
 
-The pods of one workload differ in nothing but their metadata: of a thousand of them one is judged.
+The pods of one workload differ only in metadata, so one validation covers them all.
 """
 
 from typing import Final
@@ -13,22 +13,24 @@ from pybernetes.machinery.trimmed import trimmed
 from ..resource import Strategy
 
 SPECS_MAX: Final = 512
-"""The oldest is forgotten for one more: far more than there are workloads in a hurry."""
+"""FIFO cache size; far more than the number of workloads that scale up at once."""
 
 BYTES_MAX: Final = 64 << 10
-"""A larger spec is not remembered."""
+"""Larger specs are not cached."""
 
 Key = tuple[Strategy, bytes]
 
 
 class ValidatedSpecs:
-    """The specs, by what they consist of."""
+    """A set of valid specs, keyed by strategy and JSON."""
 
     def __init__(self) -> None:
         self._keys: dict[Key, None] = {}
 
     def key(self, strategy: Strategy, obj: Json) -> Key | None:
-        """Return what an object's spec is remembered by; None: the kind looks at more than that."""
+        """Return an object's cache key; None if it is too large or validation reads more than the
+        spec.
+        """
         if not strategy.validates_spec_only:
             return None
         raw = orjson.dumps(obj.get("spec"))
@@ -38,7 +40,7 @@ class ValidatedSpecs:
         return key in self._keys
 
     def add(self, key: Key | None) -> None:
-        """Remember a spec."""
+        """Record a spec as valid."""
         if key is None or key in self._keys:
             return
         if len(self._keys) >= SPECS_MAX:

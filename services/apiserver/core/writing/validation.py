@@ -11,7 +11,7 @@ from ..resource import Strategy
 from . import meta
 
 CAUSES_MAX = 100
-"""More causes than this help nobody; the rest is not reported."""
+"""Maximum number of causes in an Invalid error; the rest are dropped."""
 
 
 def check_create(
@@ -24,8 +24,8 @@ def check_create(
 ) -> None:
     """Raise Invalid unless the object may be stored.
 
-    `structural` is what the schema finds, if it is asked. `is_judged`: that the kind finds no fault
-    with it is known.
+    `structural` are the schema's errors, unless the strategy skips them. `is_validated`:
+    `strategy.validate` is already known to pass.
     """
     own = () if is_judged else tuple(strategy.validate(obj))
     _raise_if_any(
@@ -54,11 +54,9 @@ def check_update(
 ) -> None:
     """Raise Invalid unless `old` may become `new`.
 
-    `structural`: what the schema finds wrong with `new`; `changed`: what changed and may not,
-    says the schema. Neither is looked at if the kind's rules say all.
-
-    A status update keeps the spec, so that the spec is not judged again. `is_judged`: that the kind
-    finds no fault with `new` is known.
+    `structural` are the schema's errors for `new`, and `changed` its immutability errors. Both are
+    ignored if the strategy skips schema validation. A status update keeps the spec, which is
+    therefore not validated again. `is_validated`: `strategy.validate` is already known to pass.
     """
     is_status = subresource == "status"
     own = () if is_judged or is_status else tuple(strategy.validate(new))
@@ -78,7 +76,7 @@ def check_update(
 
 
 def _unsaid(structural: Iterable[Cause], own: Iterable[Cause], strategy: Strategy) -> list[Cause]:
-    """Return what the schema found and the kind's own rules, whose words are better, did not."""
+    """Return the schema errors that the strategy, whose messages are better, did not report."""
     if strategy.skips_schema_validation:
         return []
     said = {(cause.field, cause.reason) for cause in own}
