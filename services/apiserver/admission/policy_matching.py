@@ -20,7 +20,7 @@ from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.admission.policies.params import ParamFault, params_of
 from ..core.admission.policies.validating import ValidatingPolicy
 from ..core.watching.selection import Selection
-from ..core.webhooks.reviews import place as place_in_review
+from ..core.webhooks.reviews import resource_fields as place_in_review
 from ..core.webhooks.reviews import user_info
 from ..core.writing import versions
 from ..decision_runner import run_decision

@@ -49,7 +49,7 @@ class ResourceQuota:
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Writes that may increase a namespace's usage."""
         group_resource = (resource.group, resource.plural)
-        return resource.namespaced and charging.concerns(verb, group_resource, subresource)
+        return resource.namespaced and charging.affects_quota(verb, group_resource, subresource)
 
     async def validate(self, attributes: Attributes) -> None:
         """Charge each matching quota. Raises Forbidden if one would be exceeded."""

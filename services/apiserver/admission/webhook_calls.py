@@ -164,8 +164,8 @@ class WebhookCalls:
             namespace = attributes.name
         identity = {"name": attributes.name, "namespace": namespace}
         return {
-            **reviews.place(target, kind_of(target, subresource), subresource),
-            **reviews.place(
+            **reviews.resource_fields(target, kind_of(target, subresource), subresource),
+            **reviews.resource_fields(
                 attributes.resource,
                 kind_of(attributes.resource, subresource),
                 subresource,

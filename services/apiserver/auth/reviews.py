@@ -48,7 +48,7 @@ class Reviews:
     async def answer(self, resource: Resource, namespace: str, review: Json, user: User) -> Json:
         """Return the review with its status. Raises Invalid or BadRequest."""
         metadata = review["metadata"] = dict(review.get("metadata") or {})
-        meta.agree_on_namespace(metadata, resource, namespace)
+        meta.match_request_namespace(metadata, resource, namespace)
         match resource.plural:
             case "selfsubjectreviews":
                 metadata["creationTimestamp"] = timestamps.format(self._clock.now())

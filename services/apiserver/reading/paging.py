@@ -97,7 +97,7 @@ def page(
     if next(found, None) is None:
         return Page(items, "", None)
     last = items[-1].key
-    remaining = objects.count(prefix, last) if selection.takes_all else None
+    remaining = objects.count(prefix, last) if selection.selects_all else None
     return Page(items, last[len(prefix) :] + "\0", remaining)
 
 

@@ -180,7 +180,7 @@ class Reader:
         start: str = "",
     ) -> Listed:
         cache = self._caches.of(stored)
-        if options.limit <= 0 and selection.takes_all and not start:
+        if options.limit <= 0 and selection.selects_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
         objects = cache.snapshot()
         found = page(objects, prefix, selection, options.limit, start, options.page_bytes)
@@ -216,7 +216,7 @@ class Reader:
                         and (len(items) == limit or size >= options.page_bytes)
                     ):
                         following = item.key[len(prefix) :] + "\0"
-                        remaining = items_left if selection.takes_all else None
+                        remaining = items_left if selection.selects_all else None
                         return _listed(Page(items, following, remaining), revision)
         return _listed(Page(items, "", None), revision)
 

@@ -129,8 +129,8 @@ class Watch:
         """Return the events since the last call."""
         events = self._watcher.take()
         self._counter.count += len(events)
-        if self._watcher.owes_progress:
-            self._watcher.owes_progress = False
+        if self._watcher.needs_progress:
+            self._watcher.needs_progress = False
             if self._caches.revision > self._bookmarked:
                 return [*events, *self._progress()]
         return events

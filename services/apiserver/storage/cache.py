@@ -307,7 +307,7 @@ class Caches:
                     self._watch.abandon()
                     silent_s = 0.0
                 else:
-                    await self._watch.ask_progress()
+                    await self._watch.request_progress()
                 wait_s = min(wait_s * 2, SILENT_S / 4)
             self._has_waiters.clear()
 
@@ -324,7 +324,7 @@ class Caches:
         """Request a bookmark on every watch; return a revision as `fresh` does."""
         revision = await self.fresh()
         for cache in self._caches.values():
-            cache.ask_progress()
+            cache.request_progress()
         return revision
 
     async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:

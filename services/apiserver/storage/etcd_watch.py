@@ -104,7 +104,7 @@ class EtcdWatch:
         """Whether the client has failed over from this watch's member."""
         return self._member is not self._etcd.member
 
-    async def ask_progress(self) -> None:
+    async def request_progress(self) -> None:
         """Request a progress notification."""
         if self._call is None:
             return

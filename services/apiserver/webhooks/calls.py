@@ -23,7 +23,7 @@ from pybernetes.transport.http.reply import Disconnected
 from ..core import trees
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
-from ..core.webhooks.client_config import HTTPS, Place, place_of
+from ..core.webhooks.client_config import HTTPS, WebhookEndpoint, endpoint_of
 from ..nodes.agents import Nodes
 from ..nodes.backends import Upstream, port_named, ready_endpoints
 from ..storage import paths
@@ -86,7 +86,12 @@ class Calls:
         await self._connections.close()
 
     async def _send(
-        self, location: Place, client_config: Json, call: Call, timeout_s: float, identity: Identity
+        self,
+        location: WebhookEndpoint,
+        client_config: Json,
+        call: Call,
+        timeout_s: float,
+        identity: Identity,
     ) -> WebhookResponse:
         """Send a request and return the response. Raises Unavailable with the reason."""
         fields = [
@@ -108,7 +113,9 @@ class Calls:
             text = f'{call.method.title()} "{url}": {reason(error, address)}'
             raise Unavailable(text) from None
 
-    def _connection_key(self, location: Place, bundle: str, identity: Identity) -> ConnectionKey:
+    def _connection_key(
+        self, location: WebhookEndpoint, bundle: str, identity: Identity
+    ) -> ConnectionKey:
         """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
         upstream, is_external = Upstream(location.scheme, location.host, location.port), True
         if location.service:
@@ -120,14 +127,14 @@ class Calls:
         context = _context(identity, bundle) if location.scheme == HTTPS else None
         return ConnectionKey(upstream, is_external, location.host, context)
 
-    def _service(self, location: Place) -> Json:
+    def _service(self, location: WebhookEndpoint) -> Json:
         key = paths.key(SERVICES, location.namespace, location.service)
         found = self._cache_of(SERVICES).get(key)
         if found is None:
             raise Unavailable(f'service "{location.service}" not found')
         return found.tree()
 
-    def _ready_endpoint(self, service: Json, location: Place) -> Upstream:
+    def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""
         port_name = port_named(service, location.port)
         selection = Selection(location.namespace, by_labels=_service_selector(location.service))
@@ -139,9 +146,9 @@ class Calls:
         return self._rng.choice(ready)
 
 
-def _location(client_config: Json) -> Place:
+def _location(client_config: Json) -> WebhookEndpoint:
     try:
-        return place_of(client_config)
+        return endpoint_of(client_config)
     except ValueError as error:
         raise Unavailable(str(error)) from None
 

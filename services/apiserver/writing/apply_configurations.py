@@ -65,7 +65,7 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
         why = f"the provided object specified uid {uid}, and no existing object was found"
         raise errors.conflict(served.resource, name, f"uid mismatch: {why}")
     meta.check_has_name(new, name)
-    meta.agree_on_name(metadata, name)
+    meta.match_request_name(metadata, name)
 
 
 def inconvertible(config: Json, why: str) -> Unexplained:

@@ -67,7 +67,7 @@ class Evictions:
         while True:
             tries_left -= 1
             pod: Json = orjson.loads(await self._reader.get(pods, namespace, name))
-            if not disruption.is_free(pod):
+            if not disruption.can_ignore_pdb(pod):
                 break
             is_pinned = disruption.may_become_ready(pod) and not disruption.pins_version(options)
             delete_options = disruption.pinned(options, pod) if is_pinned else options
@@ -77,14 +77,14 @@ class Evictions:
                 if not tries_left:
                     raise
         pdb = self._pdb_of(pod, namespace)
-        if pdb is not None and disruption.spares(pdb, pod):
+        if pdb is not None and disruption.allows_unhealthy(pdb, pod):
             if disruption.pins_version(options):
                 return await self._delete(pods, namespace, name, options, dry_run=dry_run)
             try:
                 delete_options = disruption.pinned(options, pod)
                 return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
             except Conflict:  # it may have become ready
-                raise disruption.unsettled(trees.name_of(pdb)) from None
+                raise disruption.stale_status_error(trees.name_of(pdb)) from None
         if pdb is not None:
             await self._registry.modify(
                 self._pdbs,

@@ -125,14 +125,14 @@ class Ownership:
             except Conflicts as conflicts:
                 remaining = conflicts.found
                 if manager == client_side.MANAGER:
-                    remaining = client_side.contested(served.type, live, remaining)
+                    remaining = client_side.remaining_conflicts(served.type, live, remaining)
                 if remaining:
                     raise _conflict(remaining, subresource) from None
                 tree, after = merged(force=True)
         except ValueError as error:
             raise Unexplained(f"failed to merge config: {error}") from None
         if manager == client_side.MANAGER:
-            tree = client_side.noted(tree, config)
+            tree = client_side.with_last_applied(tree, config)
         return tree, entries.write(after)
 
     def _now(self) -> str:

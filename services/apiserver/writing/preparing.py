@@ -76,7 +76,7 @@ class Preparer:
         Returns its managedFields, so that fields added by plugins have no manager.
         """
         strategies.of(served).default(new)
-        meta.agree_on_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
+        meta.match_request_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
         if entries is None:
             entries = self.ownership.created(served, new, options.manager)
         set_managed_fields(new, entries)
@@ -176,7 +176,7 @@ class Preparer:
             raise errors.not_found(served.resource, name)
         if meta.named_version(metadata):
             raise errors.conflict(served.resource, name, meta.STALE)
-        meta.agree_on_name(metadata, name)
+        meta.match_request_name(metadata, name)
         self.new(new, served, namespace, options)
         return Store(new)
 

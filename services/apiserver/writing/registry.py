@@ -195,7 +195,7 @@ class Registry:
             if old is None:
                 raise errors.not_found(served.resource, name)
             decoded = patch.decoded(old, options.validation)
-            meta.check_same(decoded.tree, old, served.resource)
+            meta.check_same_uid(decoded.tree, old, served.resource)
             warnings[:] = decoded.warnings
             return decoded.tree
 
@@ -236,7 +236,7 @@ class Registry:
             if old is None:
                 raise errors.not_found(served.resource, name)
             new = merged(old)
-            meta.check_same(new, old, served.resource)
+            meta.check_same_uid(new, old, served.resource)
             return new
 
         def decide(old: Json | None, new: Json) -> Decision:
@@ -347,7 +347,7 @@ class Registry:
             review=review.validation,
         )
         warnings = deletion.warnings(delete_options, resource)
-        if outcome.is_removed and not deletion.answers_with_object(resource):
+        if outcome.is_removed and not deletion.returns_deleted_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))
             return Written(orjson.dumps(status), warnings=warnings)
         return Written(await _served_json(outcome, served), warnings=warnings)

@@ -53,9 +53,7 @@ class PersistentVolumeClaims(Strategy):
         yield from validate_claim_spec(trees.members(obj, "spec"), "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """The spec is immutable, except to bind once and, when bound, to resize or change
-        the VAC.
-        """
+        """Allow only binding once and, when bound, changing the size or VolumeAttributesClass."""
         if subresource:
             return
         after, before = dict(trees.members(new, "spec")), dict(trees.members(old, "spec"))

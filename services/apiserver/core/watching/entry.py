@@ -102,10 +102,10 @@ class Entry:
         forms = self._forms
         if forms is None:
             forms = self._forms = {}
-        made = forms.get(name)
-        if made is None:
-            made = forms[name] = trimmed(make(self.raw))
-        return made
+        encoded = forms.get(name)
+        if encoded is None:
+            encoded = forms[name] = trimmed(make(self.raw))
+        return encoded
 
     def at(self, revision: int) -> "Entry":
         """Return the same object with a later resourceVersion."""

@@ -46,10 +46,10 @@ class Segment:
 
     def deflated(self, encoding: Encoding) -> deflate.Piece:
         """Return the joined objects deflated, cached."""
-        made = self._deflated.get(encoding)
-        if made is None:
-            made = self._deflated[encoding] = deflate.piece(self.joined(encoding))
-        return made
+        piece = self._deflated.get(encoding)
+        if piece is None:
+            piece = self._deflated[encoding] = deflate.piece(self.joined(encoding))
+        return piece
 
     def is_deflated(self, encoding: Encoding) -> bool:
         """Return whether `deflated` is cached."""
@@ -74,8 +74,8 @@ class Ordered:
         """
         start = max(prefix, after)
         end = prefix + "\U0010ffff"
-        for number in range(self._number(start), len(self._segments)):
-            segment = self._segments[number]
+        for index in range(self._segment_index(start), len(self._segments)):
+            segment = self._segments[index]
             keys = segment.keys
             if keys[0] >= end:
                 return
@@ -88,16 +88,16 @@ class Ordered:
         """Look up an entry by key."""
         if not self._segments:
             return None
-        segment = self._segments[self._number(key)]
-        place = bisect_left(segment.keys, key)
-        is_there = place < len(segment.keys) and segment.keys[place] == key
-        return segment.entries[place] if is_there else None
+        segment = self._segments[self._segment_index(key)]
+        position = bisect_left(segment.keys, key)
+        is_present = position < len(segment.keys) and segment.keys[position] == key
+        return segment.entries[position] if is_present else None
 
     def count(self, prefix: str, after: str = "") -> int:
         """Count the objects under a prefix, past the key `after`."""
         return sum(len(segment.keys) for segment in self.below(prefix, after))
 
-    def _number(self, key: str) -> int:
+    def _segment_index(self, key: str) -> int:
         """Return the index of the segment that has or would have a key."""
         return max(bisect_right(self._firsts, key) - 1, 0)
 
@@ -130,13 +130,13 @@ class Segments(Ordered):
         if not self._segments:
             self._replace(0, 0, [Segment([key], [entry])])
             return None
-        number = self._number(key)
-        old = self._segments[number]
+        index = self._segment_index(key)
+        old = self._segments[index]
         at = bisect_left(old.keys, key)
         entries = old.entries.copy()
         if previous is not None:
             entries[at] = entry
-            self._segments[number] = Segment(old.keys, entries)
+            self._segments[index] = Segment(old.keys, entries)
             return previous
         keys = old.keys.copy()
         keys.insert(at, key)
@@ -144,10 +144,10 @@ class Segments(Ordered):
         new = Segment(keys, entries)
         if len(keys) > 2 * self._length:
             half = len(keys) // 2
-            self._replace(number, 1, [new.between(0, half), new.between(half, len(keys))])
+            self._replace(index, 1, [new.between(0, half), new.between(half, len(keys))])
         else:
-            self._segments[number] = new
-            self._firsts[number] = keys[0]
+            self._segments[index] = new
+            self._firsts[index] = keys[0]
         return None
 
     def remove(self, key: str) -> Entry | None:
@@ -155,23 +155,25 @@ class Segments(Ordered):
         previous = self._entries.pop(key, None)
         if previous is None:
             return None
-        number = self._number(key)
-        old = self._segments[number]
+        index = self._segment_index(key)
+        old = self._segments[index]
         at = bisect_left(old.keys, key)
-        left = Segment(old.keys[:at] + old.keys[at + 1 :], old.entries[:at] + old.entries[at + 1 :])
-        if not left.keys:
-            self._replace(number, 1, [])
-        elif len(left.keys) < self._length // 4 and number + 1 < len(self._segments):
-            following = self._segments[number + 1]
-            merged = cut([*left.entries, *following.entries], 2 * self._length)
-            self._replace(number, 2, list(merged))
+        remaining = Segment(
+            old.keys[:at] + old.keys[at + 1 :], old.entries[:at] + old.entries[at + 1 :]
+        )
+        if not remaining.keys:
+            self._replace(index, 1, [])
+        elif len(remaining.keys) < self._length // 4 and index + 1 < len(self._segments):
+            following = self._segments[index + 1]
+            merged = cut([*remaining.entries, *following.entries], 2 * self._length)
+            self._replace(index, 2, list(merged))
         else:
-            self._replace(number, 1, [left])
+            self._replace(index, 1, [remaining])
         return previous
 
-    def _replace(self, number: int, count: int, segments: list[Segment]) -> None:
-        self._segments[number : number + count] = segments
-        self._firsts[number : number + count] = [segment.keys[0] for segment in segments]
+    def _replace(self, index: int, count: int, segments: list[Segment]) -> None:
+        self._segments[index : index + count] = segments
+        self._firsts[index : index + count] = [segment.keys[0] for segment in segments]
 
 
 def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:

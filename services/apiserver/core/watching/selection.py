@@ -21,7 +21,7 @@ class Selection:
     by_fields: fields.FieldSelector | None = None
 
     @property
-    def takes_all(self) -> bool:
+    def selects_all(self) -> bool:
         """Whether all objects of the namespace are selected."""
         return not self.name and self.by_labels is None and self.by_fields is None
 

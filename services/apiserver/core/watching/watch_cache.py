@@ -51,10 +51,10 @@ class Delivery:
         forms = self._forms
         if forms is None:
             forms = self._forms = {}
-        made = forms.get(name)
-        if made is None:
-            made = forms[name] = make(self)
-        return made
+        encoded = forms.get(name)
+        if encoded is None:
+            encoded = forms[name] = make(self)
+        return encoded
 
 
 class Event:
@@ -73,7 +73,7 @@ class Event:
         """The bytes that only the history retains: those of the old object."""
         return 0 if self.previous is None else len(self.previous.raw)
 
-    def seen_through(self, selection: Selection) -> Delivery | None:
+    def delivery_for(self, selection: Selection) -> Delivery | None:
         """Return the event as a watcher of this selection sees it; an update can look like a
         deletion.
         """
@@ -84,8 +84,8 @@ class Event:
         return self._delivery("DELETED") if was_selected else None
 
     def _delivery(self, type: str) -> Delivery:
-        made = self._deliveries.get(type)
-        if made is None:
+        delivery = self._deliveries.get(type)
+        if delivery is None:
             if type == "DELETED":
                 assert self.previous is not None
                 entry = self.previous.at(self.revision)
@@ -93,8 +93,8 @@ class Event:
                 assert self.entry is not None
                 entry = self.entry
             before = self.previous if type == "MODIFIED" else None
-            made = self._deliveries[type] = Delivery(type, entry, before)
-        return made
+            delivery = self._deliveries[type] = Delivery(type, entry, before)
+        return delivery
 
 
 class Watcher:
@@ -102,10 +102,10 @@ class Watcher:
 
     __slots__ = (
         "_bytes",
-        "_is_over",
+        "_is_finished",
         "after",
         "is_cut",
-        "owes_progress",
+        "needs_progress",
         "pending",
         "selection",
         "wake",
@@ -118,10 +118,10 @@ class Watcher:
         self.pending: list[Delivery] = []
         self.is_cut = False
         """The watch must end: it fell too far behind, or the cache was refilled."""
-        self.owes_progress = False
+        self.needs_progress = False
         """A progress notification was requested; it is sent after the pending events."""
         self._bytes = 0
-        self._is_over = False
+        self._is_finished = False
         self.wake = wake
         """Called whenever the sender has something to do."""
 
@@ -138,20 +138,20 @@ class Watcher:
 
     def take(self) -> list[Delivery]:
         """Return and clear the pending events."""
-        taken, self.pending = self.pending, []
+        deliveries, self.pending = self.pending, []
         self._bytes = 0
-        if self._is_over and not self.is_cut:
+        if self._is_finished and not self.is_cut:
             self.cut()
-        return taken
+        return deliveries
 
     def finish(self) -> None:
         """End this watch once everything pending has been taken."""
-        self._is_over = True
+        self._is_finished = True
         self.wake() if self.pending else self.cut()
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Request a progress notification for this watch."""
-        self.owes_progress = True
+        self.needs_progress = True
         self.wake()
 
     def cut(self) -> None:
@@ -177,7 +177,7 @@ class WatchCache:
         """Start empty; `floor` is the revision since which the resource has been empty."""
         self._clock = clock or Clock()
         self._floor = floor  # every later event is in the history
-        self._progress_asked = 0  # the revision of the last progress request
+        self._progress_requested = 0  # the revision of the last progress request
         self._objects = Segments()
         self._history: deque[Event] = deque()
         self._history_bytes = 0
@@ -217,9 +217,9 @@ class WatchCache:
         for listener in self._listeners:
             listener()
         event = Event(revision, entry, previous)
-        self._remember(event)
-        for group in self._watchers.concerned(entry, previous):
-            delivery = event.seen_through(group.selection)
+        self._add_to_history(event)
+        for group in self._watchers.candidates(entry, previous):
+            delivery = event.delivery_for(group.selection)
             if delivery is not None:
                 for watcher in list(group.watchers.values()):
                     watcher.offer(delivery, revision)
@@ -249,14 +249,14 @@ class WatchCache:
         """Register a permanent callback that is called whenever any object changes."""
         self._listeners.append(listener)
 
-    def _remember(self, event: Event) -> None:
+    def _add_to_history(self, event: Event) -> None:
         history = self._history
         history.append(event)
         self._history_bytes += event.size
         while len(history) > HISTORY_EVENTS_MAX or self._history_bytes > HISTORY_BYTES_MAX:
-            forgotten = history.popleft()
-            self._history_bytes -= forgotten.size
-            self._floor = forgotten.revision
+            evicted = history.popleft()
+            self._history_bytes -= evicted.size
+            self._floor = evicted.revision
 
     def get(self, key: str) -> Entry | None:
         return self._objects.get(key)
@@ -281,9 +281,9 @@ class WatchCache:
         if after < self._floor:
             raise Gone(f"too old resource version: {after} ({self._floor})")
         watcher = Watcher(selection, after, wake)
-        watcher.owes_progress = after < self._progress_asked
+        watcher.needs_progress = after < self._progress_requested
         for event in self._since(after):
-            delivery = event.seen_through(selection)
+            delivery = event.delivery_for(selection)
             if delivery is not None:
                 watcher.offer(delivery, event.revision)
         if watcher.is_cut:
@@ -291,13 +291,13 @@ class WatchCache:
         self._watchers.add(watcher)
         return watcher
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Request progress notifications for all watches, including later ones from older
         revisions.
         """
-        self._progress_asked = self.revision
+        self._progress_requested = self.revision
         for watcher in self._watchers:
-            watcher.ask_progress()
+            watcher.request_progress()
 
     def cut_all(self) -> None:
         """Terminate all watches immediately, as on shutdown."""
@@ -328,13 +328,17 @@ def selected(
 ) -> Iterator[Entry]:
     """Yield the selected objects under a prefix in key order, past the key `after`."""
     if selection.name:
-        only = objects.at(prefix + selection.name)
-        if only is not None and only.key > after and selection.matches(only):
-            yield only
-        if only is not None or prefix.endswith(f"/{selection.namespace}/"):
+        entry_by_name = objects.at(prefix + selection.name)
+        if (
+            entry_by_name is not None
+            and entry_by_name.key > after
+            and selection.matches(entry_by_name)
+        ):
+            yield entry_by_name
+        if entry_by_name is not None or prefix.endswith(f"/{selection.namespace}/"):
             return  # otherwise, other namespaces may have objects of that name
-    takes_all = selection.takes_all
+    selects_all = selection.selects_all
     for segment in objects.below(prefix, after):
         for entry in segment.entries:
-            if takes_all or selection.matches(entry):
+            if selects_all or selection.matches(entry):
                 yield entry

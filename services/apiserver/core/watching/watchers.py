@@ -41,7 +41,7 @@ class Watchers(Generic[W]):
     def __init__(self) -> None:
         self._groups: dict[Selection, Group[W]] = {}
         self._pinned: dict[tuple[str, str], dict[Selection, Group[W]]] = {}
-        self._loose: dict[Selection, Group[W]] = {}
+        self._unindexed: dict[Selection, Group[W]] = {}
         self._fields: Counter[str] = Counter()  # number of groups indexed by each field
 
     def __iter__(self) -> Iterator[W]:
@@ -57,7 +57,7 @@ class Watchers(Generic[W]):
             group = self._groups[selection] = Group(selection)
             pin = selection.pin
             if pin is None:
-                self._loose[selection] = group
+                self._unindexed[selection] = group
             else:
                 self._pinned.setdefault(pin, {})[selection] = group
                 self._fields[pin[0]] += 1
@@ -72,7 +72,7 @@ class Watchers(Generic[W]):
         del self._groups[selection]
         pin = selection.pin
         if pin is None:
-            del self._loose[selection]
+            del self._unindexed[selection]
             return
         pinned = self._pinned[pin]
         del pinned[selection]
@@ -82,9 +82,9 @@ class Watchers(Generic[W]):
         if not self._fields[pin[0]]:
             del self._fields[pin[0]]
 
-    def concerned(self, *states: Entry | None) -> Iterator[Group[W]]:
+    def candidates(self, *states: Entry | None) -> Iterator[Group[W]]:
         """Yield the groups that may match the old or new state of an object."""
-        yield from self._loose.values()
+        yield from self._unindexed.values()
         for name in self._fields:
             values = {value_of(state, name) for state in states if state is not None}
             for value in values:

@@ -15,7 +15,7 @@ _PORTS: Final = {HTTPS: 443, "http": 80}
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class WebhookEndpoint:
     """A webhook's endpoint: a URL, or a port of a Service."""
 
     scheme: str
@@ -34,7 +34,7 @@ class Place:
         return f"{self.path}?timeout={timeout_s}s"
 
 
-def place_of(config: Json) -> Place:
+def endpoint_of(config: Json) -> WebhookEndpoint:
     """Parse a clientConfig. Raises ValueError if it has no usable endpoint."""
     service = config.get("service")
     if service is not None:
@@ -42,7 +42,7 @@ def place_of(config: Json) -> Place:
         namespace, name = service["namespace"], service["name"]
         host = f"{name}.{namespace}.svc"
         path = _path(service.get("path") or "")
-        return Place(HTTPS, f"{host}:{port}", path, host, port, namespace, name)
+        return WebhookEndpoint(HTTPS, f"{host}:{port}", path, host, port, namespace, name)
     url = config.get("url")
     if not url:
         raise ValueError("webhook configuration must have either service or URL")
@@ -50,7 +50,7 @@ def place_of(config: Json) -> Place:
     if parts.scheme not in _PORTS or not parts.hostname:
         raise ValueError(f'unsupported protocol scheme "{parts.scheme}"')
     port = parts.port or _PORTS[parts.scheme]
-    return Place(parts.scheme, parts.netloc, _path(parts.path), parts.hostname, port)
+    return WebhookEndpoint(parts.scheme, parts.netloc, _path(parts.path), parts.hostname, port)
 
 
 def _path(path: str) -> str:

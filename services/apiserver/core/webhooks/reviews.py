@@ -45,7 +45,7 @@ def version_of(webhook: Json) -> str:
     )
 
 
-def place(resource: Resource, kind: Kind, subresource: str, prefix: str = "") -> Json:
+def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: str = "") -> Json:
     """Return a review's kind and resource fields; with `prefix`, the `request*` variants."""
     names = ("requestKind", "requestResource", "requestSubResource")
     kind_key, resource_key, part_key = names if prefix else ("kind", "resource", "subResource")
@@ -90,13 +90,13 @@ class Verdict:
     """Audit annotations."""
 
 
-def verdict(version: str, uid: str, answer: Json, *, is_mutating: bool) -> Verdict:
+def verdict(version: str, uid: str, body: Json, *, is_mutating: bool) -> Verdict:
     """Parse an AdmissionReview response. Raises ValueError if it is invalid."""
-    response = answer.get("response")
+    response = body.get("response")
     if not isinstance(response, dict):
         raise ValueError("webhook response was absent")
     if version == "v1":
-        _check_envelope(uid, answer, response)
+        _check_envelope(uid, body, response)
         _check_patch(response, is_mutating=is_mutating)
     patch = _patch(response) if is_mutating else ()
     return Verdict(
@@ -113,21 +113,21 @@ def verdict(version: str, uid: str, answer: Json, *, is_mutating: bool) -> Verdi
 def refusal(name: str, status: Json) -> ApiError:
     """Return the API error for a webhook's denial."""
     text = f'admission webhook "{name}" denied the request'
-    why = status.get("message") or status.get("reason")
+    reason = status.get("message") or status.get("reason")
     found = {
         **status,
         "status": "Failure",
-        "message": f"{text}: {why}" if why else f"{text} without explanation",
+        "message": f"{text}: {reason}" if reason else f"{text} without explanation",
         "code": max(int(status.get("code") or 0), REFUSED_CODE_MIN),
     }
     return errors.Quoted(found)
 
 
-def _check_envelope(uid: str, answer: Json, response: Json) -> None:
+def _check_envelope(uid: str, body: Json, response: Json) -> None:
     if response.get("uid") != uid:
         raise ValueError(f'expected response.uid="{uid}", got "{response.get("uid") or ""}"')
-    group, _, version = str(answer.get("apiVersion") or "").rpartition("/")
-    kind = answer.get("kind") or ""
+    group, _, version = str(body.get("apiVersion") or "").rpartition("/")
+    kind = body.get("kind") or ""
     if (group, version, kind) != (GROUP, "v1", KIND):
         raise ValueError(
             f"expected webhook response of {GROUP}/v1, Kind={KIND}, "
@@ -138,8 +138,8 @@ def _check_envelope(uid: str, answer: Json, response: Json) -> None:
 def _check_patch(response: Json, *, is_mutating: bool) -> None:
     patch, kind = response.get("patch"), response.get("patchType")
     if not is_mutating:
-        for key, given in (("patch", patch), ("patchType", kind is not None)):
-            if given:
+        for key, is_set in (("patch", patch), ("patchType", kind is not None)):
+            if is_set:
                 raise ValueError(f"validating webhook may not return response.{key}")
         return
     if patch and kind is None:

@@ -25,7 +25,7 @@ _ESCAPED: Final = {ord(character): f"\\u{ord(character):04x}" for character in "
 """The characters that Go's JSON encoder escapes."""
 
 
-def contested(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Conflict]:
+def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Conflict]:
     """Drop the conflicts on fields that still have their last-applied values."""
     try:
         last = json.loads(trees.annotations_of(live).get(LAST_APPLIED) or "")
@@ -33,22 +33,22 @@ def contested(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Confli
             return conflicts
         shape = of_type(type_)
         found = apply.compare(shape, last, live)
-        same = fieldsets.difference(apply.fields_of(shape, last), found.changed)
+        unchanged = fieldsets.difference(apply.fields_of(shape, last), found.changed)
     except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
         return conflicts
-    allowed = set(fieldsets.paths(fieldsets.difference(same, found.removed)))
+    allowed = set(fieldsets.paths(fieldsets.difference(unchanged, found.removed)))
     return [each for each in conflicts if each.path not in allowed]
 
 
-def noted(tree: Json, config: Json) -> Json:
+def with_last_applied(tree: Json, config: Json) -> Json:
     """Update the last-applied annotation to `config`, if the object has one."""
     annotations = trees.annotations_of(tree)
     if not annotations.get(LAST_APPLIED):
         return tree
-    given = trees.members(config, "metadata")
-    if isinstance(given.get("annotations"), dict):
-        kept = trees.without(given["annotations"], LAST_APPLIED)
-        config = {**config, "metadata": {**given, "annotations": kept}}
+    metadata = trees.members(config, "metadata")
+    if isinstance(metadata.get("annotations"), dict):
+        other_annotations = trees.without(metadata["annotations"], LAST_APPLIED)
+        config = {**config, "metadata": {**metadata, "annotations": other_annotations}}
     text = json.dumps(config, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     annotations = {**annotations, LAST_APPLIED: text.translate(_ESCAPED) + "\n"}
     if trees.bytes_of(annotations) > ANNOTATIONS_BYTES_MAX:

@@ -114,21 +114,21 @@ def _event_from_storage(event: Json) -> Json:
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
     spec, status = dict(trees.members(autoscaler, "spec")), trees.members(autoscaler, "status")
     annotations = dict(trees.annotations_of(autoscaler))
-    metrics = hpa_metrics.to_v2(_taken(annotations, _USAGES), "target")
+    metrics = hpa_metrics.to_v2(_pop_annotation(annotations, _USAGES), "target")
     utilization = spec.pop("targetCPUUtilizationPercentage", None)
     if utilization is not None:
         metrics.append(_cpu_metric("target", utilization))
     spec["metrics"] = metrics or [default_metric()]
-    if behavior := _taken(annotations, _BEHAVIOR):
+    if behavior := _pop_annotation(annotations, _BEHAVIOR):
         spec["behavior"] = behavior
     status = dict(status)
-    current = hpa_metrics.to_v2(_taken(annotations, _CURRENT_METRICS), "current")
+    current = hpa_metrics.to_v2(_pop_annotation(annotations, _CURRENT_METRICS), "current")
     found = status.pop("currentCPUUtilizationPercentage", None)
     if found is not None:
         current.append(_cpu_metric("current", found))
     if current:
         status["currentMetrics"] = current
-    if conditions := _taken(annotations, _CONDITIONS):
+    if conditions := _pop_annotation(annotations, _CONDITIONS):
         status["conditions"] = conditions
     return _reassembled(autoscaler, "autoscaling/v2", annotations, spec, status)
 
@@ -160,13 +160,13 @@ def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, sta
     metadata = trees.without(trees.members(obj, "metadata"), "annotations")
     if annotations:
         metadata["annotations"] = annotations
-    made = {**obj, "apiVersion": api_version, "metadata": metadata, "spec": spec}
+    result = {**obj, "apiVersion": api_version, "metadata": metadata, "spec": spec}
     if status:
-        made["status"] = status
-    return made
+        result["status"] = status
+    return result
 
 
-def _taken(annotations: Json, key: str) -> Any:
+def _pop_annotation(annotations: Json, key: str) -> Any:
     """Pop an annotation and parse it as JSON; a malformed one is left in place."""
     try:
         found = json.loads(annotations.get(key) or "null")
@@ -177,10 +177,10 @@ def _taken(annotations: Json, key: str) -> Any:
 
 
 def _cpu_metric(member: str, utilization: int) -> Json:
-    measured: Json = {"averageUtilization": utilization}
+    value: Json = {"averageUtilization": utilization}
     if member == "target":
-        measured = {"type": "Utilization", **measured}
-    return {"type": "Resource", "resource": {"name": "cpu", member: measured}}
+        value = {"type": "Utilization", **value}
+    return {"type": "Resource", "resource": {"name": "cpu", member: value}}
 
 
 def _split_cpu(metrics: list[Json], member: str) -> tuple[int | None, list[Json]]:

@@ -66,17 +66,17 @@ def decide(
     grace_s = max(0, strategy.graceful_delete(obj, options))
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
-    has_begun = bool(metadata.get("deletionTimestamp"))
-    orphans = not has_begun and (resource.group, resource.plural) in _ORPHANING
+    is_terminating = bool(metadata.get("deletionTimestamp"))
+    orphans = not is_terminating and (resource.group, resource.plural) in _ORPHANING
     finalizers = _finalizers(metadata.get("finalizers") or [], options, orphans_by_default=orphans)
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
-    if has_begun:
+    if is_terminating:
         grace_s = min(grace_s, trees.count(obj, "metadata.deletionGracePeriodSeconds"))
     _mark(metadata, grace_s, now)
-    if not has_begun:
+    if not is_terminating:
         strategy.mark_deleted(marked)
     if is_removable(marked, strategy):
         return Remove(obj)
@@ -101,10 +101,10 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
         if generation := metadata.get("generation"):
             metadata["generation"] = generation + 1
     elif grace_s < metadata.get("deletionGracePeriodSeconds", 0):
-        begun = timestamps.parse(metadata["deletionTimestamp"]) - timedelta(
+        requested_at = timestamps.parse(metadata["deletionTimestamp"]) - timedelta(
             seconds=metadata["deletionGracePeriodSeconds"]
         )
-        metadata["deletionTimestamp"] = timestamps.format(begun + timedelta(seconds=grace_s))
+        metadata["deletionTimestamp"] = timestamps.format(requested_at + timedelta(seconds=grace_s))
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 
@@ -114,8 +114,10 @@ def _finalizers(present: list[str], options: Json, *, orphans_by_default: bool) 
     if policy is None and options.get("orphanDependents") is not None:
         policy = "Orphan" if options["orphanDependents"] else "Background"
     if policy is None:
-        is_chosen = FINALIZER_FOREGROUND in present or FINALIZER_ORPHAN in present
-        return [*present, FINALIZER_ORPHAN] if orphans_by_default and not is_chosen else present
+        has_gc_finalizer = FINALIZER_FOREGROUND in present or FINALIZER_ORPHAN in present
+        return (
+            [*present, FINALIZER_ORPHAN] if orphans_by_default and not has_gc_finalizer else present
+        )
     others = [name for name in present if name not in (FINALIZER_FOREGROUND, FINALIZER_ORPHAN)]
     match policy:
         case "Foreground":
@@ -134,7 +136,7 @@ def _checked(options: Json) -> Json:
             f'"{policy}": orphanDependents and deletionPropagation cannot be both set'
         )
     if policy is not None and policy not in _POLICIES:
-        supported = ", ".join(f'"{known}"' for known in ("Foreground", "Background", "Orphan"))
+        supported = ", ".join(f'"{name}"' for name in ("Foreground", "Background", "Orphan"))
         raise Invalid(
             "DeleteOptions.meta.k8s.io is invalid: propagationPolicy: Unsupported value: "
             f'"{policy}": supported values: {supported}'
@@ -149,7 +151,7 @@ def _checked(options: Json) -> Json:
 def warnings(options: Json, resource: Resource) -> list[str]:
     """Return the warnings for a DELETE with these options."""
     has_policy = any(
-        options.get(it) is not None for it in ("propagationPolicy", "orphanDependents")
+        options.get(key) is not None for key in ("propagationPolicy", "orphanDependents")
     )
     if has_policy or (resource.group, resource.plural) != _JOBS:
         return []
@@ -180,11 +182,11 @@ def not_unreadable() -> Invalid:
     return _invalid_option("only deletes unreadable objects, try again after removing it")
 
 
-def _invalid_option(why: str) -> Invalid:
-    return Invalid(f"DeleteOptions.meta.k8s.io is invalid: {OPTION}: Invalid value: true: {why}")
+def _invalid_option(detail: str) -> Invalid:
+    return Invalid(f"DeleteOptions.meta.k8s.io is invalid: {OPTION}: Invalid value: true: {detail}")
 
 
-def answers_with_object(resource: Resource) -> bool:
+def returns_deleted_object(resource: Resource) -> bool:
     """Return whether a DELETE responds with the deleted object, as for some core resources."""
     return not resource.group and resource.plural in _RETURNED
 

@@ -20,7 +20,7 @@ DISRUPTED_PODS_MAX = 2000
 """Limit on status.disruptedPods: evictions whose pods have not been deleted yet."""
 
 _TEXT = "Cannot evict pod as it would violate the pod's disruption budget."
-_DONE = ("Succeeded", "Failed")
+_TERMINAL_PHASES = ("Succeeded", "Failed")
 _ALLOWED = "DisruptionAllowed"
 
 
@@ -40,7 +40,7 @@ def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
     """Return the pod with the DisruptionTarget condition. Raises Conflict."""
     meta.check_preconditions(options.get("preconditions"), pod, resource)
     status = trees.members(pod, "status")
-    said = conditions.put(
+    updated = conditions.put(
         trees.items(status, "conditions"),
         "DisruptionTarget",
         "True",
@@ -48,42 +48,46 @@ def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
         reason="EvictionByEvictionAPI",
         message="Eviction API: evicting",
     )
-    return {**pod, "status": {**status, "conditions": said}}
+    return {**pod, "status": {**status, "conditions": updated}}
 
 
 def may_become_ready(pod: Json) -> bool:
     """Return whether a pod that ignores PDBs now could still become ready."""
-    return is_free(pod) and trees.text(pod, "status.phase") == "Pending" and not _is_going(pod)
+    return (
+        can_ignore_pdb(pod)
+        and trees.text(pod, "status.phase") == "Pending"
+        and not _is_terminating(pod)
+    )
 
 
-def is_free(pod: Json) -> bool:
+def can_ignore_pdb(pod: Json) -> bool:
     """Return whether a pod can be evicted regardless of PDBs: terminating, finished or pending."""
-    return _is_going(pod) or trees.text(pod, "status.phase") in (*_DONE, "Pending")
+    return _is_terminating(pod) or trees.text(pod, "status.phase") in (*_TERMINAL_PHASES, "Pending")
 
 
-def _is_going(pod: Json) -> bool:
+def _is_terminating(pod: Json) -> bool:
     return bool(trees.text(pod, "metadata.deletionTimestamp"))
 
 
-def spares(budget: Json, pod: Json) -> bool:
+def allows_unhealthy(pdb: Json, pod: Json) -> bool:
     """Return whether an unready pod may be evicted without using up a disruption."""
     if conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return False
-    if trees.text(budget, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow":
+    if trees.text(pdb, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return True
-    desired = trees.count(budget, "status.desiredHealthy")
-    return 0 < desired <= trees.count(budget, "status.currentHealthy")
+    desired = trees.count(pdb, "status.desiredHealthy")
+    return 0 < desired <= trees.count(pdb, "status.currentHealthy")
 
 
-def spend(budget: Json, pod: str, now: datetime, resource: Resource) -> Json:
+def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
     """Decrement a PDB's disruptionsAllowed and add the pod to disruptedPods.
 
     Raises TooManyRequests if no disruption is allowed or the status is stale, and Forbidden if the
     status is invalid.
     """
-    name, status = trees.name_of(budget), dict(trees.members(budget, "status"))
-    if trees.count(status, "observedGeneration") < trees.count(budget, "metadata.generation"):
-        raise unsettled(name)
+    name, status = trees.name_of(pdb), dict(trees.members(pdb, "status"))
+    if trees.count(status, "observedGeneration") < trees.count(pdb, "metadata.generation"):
+        raise stale_status_error(name)
     allowed = trees.count(status, "disruptionsAllowed")
     if allowed < 0:
         raise errors.forbidden(resource, name, "pdb disruptions allowed is negative")
@@ -99,7 +103,7 @@ def spend(budget: Json, pod: str, now: datetime, resource: Resource) -> Json:
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**disrupted, pod: timestamps.format(now)}
     if allowed == 1:
-        put = conditions.put(
+        updated = conditions.put(
             trees.items(status, "conditions"),
             _ALLOWED,
             "False",
@@ -107,33 +111,33 @@ def spend(budget: Json, pod: str, now: datetime, resource: Resource) -> Json:
             reason="InsufficientPods",
             extra={"observedGeneration": trees.count(status, "observedGeneration")},
         )
-        status["conditions"] = [{"message": "", **found} for found in put]
-    return {**budget, "status": status}
+        status["conditions"] = [{"message": "", **found} for found in updated]
+    return {**pdb, "status": status}
 
 
-def unsettled(budget: str) -> TooManyRequests:
+def stale_status_error(pdb: str) -> TooManyRequests:
     """Return the error for a PDB whose status is not up to date."""
-    why = f"The disruption budget {budget} is still being processed by the server."
-    return _too_many(why, RETRY_S)
+    message = f"The disruption budget {pdb} is still being processed by the server."
+    return _too_many(message, RETRY_S)
 
 
 def _refusal(status: Json) -> str:
     """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
     healthy, desired = trees.count(status, "currentHealthy"), trees.count(status, "desiredHealthy")
-    said = conditions.get(trees.items(status, "conditions"), _ALLOWED) or {}
-    why = said.get("message") if said.get("status") == "False" else ""
+    condition = conditions.get(trees.items(status, "conditions"), _ALLOWED) or {}
+    message = condition.get("message") if condition.get("status") == "False" else ""
     refuses = "does not allow evicting pods currently"
-    if why and said.get("reason") == "SyncFailed":
-        return f"{refuses} because it failed sync: {why}"
+    if message and condition.get("reason") == "SyncFailed":
+        return f"{refuses} because it failed sync: {message}"
     if healthy <= desired:
         return f"needs {desired} healthy pods and has {healthy} currently"
-    return f"{refuses} ({said.get('reason')}): {why}" if why else refuses
+    return f"{refuses} ({condition.get('reason')}): {message}" if message else refuses
 
 
-def _too_many(why: str, retry_after_s: int = 0) -> TooManyRequests:
+def _too_many(message: str, retry_after_s: int = 0) -> TooManyRequests:
     """Build the 429 error. Without Retry-After, clients use their own backoff."""
     return TooManyRequests(
         _TEXT,
         retry_after_s=retry_after_s,
-        details={"causes": [{"reason": "DisruptionBudget", "message": why}]},
+        details={"causes": [{"reason": "DisruptionBudget", "message": message}]},
     )

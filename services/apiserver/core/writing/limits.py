@@ -17,15 +17,15 @@ def complete(pod: Json, ranges: Iterable[Json]) -> None:
     """Set each container's missing requests and limits from the LimitRange defaults."""
     for found in ranges:
         requests, limits = _defaults(found)
-        said = [
+        messages = [
             text
             for key, title in (("containers", "container"), ("initContainers", "init container"))
             for container in trees.items(pod, f"spec.{key}")
             for text in _merge(container, requests, limits, title)
         ]
-        if said:
+        if messages:
             annotations = trees.ensure(trees.ensure(pod, "metadata"), "annotations")
-            annotations[ANNOTATION] = f"LimitRanger plugin set: {'; '.join(said)}"
+            annotations[ANNOTATION] = f"LimitRanger plugin set: {'; '.join(messages)}"
 
 
 def _defaults(found: Json) -> tuple[dict[str, str], dict[str, str]]:
@@ -46,27 +46,27 @@ def _merge(
     Missing requests first default to the set limits.
     """
     resources = trees.ensure(container, "resources")
-    if stated := trees.members(resources, "limits"):
-        resources["requests"] = {**stated, **trees.members(resources, "requests")}
+    if own_limits := trees.members(resources, "limits"):
+        resources["requests"] = {**own_limits, **trees.members(resources, "requests")}
     for key, defaults in (("requests", requests), ("limits", limits)):
-        given = trees.members(resources, key)
-        missing = {name: amount for name, amount in defaults.items() if name not in given}
+        current = trees.members(resources, key)
+        missing = {name: amount for name, amount in defaults.items() if name not in current}
         if missing:
-            resources[key] = {**given, **missing}
+            resources[key] = {**current, **missing}
             yield f"{', '.join(sorted(missing))} {key[:-1]} for {title} {container.get('name')}"
 
 
-def problems(which: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
+def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
     """Return an object's violations of the first LimitRange that it violates."""
     for found in ranges:
-        said = [
+        messages = [
             text
             for limit in trees.items(found, "spec.limits")
-            for parts in _limited(which, obj, limit)
+            for parts in _limited(group_resource, obj, limit)
             for text in _problems(limit, *parts)
         ]
-        if said:
-            return list(dict.fromkeys(said))
+        if messages:
+            return list(dict.fromkeys(messages))
     return []
 
 
@@ -76,10 +76,10 @@ Limits = Mapping[str, str] | None
 
 
 def _limited(
-    which: quota.GroupResource, obj: Json, limit: Json
+    group_resource: quota.GroupResource, obj: Json, limit: Json
 ) -> Iterator[tuple[Requests, Limits]]:
     """Yield the (requests, limits) pairs that a LimitRange item applies to."""
-    match which, limit.get("type"):
+    match group_resource, limit.get("type"):
         case quota.CLAIMS, "PersistentVolumeClaim":
             yield trees.members(obj, "spec.resources.requests"), None
         case quota.PODS, "Container":
@@ -94,45 +94,45 @@ def _limited(
 
 def _problems(limit: Json, requests: Requests, limits: Limits) -> Iterator[str]:
     type_ = limit["type"]
-    for name, least in sorted(trees.members(limit, "min").items()):
-        why = _too_little(least, requests.get(name), (limits or {}).get(name))
-        if why:
-            yield f"minimum {name} usage per {type_} is {least}{why}"
-    for name, most in sorted(trees.members(limit, "max").items()):
+    for name, minimum in sorted(trees.members(limit, "min").items()):
+        detail = _below_min(minimum, requests.get(name), (limits or {}).get(name))
+        if detail:
+            yield f"minimum {name} usage per {type_} is {minimum}{detail}"
+    for name, maximum in sorted(trees.members(limit, "max").items()):
         if limits is None:
-            why = _too_much(most, {"request": requests.get(name)})
+            detail = _above_max(maximum, {"request": requests.get(name)})
         else:
-            why = _too_much(most, {"limit": limits.get(name), "request": requests.get(name)})
-        if why:
-            yield f"maximum {name} usage per {type_} is {most}{why}"
+            detail = _above_max(maximum, {"limit": limits.get(name), "request": requests.get(name)})
+        if detail:
+            yield f"maximum {name} usage per {type_} is {maximum}{detail}"
     if limits is None:
         return
     for name, ratio in sorted(trees.members(limit, "maxLimitRequestRatio").items()):
-        why = _too_far_apart(ratio, requests.get(name), limits.get(name))
-        if why:
-            yield f"{name} max limit to request ratio per {type_} is {ratio}, but {why}"
+        detail = _above_ratio(ratio, requests.get(name), limits.get(name))
+        if detail:
+            yield f"{name} max limit to request ratio per {type_} is {ratio}, but {detail}"
 
 
-def _too_little(least: str, request: str | None, limit: str | None) -> str:
+def _below_min(minimum: str, request: str | None, limit: str | None) -> str:
     if request is None:
         return ".  No request is specified"
     for title, amount in (("request", request), ("limit", limit)):
-        if amount is not None and quantity.parse(amount) < quantity.parse(least):
+        if amount is not None and quantity.parse(amount) < quantity.parse(minimum):
             return f", but {title} is {amount}"
     return ""
 
 
-def _too_much(most: str, amounts: Mapping[str, str | None]) -> str:
+def _above_max(maximum: str, amounts: Mapping[str, str | None]) -> str:
     """Check amounts against a maximum; the first one is required."""
     for number, (title, amount) in enumerate(amounts.items()):
         if amount is None and not number:
             return f".  No {title} is specified"
-        if amount is not None and quantity.parse(amount) > quantity.parse(most):
+        if amount is not None and quantity.parse(amount) > quantity.parse(maximum):
             return f", but {title} is {amount}"
     return ""
 
 
-def _too_far_apart(ratio: str, request: str | None, limit: str | None) -> str:
+def _above_ratio(ratio: str, request: str | None, limit: str | None) -> str:
     for title, amount in (("request", request), ("limit", limit)):
         if amount is None or not quantity.parse(amount):
             return f"no {title} is specified or {title} is 0"

@@ -50,7 +50,7 @@ def prepare_metadata_for_create(
     """
     metadata = trees.ensure(obj, "metadata")
     check_version_of_new(trees.text(metadata, "resourceVersion"))
-    agree_on_namespace(metadata, resource, namespace)
+    match_request_namespace(metadata, resource, namespace)
     for key in (*_DROPPED, *_SERVER_ONLY, "generation"):
         metadata.pop(key, None)
     if metadata.get("generateName") and not metadata.get("name"):
@@ -69,9 +69,9 @@ def prepare_metadata_for_update(
     it was read at, or none for an unconditional update. Raises BadRequest if the object does not
     match the request, and Conflict if it is stale.
     """
-    metadata, kept = trees.ensure(new, "metadata"), trees.members(old, "metadata")
-    agree_on_namespace(metadata, resource, namespace)
-    agree_on_name(metadata, name)
+    metadata, old_metadata = trees.ensure(new, "metadata"), trees.members(old, "metadata")
+    match_request_namespace(metadata, resource, namespace)
+    match_request_name(metadata, name)
     check_preconditions(
         {"uid": metadata.get("uid"), "resourceVersion": named_version(metadata)},
         old,
@@ -80,11 +80,11 @@ def prepare_metadata_for_update(
     metadata.pop("managedFields", None)
     metadata.pop("selfLink", None)
     for key in ("uid", "creationTimestamp", *_SERVER_ONLY):
-        if key in kept:
-            metadata[key] = kept[key]
+        if key in old_metadata:
+            metadata[key] = old_metadata[key]
         else:
             metadata.pop(key, None)
-    metadata["resourceVersion"] = kept.get("resourceVersion", "")
+    metadata["resourceVersion"] = old_metadata.get("resourceVersion", "")
 
 
 def check_version_of_new(version: str) -> None:
@@ -116,7 +116,7 @@ def named_version(metadata: Json) -> str:
     return "" if version == "0" else version
 
 
-def check_same(new: Json, old: Json, resource: Resource) -> None:
+def check_same_uid(new: Json, old: Json, resource: Resource) -> None:
     """Raise Invalid if a patch changes an object's UID."""
     uid = trees.text(new, "metadata.uid")
     if uid and uid != trees.text(old, "metadata.uid"):
@@ -128,8 +128,8 @@ def check_preconditions(
     preconditions: Mapping[str, Any] | None, current: Json, resource: Resource
 ) -> None:
     """Raise Conflict unless the object matches the UID and resourceVersion preconditions."""
-    wanted = preconditions or {}
-    uid, version = wanted.get("uid"), wanted.get("resourceVersion")
+    expected = preconditions or {}
+    uid, version = expected.get("uid"), expected.get("resourceVersion")
     name = trees.name_of(current)
     found = trees.text(current, "metadata.uid")
     if uid and uid != found:
@@ -179,26 +179,26 @@ def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes
             )
 
 
-def agree_on_name(metadata: Json, name: str) -> None:
+def match_request_name(metadata: Json, name: str) -> None:
     """Default the name to the request's. Raises BadRequest if they differ."""
-    given = metadata.setdefault("name", name)
-    if given != name:
+    actual = metadata.setdefault("name", name)
+    if actual != name:
         raise BadRequest(
-            f"the name of the object ({given}) does not match the name on the URL ({name})"
+            f"the name of the object ({actual}) does not match the name on the URL ({name})"
         )
 
 
-def agree_on_namespace(metadata: Json, resource: Resource, namespace: str) -> None:
+def match_request_namespace(metadata: Json, resource: Resource, namespace: str) -> None:
     """Default the namespace to the request's. Raises BadRequest if they differ."""
     if not resource.namespaced:
         metadata.pop("namespace", None)
         return
-    given = metadata.get("namespace") or ""
-    if given and namespace and given != namespace:
+    actual = metadata.get("namespace") or ""
+    if actual and namespace and actual != namespace:
         raise BadRequest(
             "the namespace of the provided object does not match the namespace sent on the request"
         )
-    metadata["namespace"] = given or namespace
+    metadata["namespace"] = actual or namespace
 
 
 def _validate_name(metadata: Json, strategy: Strategy) -> Causes:

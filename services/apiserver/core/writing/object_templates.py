@@ -21,29 +21,29 @@ TEMPLATES_MAX: Final = 256
 BYTES_MAX: Final = 32 << 10
 """Larger request bodies are not cached."""
 
-_GAPS: Final = re.compile(rb"\\u0000(name|uid|time)")
+_PLACEHOLDERS: Final = re.compile(rb"\\u0000(name|uid|time)")
 _NAME, _UID, _TIME = "\0name", "\0uid", "\0time"
 
 Key = tuple[Hashable, bytes]
 """The object's destination and admission inputs, and its JSON without the name."""
 
 
-def without_name(sent: bytes, name: str) -> bytes | None:
+def without_name(body: bytes, name: str) -> bytes | None:
     """Return the JSON of a new object without its name.
 
     Returns None if the object is too large, repeats its name elsewhere, has a name that needs full
     validation, or has managedFields, whose timestamps must be preserved.
     """
-    if len(sent) > BYTES_MAX or b"\\u0000" in sent or b'"managedFields"' in sent:
+    if len(body) > BYTES_MAX or b"\\u0000" in body or b'"managedFields"' in body:
         return None
     if name:
         if names.dns1123_label(name):
             return None
         quoted = b'"%b"' % name.encode()
-        if sent.count(quoted) != 1:
+        if body.count(quoted) != 1:
             return None
-        sent = sent.replace(quoted, b"")
-    return sent
+        body = body.replace(quoted, b"")
+    return body
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +57,9 @@ class ObjectTemplate:
 
     def instantiate(self, name: str, uid: str, time: str) -> bytes:
         """Fill in the placeholders and return the bytes to store."""
-        filling = {b"name": name.encode(), b"uid": uid.encode(), b"time": time.encode()}
+        values = {b"name": name.encode(), b"uid": uid.encode(), b"time": time.encode()}
         parts = list(self.parts)
-        parts[1::2] = [filling[gap] for gap in parts[1::2]]
+        parts[1::2] = [values[placeholder] for placeholder in parts[1::2]]
         return b"".join(parts)
 
 
@@ -67,14 +67,14 @@ class ObjectTemplates:
     """A cache of object templates, keyed by request body."""
 
     def __init__(self) -> None:
-        self._known: dict[Key, ObjectTemplate] = {}
+        self._templates: dict[Key, ObjectTemplate] = {}
         self._seen: dict[int, None] = {}
 
-    def is_repeated(self, sent: bytes) -> bool:
+    def is_repeated(self, body: bytes) -> bool:
         """Record a request body; return whether it was seen recently, and so is worth a
         template.
         """
-        digest = hash(sent)
+        digest = hash(body)
         if digest in self._seen:
             return True
         if len(self._seen) >= TEMPLATES_MAX:
@@ -82,20 +82,20 @@ class ObjectTemplates:
         self._seen[digest] = None
         return False
 
-    def forget(self, sent: bytes) -> None:
+    def forget(self, body: bytes) -> None:
         """Remove a body that `is_repeated` recorded."""
-        self._seen.pop(hash(sent), None)
+        self._seen.pop(hash(body), None)
 
     def get(self, key: Key) -> ObjectTemplate | None:
         """Return the cached template, or None."""
-        return self._known.get(key)
+        return self._templates.get(key)
 
-    def add(self, key: Key, made: Json, warnings: Sequence[str] = ()) -> None:
+    def add(self, key: Key, obj: Json, warnings: Sequence[str] = ()) -> None:
         """Cache a finished object as a template."""
-        metadata = {**made["metadata"], "name": _NAME, "uid": _UID, "creationTimestamp": _TIME}
+        metadata = {**obj["metadata"], "name": _NAME, "uid": _UID, "creationTimestamp": _TIME}
         entries = metadata.get("managedFields") or ()
         metadata["managedFields"] = [{**entry, "time": _TIME} for entry in entries]
-        if len(self._known) >= TEMPLATES_MAX:
-            del self._known[next(iter(self._known))]
-        parts = _GAPS.split(value_of({**made, "metadata": metadata}))
-        self._known[key] = ObjectTemplate(parts, tuple(warnings))
+        if len(self._templates) >= TEMPLATES_MAX:
+            del self._templates[next(iter(self._templates))]
+        parts = _PLACEHOLDERS.split(value_of({**obj, "metadata": metadata}))
+        self._templates[key] = ObjectTemplate(parts, tuple(warnings))

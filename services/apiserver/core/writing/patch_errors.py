@@ -15,24 +15,24 @@ _MISMATCH = re.compile(r"json: cannot unmarshal (\w+)(?: .*)? into Go struct fie
 _KINDS = {"array": "slice", "object": "map", "number": "int64"}
 
 
-def refusal(shown: str, why: str) -> Invalid:
+def refusal(value: str, detail: str) -> Invalid:
     """Return the Invalid error for a patch; `value` is the patch or the patched object."""
-    found: Cause = checks.invalid("patch", shown, why)
+    found: Cause = checks.invalid("patch", value, detail)
     return Invalid(f' "" is invalid: {found.field}: {found.message}', [found])
 
 
-def converted(why: str) -> str:
+def converted(detail: str) -> str:
     """Reword a JSON type mismatch as a strategic merge patch reports it."""
-    found = _MISMATCH.match(why)
+    found = _MISMATCH.match(detail)
     if found is None:
-        return why
-    given, wanted = _KINDS.get(found[1], found[1]), found[2]
-    if wanted.startswith("[]"):
-        return f"cannot restore slice from {given}"
-    if wanted.startswith("map["):
-        return f"cannot restore map from {given}"
-    if "." in wanted:
-        return f"cannot restore struct from: {given}"
-    if given == "int64" and wanted == "string":
+        return detail
+    actual, expected = _KINDS.get(found[1], found[1]), found[2]
+    if expected.startswith("[]"):
+        return f"cannot restore slice from {actual}"
+    if expected.startswith("map["):
+        return f"cannot restore map from {actual}"
+    if "." in expected:
+        return f"cannot restore struct from: {actual}"
+    if actual == "int64" and expected == "string":
         return "cannot convert int64 to string"
-    return f"unrecognized type: {wanted}"
+    return f"unrecognized type: {expected}"

@@ -16,10 +16,10 @@ from ..tables import columns
 
 SCALE = Resource("autoscaling", "v1", "Scale", "scales", namespaced=True)
 
-UNSAID: Final = -(1 << 31)
+UNSET_REPLICAS: Final = -(1 << 31)
 """Sentinel for an object whose replicas field is unset."""
 
-_KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
+_COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 class Scales(Strategy):
@@ -40,9 +40,9 @@ def view(obj: Json, served: ResourceType) -> Json:
     """
     paths = _paths(served)
     if paths is not None:
-        wanted, there, selector = paths.view(obj)
-        known = {"replicas": there, **({"selector": selector} if selector else {})}
-        return _scale(obj, UNSAID if wanted is None else wanted, known)
+        desired, current, selector = paths.view(obj)
+        custom_status = {"replicas": current, **({"selector": selector} if selector else {})}
+        return _scale(obj, UNSET_REPLICAS if desired is None else desired, custom_status)
     status: Json = {"replicas": trees.count(obj, "status.replicas")}
     selector = trees.at(obj, "spec.selector")
     if selector is not None:
@@ -58,7 +58,7 @@ def view(obj: Json, served: ResourceType) -> Json:
 def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if its replicas field is unset."""
     found, paths = view(obj, served), _paths(served)
-    if paths is not None and found["spec"]["replicas"] == UNSAID:
+    if paths is not None and found["spec"]["replicas"] == UNSET_REPLICAS:
         raise paths.missing_replicas_error()
     return found
 
@@ -72,7 +72,7 @@ def _scale(obj: Json, replicas: int, status: Json) -> Json:
     return {
         "kind": SCALE.kind,
         "apiVersion": SCALE.api_version,
-        "metadata": {key: metadata[key] for key in _KEPT if key in metadata},
+        "metadata": {key: metadata[key] for key in _COPIED_METADATA if key in metadata},
         "spec": {"replicas": replicas},
         "status": status,
     }
@@ -81,7 +81,7 @@ def _scale(obj: Json, replicas: int, status: Json) -> Json:
 def validate(scale: Json) -> Causes:
     """Validate the Scale of a request."""
     replicas = trees.count(scale, "spec.replicas")
-    if replicas != UNSAID:
+    if replicas != UNSET_REPLICAS:
         yield from checks.at_least("spec.replicas", replicas, 0)
 
 
@@ -91,13 +91,13 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     The Scale's uid and resourceVersion, if set, become the update's preconditions. Raises
     BadRequest if its replicas are unset.
     """
-    given = trees.members(scale, "metadata")
+    scale_metadata = trees.members(scale, "metadata")
     metadata = dict(trees.members(obj, "metadata"))
     for key in ("uid", "resourceVersion"):
-        if given.get(key):
-            metadata[key] = given[key]
+        if scale_metadata.get(key):
+            metadata[key] = scale_metadata[key]
     replicas = trees.count(scale, "spec.replicas")
-    if replicas == UNSAID and (paths := _paths(served)) is not None:
+    if replicas == UNSET_REPLICAS and (paths := _paths(served)) is not None:
         raise paths.empty_replicas_error()
     return {**with_replicas(obj, replicas, served), "metadata": metadata}
 

@@ -27,13 +27,13 @@ def check_create(
     `structural` are the schema's errors, unless the strategy skips them. `is_validated`:
     `strategy.validate` is already known to pass.
     """
-    own = () if is_judged else tuple(strategy.validate(obj))
+    strategy_errors = () if is_judged else tuple(strategy.validate(obj))
     _raise_if_any(
         [
             *meta.validate_metadata(obj, resource, strategy),
             *strategy.validate_metadata(obj),
-            *_unsaid(structural, own, strategy),
-            *own,
+            *_unreported(structural, strategy_errors, strategy),
+            *strategy_errors,
             *strategy.validate_create(obj),
         ],
         obj,
@@ -59,28 +59,30 @@ def check_update(
     therefore not validated again. `is_validated`: `strategy.validate` is already known to pass.
     """
     is_status = subresource == "status"
-    own = () if is_judged or is_status else tuple(strategy.validate(new))
-    late = tuple(strategy.validate_update(new, old, subresource=subresource))
-    in_itself = [*_unsaid(structural, own, strategy), *own]
-    changes = [*_unsaid(changed, late, strategy), *late]
+    strategy_errors = () if is_judged or is_status else tuple(strategy.validate(new))
+    update_errors = tuple(strategy.validate_update(new, old, subresource=subresource))
+    object_errors = [*_unreported(structural, strategy_errors, strategy), *strategy_errors]
+    changes = [*_unreported(changed, update_errors, strategy), *update_errors]
     _raise_if_any(
         [
             *meta.validate_metadata(new, resource, strategy),
             *meta.validate_metadata_update(new, old, strategy),
             *(() if is_status else strategy.validate_metadata(new)),
-            *(changes + in_itself if strategy.update_errors_first else in_itself + changes),
+            *(changes + object_errors if strategy.update_errors_first else object_errors + changes),
         ],
         new,
         resource,
     )
 
 
-def _unsaid(structural: Iterable[Cause], own: Iterable[Cause], strategy: Strategy) -> list[Cause]:
+def _unreported(
+    structural: Iterable[Cause], strategy_errors: Iterable[Cause], strategy: Strategy
+) -> list[Cause]:
     """Return the schema errors that the strategy, whose messages are better, did not report."""
     if strategy.skips_schema_validation:
         return []
-    said = {(cause.field, cause.reason) for cause in own}
-    return [cause for cause in structural if (cause.field, cause.reason) not in said]
+    reported = {(cause.field, cause.reason) for cause in strategy_errors}
+    return [cause for cause in structural if (cause.field, cause.reason) not in reported]
 
 
 def _raise_if_any(causes: list[Cause], obj: Json, resource: Resource) -> None:

@@ -23,7 +23,7 @@ def on_node(node: str) -> Selection:
 
 
 def matching_selections(watchers: Watchers[FakeWatcher], *states: Entry | None) -> set[Selection]:
-    return {group.selection for group in watchers.concerned(*states)}
+    return {group.selection for group in watchers.candidates(*states)}
 
 
 def test_moved_pod_matches_only_the_watchers_of_its_two_nodes() -> None:
@@ -50,7 +50,7 @@ def test_equal_selections_share_one_group() -> None:
     equal = [FakeWatcher(Selection(namespace="default")) for _ in range(5)]
     for watcher in equal:
         watchers.add(watcher)
-    (group,) = watchers.concerned(pod("a"))
+    (group,) = watchers.candidates(pod("a"))
     assert list(group.watchers.values()) == equal
 
 

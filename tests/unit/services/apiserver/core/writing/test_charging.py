@@ -115,4 +115,4 @@ def test_pvc_status_growth_is_charged_even_beyond_the_limit() -> None:
 def test_only_writes_that_can_increase_usage_are_checked(
     verb: str, resource: tuple[str, str], subresource: str, expected: bool
 ) -> None:
-    assert charging.concerns(verb, resource, subresource) is expected
+    assert charging.affects_quota(verb, resource, subresource) is expected

@@ -59,15 +59,15 @@ def test_negative_budget_or_too_many_disrupted_pods_is_forbidden() -> None:
 
 
 def test_pending_or_unready_pods_can_bypass_the_pdb() -> None:
-    assert disruption.is_free(pod(phase="Pending"))
-    assert not disruption.is_free(pod())
+    assert disruption.can_ignore_pdb(pod(phase="Pending"))
+    assert not disruption.can_ignore_pdb(pod())
     enough = budget(desiredHealthy=1, currentHealthy=1)
-    assert disruption.spares(enough, pod(ready="False"))
-    assert not disruption.spares(enough, pod())
+    assert disruption.allows_unhealthy(enough, pod(ready="False"))
+    assert not disruption.allows_unhealthy(enough, pod())
     short = budget(desiredHealthy=2, currentHealthy=1)
-    assert not disruption.spares(short, pod(ready="False"))
+    assert not disruption.allows_unhealthy(short, pod(ready="False"))
     always = budget(desiredHealthy=2, currentHealthy=1, policy="AlwaysAllow")
-    assert disruption.spares(always, pod(ready="False"))
+    assert disruption.allows_unhealthy(always, pod(ready="False"))
 
 
 def cause_of(status: dict[str, Any]) -> str:
