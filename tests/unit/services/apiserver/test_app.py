@@ -1,4 +1,4 @@
-"""A start costs what is loaded for it."""
+"""API server startup imports only the modules that it needs."""
 
 import subprocess
 import sys
@@ -15,7 +15,7 @@ WAITING = (
     "pybernetes.services.apiserver.http.proxy",
     "pybernetes.transport.spdy",
 )
-"""What only some requests need: it is loaded with the first of them."""
+"""Modules that only some requests need; they are imported on first use."""
 
 
 def test_a_start_loads_nothing_that_only_some_requests_need() -> None:

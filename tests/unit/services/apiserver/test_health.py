@@ -1,4 +1,4 @@
-"""Health checks: which fail when, and what is told to whom."""
+"""The API server's /healthz, /livez and /readyz checks."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The parts of REST that need no socket: paths, media types, the words of refusals."""
+"""REST handling without a socket: paths, verbs, content negotiation and error messages."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Requests become figures under Kubernetes' labels, and nobody can make the labels grow."""
+"""Request metrics with Kubernetes' labels and bounded cardinality."""
 
 import asyncio
 import time
@@ -23,7 +23,7 @@ POD = "/api/v1/namespaces/default/pods/web"
 
 
 class FakeRequest:
-    """What the recorder reads of a request."""
+    """The parts of a request that the recorder reads."""
 
     def __init__(self, method: str, path: str, query: Any = (), content_type: str = "") -> None:
         self.method = method

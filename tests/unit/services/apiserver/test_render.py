@@ -1,4 +1,4 @@
-"""Answers in every form, from the bytes that caches hold."""
+"""Rendering of responses in every format, from the bytes in the watch cache."""
 
 from datetime import UTC, datetime
 from typing import Any

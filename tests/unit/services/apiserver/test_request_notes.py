@@ -1,4 +1,4 @@
-"""Warnings and annotations find their request."""
+"""Warnings and audit annotations are collected per request."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Files of settings are read strictly."""
+"""Configuration files are decoded strictly."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The watch cache: what lists and watchers of one resource see."""
+"""The watch cache: lists and watches of one resource."""
 
 import orjson
 import pytest
@@ -139,7 +139,7 @@ def test_a_name_is_looked_up_wherever_it_can_be() -> None:
     assert found(one, Selection("one", "a", by_fields=fields.parse("metadata.name!=a"))) == []
     assert found(PREFIX, Selection(name="a")) == [1, 3]
     assert found(PREFIX, Selection(name="one/a")) == []
-    assert found(one, Selection(name="b")) == [2]  # as if these were objects of the cluster
+    assert found(one, Selection(name="b")) == [2]  # as if the objects were cluster-scoped
 
 
 def test_watchers_of_one_event_share_its_bytes() -> None:

@@ -1,4 +1,4 @@
-"""One exchange with a program behind the proxy, over a pipe that this test plays."""
+"""One HTTP exchange with a proxy backend, over a fake connection."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from pybernetes.services.apiserver.http.upstream import HEAD_BYTES_MAX, Exchange
 
 
 class Played:
-    """Says its pieces one after the other, then ends."""
+    """A fake connection that returns its chunks one by one, then EOF."""
 
     def __init__(self, *pieces: bytes) -> None:
         self._pieces = list(pieces)

@@ -1,4 +1,4 @@
-"""Lists in pages: every object once, as of one revision, whoever writes meanwhile."""
+"""Pagination returns every object once, at one revision, despite concurrent writes."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""The store's client: guarded writes stay exactly once though answers are lost."""
+"""The etcd client: guarded writes apply exactly once even if responses are lost."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -21,7 +21,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class PlayedStore(pb_grpc.KVServicer):
-    """A key-value store that sometimes does the work and loses the answer."""
+    """A fake KV store that can apply a request and then drop the response."""
 
     def __init__(self) -> None:
         self.revision = 1

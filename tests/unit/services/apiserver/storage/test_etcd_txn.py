@@ -1,4 +1,4 @@
-"""Transactions written straight to bytes are what the generated messages would have written."""
+"""Hand-encoded transactions equal those of the generated protobuf messages."""
 
 from hypothesis import given
 from hypothesis import strategies as st

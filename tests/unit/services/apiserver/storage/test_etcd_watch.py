@@ -1,4 +1,4 @@
-"""Watches of the store: whose progress is believed, and what becomes of silent ones."""
+"""etcd watches: abandoned watches, fragments and progress notifications."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -18,7 +18,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class SilentStore(pb_grpc.WatchServicer, pb_grpc.MaintenanceServicer):
-    """Accepts watches and tells them nothing."""
+    """Accepts watches and sends no events."""
 
     def __init__(self) -> None:
         self.is_watched = asyncio.Event()

@@ -1,4 +1,4 @@
-"""The store sees cipher text, and whoever has the keys reads it again."""
+"""Encryption at rest: providers, key rotation and KMS."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -92,7 +92,7 @@ async def test_other_resources_stay_as_they_are() -> None:
 
 
 class Plugin(pb_grpc.KeyManagementServiceServicer):
-    """Guards a key that is no more than a name."""
+    """A fake KMS plugin that "encrypts" by reversing the bytes."""
 
     key_id = "1"
     decrypted = 0

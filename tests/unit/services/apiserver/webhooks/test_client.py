@@ -47,7 +47,7 @@ def webhooks(*services: Json) -> Webhooks:
     of: Callable[[Resource], WatchCache] = {SERVICES: cache}.get  # type: ignore[assignment]
     return Webhooks(
         lambda resource: of(resource) or empty,
-        cast(Nodes, None),  # who asks none by its pod needs no agents
+        cast(Nodes, None),  # no test dials a pod, so no node agents are needed
         FakeClock(),
         random.Random(1),
     )

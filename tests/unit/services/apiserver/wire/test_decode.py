@@ -1,4 +1,4 @@
-"""Bodies on their way in: JSON, YAML, protobuf."""
+"""Decoding of request bodies: JSON, YAML and protobuf."""
 
 import gzip
 from importlib import resources

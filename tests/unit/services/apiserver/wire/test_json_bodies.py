@@ -1,4 +1,4 @@
-"""JSON bodies: Go's words for what is wrong with them, and what orjson does not say."""
+"""JSON bodies: Go's error messages, duplicate fields and size limits."""
 
 import json
 import tracemalloc

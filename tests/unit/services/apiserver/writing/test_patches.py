@@ -1,4 +1,4 @@
-"""Patches of every type: what does not fit is refused, never worse."""
+"""Patches of every type: an invalid result is rejected with a client error."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def test_a_patched_object_shares_nothing_with_the_old_one_or_the_patch(type_: Pa
     assert schema is not None
     patch = Patch(PatchRequest(type_, b'{"metadata":{"labels":{"a":"1"}}}'), schema)
     old: Json = {"metadata": {"name": "m", "finalizers": ["a/b"]}, "data": {"a": "1"}}
-    for _ in range(2):  # others may write the object, and the patch is applied again
+    for _ in range(2):  # a conflict makes the server apply the patch again
         made = patch.applied_to(old)
         assert made["metadata"] == {**old["metadata"], "labels": {"a": "1"}}
         made["metadata"]["labels"]["b"] = made["data"]["b"] = "2"

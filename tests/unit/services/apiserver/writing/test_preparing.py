@@ -1,4 +1,4 @@
-"""Updates on their way into the store: what Kubernetes finds equal is no change."""
+"""Update preparation: semantically equal values are not a change."""
 
 import copy
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from tests.support.writes import CONTAINER, create, pod_template
 
 
 def replaced(old: Json, change: Callable[[Json], Any], subresource: str = "") -> Decision:
-    """Return what is decided about an object that comes back changed."""
+    """Return the decision for a replace of `old` after `change`."""
     group, _, version = old["apiVersion"].rpartition("/")
     served = scheme.load().by_kind(group, version, old["kind"])
     assert served is not None

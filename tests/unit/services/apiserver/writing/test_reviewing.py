@@ -1,4 +1,4 @@
-"""Plugins complete and judge changes of objects, as often as those turn out to be others."""
+"""Admission of updates: plugins mutate and validate again on every attempt."""
 
 from dataclasses import dataclass, field
 
@@ -12,7 +12,7 @@ LEASES = Resource("coordination.k8s.io", "v1", "Lease", "leases", namespaced=Tru
 
 @dataclass
 class Counter:
-    """Writes down how often it was asked, and about what."""
+    """A fake plugin that records its calls."""
 
     verbs: tuple[str, ...]
     name: str = "Counter"
@@ -29,7 +29,7 @@ class Counter:
         self.seen.append((attributes.verb, attributes.old, attributes.new))
 
     def basis(self, attributes: Attributes) -> None:
-        """It is always another one."""
+        """Never cacheable."""
 
 
 def review(plugin: Counter, verb: str = "update") -> Review:
