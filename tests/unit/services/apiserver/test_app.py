@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-WAITING = (
+LAZY_MODULES = (
     "cryptography",
     "jwt",
     "prometheus_client",
@@ -18,11 +18,11 @@ WAITING = (
 """Modules that only some requests need; they are imported on first use."""
 
 
-def test_a_start_loads_nothing_that_only_some_requests_need() -> None:
+def test_startup_does_not_import_lazy_modules() -> None:
     program = f"""
 import sys
 import pybernetes.services.apiserver.app
-print([name for name in {WAITING} if name in sys.modules])
+print([name for name in {LAZY_MODULES} if name in sys.modules])
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert done.stdout == "[]\n", done.stdout + done.stderr

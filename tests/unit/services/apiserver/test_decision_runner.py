@@ -11,7 +11,7 @@ from pybernetes.services.apiserver.decision_runner import run_decision
 _PAIRS = Environment({"items": list_of(INT)}).compile("items.all(x, items.all(y, x + y >= 0))")
 
 
-async def test_what_takes_long_is_decided_where_nobody_waits() -> None:
+async def test_expensive_decision_is_rerun_in_a_thread() -> None:
     threads: list[int] = []
 
     def decide(count: int) -> object:
@@ -25,7 +25,7 @@ async def test_what_takes_long_is_decided_where_nobody_waits() -> None:
     assert threads[2] != threading.get_ident()
 
 
-async def test_many_expressions_together_take_long_too() -> None:
+async def test_inline_budget_covers_all_expressions_of_a_decision() -> None:
     calls: list[None] = []
 
     def decide() -> None:
@@ -37,7 +37,7 @@ async def test_many_expressions_together_take_long_too() -> None:
     assert len(calls) == 2
 
 
-async def test_what_costs_too_much_costs_too_much_everywhere() -> None:
+async def test_cost_limit_also_applies_in_the_thread() -> None:
     with pytest.raises(CostExceeded):
         await run_decision(
             lambda: inline_budget.evaluate(_PAIRS, {"items": list(range(900))}, 1_000_000)

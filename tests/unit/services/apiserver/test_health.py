@@ -18,15 +18,15 @@ async def unreachable() -> int:
     raise Unavailable("the store cannot be reached")
 
 
-async def behind() -> int:
+async def lagging() -> int:
     raise Timeout("Too large resource version: 7, current: 5")
 
 
-async def answer(health: Health, path: str, *query: tuple[str, str]) -> Response:
-    async def nothing() -> bytes:
+async def get(health: Health, path: str, *query: tuple[str, str]) -> Response:
+    async def empty_body() -> bytes:
         return b""
 
-    request = Request("GET", path, Query(query), {}, nothing)
+    request = Request("GET", path, Query(query), {}, empty_body)
     found = await health.answer(path, request)
     assert found is not None
     return found
@@ -38,44 +38,44 @@ def failed(response: Response) -> list[str]:
     return [line for line in lines if line.startswith("[-]")]
 
 
-async def test_a_server_that_is_told_to_stop_is_alive_but_not_ready() -> None:
+async def test_stopping_server_is_live_but_not_ready() -> None:
     health = Health(fresh)
-    assert (await answer(health, "/readyz")).status == 200
+    assert (await get(health, "/readyz")).status == 200
     health.stop()
-    unready = await answer(health, "/readyz")
+    unready = await get(health, "/readyz")
     assert (unready.status, failed(unready)) == (500, ["[-]shutdown failed: reason withheld"])
-    assert (await answer(health, "/livez")).status == 200
-    assert (await answer(health, "/readyz", ("exclude", "shutdown"))).status == 200
+    assert (await get(health, "/livez")).status == 200
+    assert (await get(health, "/readyz", ("exclude", "shutdown"))).status == 200
 
 
 @pytest.mark.parametrize(
     ("store", "expected"),
     [
         (unreachable, ["etcd", "etcd-readiness"]),
-        (behind, ["informer-sync"]),
+        (lagging, ["informer-sync"]),
     ],
 )
-async def test_a_store_away_and_caches_behind_are_told_apart(
+async def test_unreachable_store_and_lagging_cache_fail_different_checks(
     store: Any, expected: list[str]
 ) -> None:
-    unready = await answer(Health(store), "/readyz")
+    unready = await get(Health(store), "/readyz")
     assert failed(unready) == [f"[-]{name} failed: reason withheld" for name in expected]
 
 
-async def test_only_a_single_check_says_why_it_fails() -> None:
+async def test_only_a_single_check_endpoint_shows_the_failure_reason() -> None:
     health = Health(unreachable)
-    assert b"cannot be reached" not in (await answer(health, "/healthz")).body
-    single = await answer(health, "/healthz/etcd")
+    assert b"cannot be reached" not in (await get(health, "/healthz")).body
+    single = await get(health, "/healthz/etcd")
     assert (single.status, single.body) == (
         500,
         b"internal server error: the store cannot be reached\n",
     )
-    assert (await answer(health, "/healthz/ping")).body == b"ok"
+    assert (await get(health, "/healthz/ping")).body == b"ok"
 
 
-async def test_what_does_not_ask_the_store_does_not_wait_for_it() -> None:
+async def test_livez_passes_with_the_etcd_check_excluded() -> None:
     health = Health(unreachable)
-    assert (await answer(health, "/livez", ("exclude", "etcd"))).status == 200
+    assert (await get(health, "/livez", ("exclude", "etcd"))).status == 200
 
 
 async def test_checks_are_also_metrics() -> None:

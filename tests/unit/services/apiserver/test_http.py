@@ -62,22 +62,22 @@ def test_a_path_names_a_resource(path: str, expected: ResourcePath | None) -> No
     assert parse(path) == expected
 
 
-def test_a_method_and_a_path_make_a_verb() -> None:
+def test_method_and_path_determine_the_verb() -> None:
     collection = ResourcePath("", "v1", "pods", "a")
     one = ResourcePath("", "v1", "pods", "a", "b")
-    nothing, watch = Query([]), Query([("watch", "true")])
-    assert verb_of("GET", collection, nothing) == "list"
+    no_query, watch = Query([]), Query([("watch", "true")])
+    assert verb_of("GET", collection, no_query) == "list"
     assert verb_of("GET", collection, watch) == "watch"
-    assert verb_of("GET", one, nothing) == "get"
-    assert verb_of("DELETE", collection, nothing) == "deletecollection"
-    assert verb_of("DELETE", one, nothing) == "delete"
-    assert verb_of("TRACE", one, nothing) == ""
+    assert verb_of("GET", one, no_query) == "get"
+    assert verb_of("DELETE", collection, no_query) == "deletecollection"
+    assert verb_of("DELETE", one, no_query) == "delete"
+    assert verb_of("TRACE", one, no_query) == ""
     watched = ResourcePath("", "v1", "pods", "a", "b", is_watch=True)
-    assert verb_of("GET", watched, nothing) == "watch"
-    assert verb_of("DELETE", watched, nothing) == ""
+    assert verb_of("GET", watched, no_query) == "watch"
+    assert verb_of("DELETE", watched, no_query) == ""
 
 
-def test_parameters_are_read_by_their_kind() -> None:
+def test_query_parameters_are_parsed_by_type() -> None:
     query = Query([("watch", ""), ("n", "3"), ("c", "a"), ("c", "b"), ("bad", "x")])
     assert query.flag("watch")
     assert not query.flag("absent")
@@ -92,7 +92,7 @@ def test_parameters_are_read_by_their_kind() -> None:
     assert query.flag("bad")
 
 
-def test_the_first_form_that_we_have_is_chosen() -> None:
+def test_first_supported_accept_type_is_chosen() -> None:
     kubectl = (
         "application/json;as=Table;v=v1;g=meta.k8s.io,"
         "application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json"
@@ -114,7 +114,7 @@ def test_the_first_form_that_we_have_is_chosen() -> None:
     assert form(discovery, AGGREGATED).version == "v2"
 
 
-def test_what_we_do_not_have_is_named_in_the_refusal() -> None:
+def test_not_acceptable_error_lists_the_supported_types() -> None:
     listed = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
     for accept in (
         "text/html",
@@ -131,15 +131,15 @@ def test_what_we_do_not_have_is_named_in_the_refusal() -> None:
     assert error_form("text/html") == Form()
 
 
-def test_a_body_is_json_unless_it_says_otherwise() -> None:
+def test_content_type_defaults_to_json() -> None:
     assert body_type("") == "application/json"
     assert body_type("application/json; charset=utf-8") == "application/json"
     assert body_type("Application/YAML") == "application/yaml"
 
 
-def test_refusals_speak_as_kubernetes_does() -> None:
-    refused = authz.denied(BOB, Access(verb="list", resource="pods", namespace="a"))
-    assert refused.message == (
+def test_forbidden_messages_match_kubernetes() -> None:
+    error = authz.denied(BOB, Access(verb="list", resource="pods", namespace="a"))
+    assert error.message == (
         'pods is forbidden: User "bob" cannot list resource "pods" '
         'in API group "" in the namespace "a"'
     )
@@ -166,11 +166,11 @@ def test_refusals_speak_as_kubernetes_does() -> None:
         ("gzip;q=x", False),
     ],
 )
-def test_a_client_says_whether_it_takes_gzip(header: str, expected: bool) -> None:
+def test_accept_encoding_decides_on_gzip(header: str, expected: bool) -> None:
     assert accepts_gzip(header) is expected
 
 
-def test_warnings_fit_into_headers() -> None:
+def test_warning_headers_are_escaped_and_size_limited() -> None:
     headers = list(warning_headers(["a\r\nSet-Cookie: b\0", *["x" * 3_000] * 100]))
     assert headers[0] == ("Warning", '299 - "a\\r\\nSet-Cookie: b\\x00"')
     assert len(headers) < 10

@@ -35,15 +35,15 @@ class FakeRequest:
         return self.headers.get(name, "")
 
 
-async def nothing() -> Any:
+async def empty_stream() -> Any:
     for _ in ():
         yield b""
 
 
-def recorded(request: Any, answer: Any, recorder: Recorder | None = None) -> tuple[str, ...]:
+def recorded(request: Any, response: Any, recorder: Recorder | None = None) -> tuple[str, ...]:
     recorder = recorder or Recorder(SERVED, time.monotonic)
     recording = recorder.begin(request)
-    recording.record_response(answer)
+    recording.record_response(response)
     recording.end()
     assert recorder.inflight == {"mutating": 0, "readOnly": 0}
     (series,) = recorder.series()
@@ -55,7 +55,7 @@ OK = Response(200, b"{}")
 
 
 @pytest.mark.parametrize(
-    ("request_", "answer", "expected"),
+    ("request_", "response", "expected"),
     [
         (FakeRequest("GET", POD), OK, "GET  v1 pods  resource "),
         (FakeRequest("GET", "/api/v1/pods"), OK, "LIST  v1 pods  cluster "),
@@ -73,7 +73,7 @@ OK = Response(200, b"{}")
             "APPLY  v1 pods  resource All",
         ),
         (FakeRequest("GET", f"{POD}/exec"), OK, "CONNECT  v1 pods exec resource "),
-        (FakeRequest("GET", "/api/v1/pods"), Stream(nothing()), "WATCH  v1 pods  cluster "),
+        (FakeRequest("GET", "/api/v1/pods"), Stream(empty_stream()), "WATCH  v1 pods  cluster "),
         (FakeRequest("GET", "/livez/ping"), OK, "GET    /livez  "),
         (FakeRequest("BREW", "/coffee"), OK, "other      "),
         (FakeRequest("GET", "/apis/no/v1/such"), OK, "LIST     cluster "),
@@ -81,25 +81,25 @@ OK = Response(200, b"{}")
     ],
 )
 def test_a_request_is_counted_under_its_labels(
-    request_: FakeRequest, answer: Any, expected: str
+    request_: FakeRequest, response: Any, expected: str
 ) -> None:
-    assert " ".join(recorded(request_, answer)) == expected
+    assert " ".join(recorded(request_, response)) == expected
 
 
-def test_what_is_not_served_adds_one_series_only() -> None:
+def test_unserved_resources_share_one_series() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     for number in range(50):
         recorded(FakeRequest("GET", f"/apis/g{number}/v1/things/x"), OK, recorder)
 
 
-def test_grpc_calls_for_what_is_not_served_add_one_series_only() -> None:
+def test_grpc_calls_for_unserved_resources_share_one_series() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     for number in range(50):
         access = access_to("get", f"g{number}", "v1", "things", "", "x", f"sub{number}")
         recording = CallRecording(recorder, access, is_dry_run=False)
         recording.record_response(404)
         recording.end()
-    assert [(it.key, it.codes) for it in recorder.series()] == [
+    assert [(each.key, each.codes) for each in recorder.series()] == [
         (("GET", "", "", "", "", "resource", ""), {404: 50})
     ]
 
@@ -132,14 +132,14 @@ def test_streams_are_counted_apart_from_requests_in_flight() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     recording = recorder.begin(FakeRequest("GET", "/api/v1/pods"))  # type: ignore[arg-type]
     assert recorder.inflight["readOnly"] == 1
-    recording.record_response(Stream(nothing()))
+    recording.record_response(Stream(empty_stream()))
     (series,) = recorder.series()
     assert (recorder.inflight["readOnly"], series.running) == (0, 1)
     recording.end()
     assert (series.running, series.codes) == (0, {200: 1})
 
 
-def test_a_client_that_left_before_its_answer_is_counted_nowhere() -> None:
+def test_request_cancelled_before_its_response_is_not_counted() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     recorder.begin(FakeRequest("DELETE", POD)).end()  # type: ignore[arg-type]
     assert recorder.series() == []
@@ -150,17 +150,17 @@ def test_counting_a_request_is_cheap() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     request: Any = FakeRequest("GET", POD)
     rounds = 2_000
-    fastest_s = min(_took_s(recorder, request, rounds) for _ in range(5)) / rounds
+    fastest_s = min(_measure_s(recorder, request, rounds) for _ in range(5)) / rounds
     assert fastest_s < 15e-6  # about 2 us on an idle machine; this one may be busy
 
 
-def _took_s(recorder: Recorder, request: Any, rounds: int) -> float:
-    began = time.perf_counter()
+def _measure_s(recorder: Recorder, request: Any, rounds: int) -> float:
+    started = time.perf_counter()
     for _ in range(rounds):
         recording = recorder.begin(request)
         recording.record_response(OK)
         recording.end()
-    return time.perf_counter() - began
+    return time.perf_counter() - started
 
 
 def test_calls_of_the_store_are_counted_by_resource() -> None:
@@ -174,7 +174,7 @@ def test_calls_of_the_store_are_counted_by_resource() -> None:
     assert operation_of({key: 7}, {}) == ("delete", key)
 
 
-def test_labels_may_hold_anything() -> None:
+def test_label_values_are_escaped() -> None:
     values = [(('a"\n', "b", "", "", "", ""), 1.0)]
     text = Metrics(lambda: [labelled("x_total", "X.", LABELS, values)]).text().decode()
     (family,) = (one for one in text_string_to_metric_families(text) if one.name == "x")

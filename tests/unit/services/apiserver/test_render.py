@@ -57,7 +57,7 @@ def listed(count: int) -> Listed:
     return Listed(tuple(cut([entry(f"m-{number:03}") for number in range(count)])), 9)
 
 
-def opened(body: Any) -> Json:
+def decode_protobuf(body: Any) -> Json:
     envelope = wire.unwrap(body if isinstance(body, bytes) else body.whole())
     group, _, version = envelope.api_version.rpartition("/")
     type_ = scheme.load().kind(group, version, envelope.kind)
@@ -68,41 +68,44 @@ def opened(body: Any) -> Json:
 async def test_an_object_is_encoded_once_for_gets_lists_and_watches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    made: list[Json] = []
+    encoded: list[Json] = []
     encode = wire.encode
 
     def counted(type_: Any, tree: Json) -> bytes:
         if "data" in tree:
-            made.append(tree)
+            encoded.append(tree)
         return encode(type_, tree)
 
     monkeypatch.setattr(wire, "encode", counted)
     one = entry("a", k="v")
-    speaking = renderer(PROTOBUF)
-    assert opened(speaking.entry(one).body)["data"] == {"k": "v"}
+    form_renderer = renderer(PROTOBUF)
+    assert decode_protobuf(form_renderer.entry(one).body)["data"] == {"k": "v"}
     for _ in range(2):
-        answer = await speaking.many(Listed(tuple(cut([one])), 9))
-        assert opened(answer.body)["items"][0]["data"] == {"k": "v"}
-        assert b"k8s\0" in speaking.event(Delivery("ADDED", one))
-    assert len(made) == 1
+        response = await form_renderer.many(Listed(tuple(cut([one])), 9))
+        assert decode_protobuf(response.body)["items"][0]["data"] == {"k": "v"}
+        assert b"k8s\0" in form_renderer.event(Delivery("ADDED", one))
+    assert len(encoded) == 1
 
 
-async def test_a_list_of_many_segments_says_its_length_first() -> None:
-    answer = await renderer(PROTOBUF).many(listed(300))
-    assert not isinstance(answer.body, bytes)
-    whole = answer.body.whole()
-    assert len(whole) == answer.body.size
-    tree = opened(whole)
+async def test_list_of_many_segments_knows_its_size_in_advance() -> None:
+    response = await renderer(PROTOBUF).many(listed(300))
+    assert not isinstance(response.body, bytes)
+    whole = response.body.whole()
+    assert len(whole) == response.body.size
+    tree = decode_protobuf(whole)
     assert tree["metadata"] == {"resourceVersion": "9"}
     assert len(tree["items"]) == 300
 
 
 async def test_an_empty_list_has_no_items() -> None:
-    answer = await renderer(PROTOBUF).many(Listed((), 9))
-    assert opened(answer.body) == {"kind": "ConfigMapList", "metadata": {"resourceVersion": "9"}}
+    response = await renderer(PROTOBUF).many(Listed((), 9))
+    assert decode_protobuf(response.body) == {
+        "kind": "ConfigMapList",
+        "metadata": {"resourceVersion": "9"},
+    }
 
 
-def test_a_watch_that_fails_says_so_in_its_own_encoding() -> None:
+def test_watch_error_event_uses_the_watch_encoding() -> None:
     error = Gone("too old resource version: 1 (7)")
     line = renderer().error(error)
     assert isinstance(line.body, bytes)
@@ -112,54 +115,56 @@ def test_a_watch_that_fails_says_so_in_its_own_encoding() -> None:
     assert isinstance(frame.body, bytes)
     event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(frame.body[4:])
     assert event.type == "ERROR"
-    assert opened(event.object.raw)["reason"] == "Expired"
+    assert decode_protobuf(event.object.raw)["reason"] == "Expired"
 
 
-def test_bookmarks_are_objects_with_nothing_but_a_version() -> None:
+def test_bookmark_has_only_a_resource_version_and_annotation() -> None:
     frame = renderer(PROTOBUF).event(Bookmark(12, ends_initial=True))
     event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(frame[4:])
     assert event.type == "BOOKMARK"
-    assert opened(event.object.raw)["metadata"] == {
+    assert decode_protobuf(event.object.raw)["metadata"] == {
         "resourceVersion": "12",
         "annotations": {"k8s.io/initial-events-end": "true"},
     }
 
 
 @pytest.mark.parametrize("media_type", ["application/json", PROTOBUF_TYPE])
-async def test_metadata_alone_is_all_that_is_sent(media_type: str) -> None:
+async def test_partial_object_metadata_has_only_metadata(media_type: str) -> None:
     def read(body: Any) -> Json:
         if media_type == PROTOBUF_TYPE:
-            return opened(body)
+            return decode_protobuf(body)
         tree: Json = orjson.loads(body)
         return tree
 
     one = read(renderer(Form(media_type, PARTIAL, "v1")).one(entry("a", k="v").raw).body)
     assert one["kind"] == PARTIAL
     assert set(one) <= {"kind", "apiVersion", "metadata"}
-    answer = await renderer(Form(media_type, PARTIAL_LIST, "v1")).many(listed(2))
-    tree = read(answer.body)
+    response = await renderer(Form(media_type, PARTIAL_LIST, "v1")).many(listed(2))
+    tree = read(response.body)
     assert tree["kind"] == PARTIAL_LIST
     assert [item["metadata"]["name"] for item in tree["items"]] == ["m-000", "m-001"]
 
 
-async def test_tables_carry_what_include_object_says() -> None:
+async def test_table_rows_follow_include_object() -> None:
     for include, kind in (("", PARTIAL), ("Metadata", PARTIAL), ("Object", "ConfigMap")):
-        answer = await renderer(Form(convert=TABLE, version="v1"), include).many(listed(1))
-        assert isinstance(answer.body, bytes)
-        assert orjson.loads(answer.body)["rows"][0]["object"]["kind"] == kind
-    answer = await renderer(Form(convert=TABLE, version="v1"), "None").many(listed(1))
-    assert isinstance(answer.body, bytes)
-    assert "object" not in orjson.loads(answer.body)["rows"][0]
+        response = await renderer(Form(convert=TABLE, version="v1"), include).many(listed(1))
+        assert isinstance(response.body, bytes)
+        assert orjson.loads(response.body)["rows"][0]["object"]["kind"] == kind
+    response = await renderer(Form(convert=TABLE, version="v1"), "None").many(listed(1))
+    assert isinstance(response.body, bytes)
+    assert "object" not in orjson.loads(response.body)["rows"][0]
 
 
 def test_a_table_watch_sends_its_columns_once() -> None:
-    speaking = renderer(Form(convert=TABLE, version="v1"))
-    first, second = (orjson.loads(speaking.event(Delivery("ADDED", entry("a")))) for _ in range(2))
+    form_renderer = renderer(Form(convert=TABLE, version="v1"))
+    first, second = (
+        orjson.loads(form_renderer.event(Delivery("ADDED", entry("a")))) for _ in range(2)
+    )
     assert first["object"]["columnDefinitions"]
     assert not second["object"].get("columnDefinitions")
 
 
-async def test_yaml_says_the_same() -> None:
+async def test_yaml_response_equals_the_json_tree() -> None:
     form = Form("application/yaml")
     texts = {
         "plain": "v",
@@ -171,9 +176,9 @@ async def test_yaml_says_the_same() -> None:
         "blank": " \n \n",
     }
     one = entry("a", **texts)
-    answer = renderer(form).one(one.raw)
-    assert isinstance(answer.body, bytes)
-    assert yaml.safe_load(answer.body)["data"] == texts
+    response = renderer(form).one(one.raw)
+    assert isinstance(response.body, bytes)
+    assert yaml.safe_load(response.body)["data"] == texts
     many = await renderer(form).many(Listed(tuple(cut([one, entry("b")])), 9))
     assert isinstance(many.body, bytes)
     tree = yaml.safe_load(many.body)
@@ -188,35 +193,35 @@ async def test_yaml_says_the_same() -> None:
 async def test_a_long_table_has_its_columns_once_and_every_row() -> None:
     form = Form(convert=TABLE, version="v1")
     for count in (0, 300):
-        answer = await renderer(form).many(listed(count))
-        assert isinstance(answer.body, bytes)
-        tree = orjson.loads(answer.body)
+        response = await renderer(form).many(listed(count))
+        assert isinstance(response.body, bytes)
+        tree = orjson.loads(response.body)
         assert [column["name"] for column in tree["columnDefinitions"]][:1] == ["Name"]
         assert len(tree["rows"]) == count
 
 
-def test_metadata_of_an_event_is_made_once_for_all_who_watch_it() -> None:
-    told = Delivery("ADDED", entry("a"))
+def test_encoded_event_is_shared_by_all_watchers() -> None:
+    delivery = Delivery("ADDED", entry("a"))
     for media_type in ("application/json", PROTOBUF_TYPE):
         form = Form(media_type, PARTIAL, "v1")
-        assert renderer(form).event(told) is renderer(form).event(told)
-    assert renderer(PROTOBUF).event(told) is renderer(PROTOBUF).event(told)
-    assert renderer().event(told) is renderer().event(told)
+        assert renderer(form).event(delivery) is renderer(form).event(delivery)
+    assert renderer(PROTOBUF).event(delivery) is renderer(PROTOBUF).event(delivery)
+    assert renderer().event(delivery) is renderer().event(delivery)
 
 
-def test_refusals_come_in_the_form_asked_for() -> None:
-    assert opened(error_response(Gone("too old"), PROTOBUF).body)["code"] == 410
+def test_error_response_uses_the_negotiated_format() -> None:
+    assert decode_protobuf(error_response(Gone("too old"), PROTOBUF).body)["code"] == 410
     as_yaml = error_response(Gone("too old"), Form("application/yaml")).body
     assert isinstance(as_yaml, bytes)
     assert yaml.safe_load(as_yaml)["reason"] == "Expired"
 
 
 async def test_list_items_have_no_kind_and_api_version() -> None:
-    answer = await renderer().many(listed(2))
-    assert isinstance(answer.body, ListBody)
-    body = answer.body.whole()
+    response = await renderer().many(listed(2))
+    assert isinstance(response.body, ListBody)
+    body = response.body.whole()
     assert [list(item) for item in orjson.loads(body)["items"]] == [["metadata", "data"]] * 2
-    assert answer.body.size == len(body)
+    assert response.body.size == len(body)
 
 
 async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
@@ -232,9 +237,9 @@ async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
     ]
     schemas = served("flowschemas", "flowcontrol.apiserver.k8s.io")
     tables = Renderer(schemas, Form(JSON.media_type, "Table", "v1"), "", lambda: datetime.now(UTC))
-    answer = await tables.many(Listed(tuple(cut(entries)), 1))
-    assert isinstance(answer.body, bytes)
-    assert [row["cells"][2] for row in orjson.loads(answer.body)["rows"]] == [1, 900, 1000]
+    response = await tables.many(Listed(tuple(cut(entries)), 1))
+    assert isinstance(response.body, bytes)
+    assert [row["cells"][2] for row in orjson.loads(response.body)["rows"]] == [1, 900, 1000]
 
 
 def test_an_error_has_the_bytes_that_kubernetes_sends() -> None:

@@ -5,15 +5,15 @@ import asyncio
 from pybernetes.services.apiserver import request_notes
 
 
-async def test_each_request_hears_what_was_said_for_it_once() -> None:
+async def test_each_request_gets_its_own_deduplicated_notes() -> None:
     async def serve(text: str) -> request_notes.RequestNotes:
-        said = request_notes.begin()
+        notes = request_notes.begin()
         await asyncio.sleep(0)
         for _ in range(2):
             request_notes.warn(text)
             request_notes.annotate("key", text)
             text += "!" if text == "b" else ""
-        return said
+        return notes
 
     async with asyncio.TaskGroup() as tasks:
         served = [tasks.create_task(serve(text)) for text in "ab"]
@@ -22,6 +22,6 @@ async def test_each_request_hears_what_was_said_for_it_once() -> None:
     assert (second.warnings, second.annotations) == (["b", "b!"], {"key": "b"})
 
 
-def test_without_a_request_nobody_listens() -> None:
+def test_notes_outside_a_request_are_ignored() -> None:
     request_notes.warn("nobody")
     request_notes.annotate("key", "nobody")

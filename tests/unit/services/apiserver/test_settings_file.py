@@ -15,13 +15,13 @@ def read(tmp_path: Path, text: str) -> object:
     return load(file, "example.org", "Settings", ("v1",), FIELDS)
 
 
-def test_a_file_is_read(tmp_path: Path) -> None:
+def test_valid_file_is_loaded(tmp_path: Path) -> None:
     text = "{kind: Settings, apiVersion: example.org/v1, list: [{name: a, count: 1}], flag: true}"
     assert read(tmp_path, text) == {"list": [{"name": "a", "count": 1}], "flag": True}
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         (
             "{kind: Settings, apiVersion: example.org/v2}",
@@ -39,6 +39,6 @@ def test_a_file_is_read(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_file_that_makes_no_sense_is_refused(tmp_path: Path, text: str, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_file_is_rejected(tmp_path: Path, text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         read(tmp_path, text)

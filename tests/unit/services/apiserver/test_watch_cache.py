@@ -30,11 +30,11 @@ def watch(cache: WatchCache, after: int = 0, selection: Selection | None = None)
     return cache.watch(selection or Selection(), after, lambda: None)
 
 
-def told(watcher: Watcher) -> list[tuple[str, str, int]]:
+def take_events(watcher: Watcher) -> list[tuple[str, str, int]]:
     return [(each.type, each.entry.name, each.entry.revision) for each in watcher.take()]
 
 
-def test_a_version_goes_into_the_bytes_and_out_again() -> None:
+def test_resource_version_is_spliced_into_and_out_of_json() -> None:
     value = b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"a"},"spec":{}}'
     raw = with_version(value, 7)
     assert orjson.loads(raw)["metadata"] == {"resourceVersion": "7", "name": "a"}
@@ -52,13 +52,13 @@ def test_a_watcher_sees_every_change_in_order() -> None:
     put(cache, entry("b", 2))
     put(cache, entry("a", 3))
     cache.apply(entry("b", 0).key, None, 4)
-    assert told(watcher) == [
+    assert take_events(watcher) == [
         ("ADDED", "a", 1),
         ("ADDED", "b", 2),
         ("MODIFIED", "a", 3),
         ("DELETED", "b", 4),
     ]
-    assert told(watcher) == []
+    assert take_events(watcher) == []
 
 
 def test_a_deleted_object_carries_the_revision_of_its_deletion() -> None:
@@ -74,26 +74,26 @@ def test_a_watch_resumes_after_the_revision_that_it_names() -> None:
     cache = WatchCache()
     for revision in range(1, 6):
         put(cache, entry("a", revision))
-    assert [revision for _, _, revision in told(watch(cache, after=3))] == [4, 5]
-    assert told(watch(cache, after=5)) == []
+    assert [revision for _, _, revision in take_events(watch(cache, after=3))] == [4, 5]
+    assert take_events(watch(cache, after=5)) == []
 
 
-def test_a_watch_of_a_future_revision_is_told_nothing_older() -> None:
+def test_watch_from_a_future_revision_skips_older_events() -> None:
     cache = WatchCache()
     watcher = watch(cache, after=10)
     put(cache, entry("a", 9))
     put(cache, entry("a", 11))
-    assert told(watcher) == [("MODIFIED", "a", 11)]
+    assert take_events(watcher) == [("MODIFIED", "a", 11)]
 
 
-def test_a_watch_from_before_the_history_has_to_list(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_from_before_the_history_raises_gone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_cache, "HISTORY_EVENTS_MAX", 2)
     cache = WatchCache()
     for revision in range(1, 6):
         put(cache, entry("a", revision))
     with pytest.raises(Gone, match=r"too old resource version: 2 \(3\)"):
         watch(cache, after=2)
-    assert [revision for _, _, revision in told(watch(cache, after=3))] == [4, 5]
+    assert [revision for _, _, revision in take_events(watch(cache, after=3))] == [4, 5]
 
 
 def test_selectors_turn_updates_into_additions_and_deletions() -> None:
@@ -103,10 +103,10 @@ def test_selectors_turn_updates_into_additions_and_deletions() -> None:
     put(cache, entry("a", 2, app="web"))
     put(cache, entry("a", 3, app="web"))
     put(cache, entry("a", 4, app="db"))
-    assert told(watcher) == [("ADDED", "a", 2), ("MODIFIED", "a", 3), ("DELETED", "a", 4)]
+    assert take_events(watcher) == [("ADDED", "a", 2), ("MODIFIED", "a", 3), ("DELETED", "a", 4)]
 
 
-def test_namespaces_names_and_fields_select() -> None:
+def test_watch_filters_by_namespace_name_and_field() -> None:
     cache = WatchCache()
     by_field = Selection(by_fields=fields.parse("metadata.name!=a"))
     watchers = [
@@ -117,11 +117,11 @@ def test_namespaces_names_and_fields_select() -> None:
     put(cache, entry("a", 1, namespace="one"))
     put(cache, entry("a", 2, namespace="two"))
     put(cache, entry("b", 3, namespace="two"))
-    seen = [[revision for _, _, revision in told(watcher)] for watcher in watchers]
-    assert seen == [[1], [1, 2], [3]]
+    revisions = [[revision for _, _, revision in take_events(watcher)] for watcher in watchers]
+    assert revisions == [[1], [1, 2], [3]]
 
 
-def test_a_name_is_looked_up_wherever_it_can_be() -> None:
+def test_selection_by_name_works_under_any_prefix() -> None:
     cache = WatchCache()
     for revision, (namespace, name) in enumerate(
         [("one", "a"), ("one", "b"), ("two", "a"), ("two", "one")], 1
@@ -157,11 +157,11 @@ def test_a_watcher_too_far_behind_is_cut_off(monkeypatch: pytest.MonkeyPatch) ->
         put(cache, entry("a", revision))
         other.take()
     assert watcher.is_cut
-    assert told(watcher) == []
+    assert take_events(watcher) == []
     assert not other.is_cut
 
 
-def test_a_refill_ends_every_watch_and_forgets_the_past() -> None:
+def test_refill_ends_every_watch_and_clears_the_history() -> None:
     cache = WatchCache()
     put(cache, entry("a", 1))
     watcher = watch(cache, after=1)
@@ -170,7 +170,7 @@ def test_a_refill_ends_every_watch_and_forgets_the_past() -> None:
     assert [found.name for found in cache.select(PREFIX, Selection())] == ["b"]
     with pytest.raises(Gone):
         watch(cache, after=7)
-    assert told(watch(cache, after=8)) == []
+    assert take_events(watch(cache, after=8)) == []
 
 
 def test_a_list_is_sorted_and_stays_in_its_namespace() -> None:
@@ -184,8 +184,8 @@ def test_a_list_is_sorted_and_stays_in_its_namespace() -> None:
     assert cache.snapshot().count(prefix, f"{prefix}a") == 1
 
 
-def test_what_nobody_knew_is_not_deleted() -> None:
+def test_deletion_of_an_uncached_key_sends_no_event() -> None:
     cache = WatchCache()
     watcher = watch(cache)
     cache.apply(entry("a", 0).key, None, 1)
-    assert told(watcher) == []
+    assert take_events(watcher) == []

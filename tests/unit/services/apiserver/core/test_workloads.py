@@ -10,7 +10,7 @@ from tests.support.writes import create, create_errors, pod_template, update, up
 
 SELECTOR = {"matchLabels": {"app": "web"}}
 KINDS = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
-NOT_PERCENT = "a valid percent string must be a numeric string followed by an ending '%'"
+RULE = "a valid percent string must be a numeric string followed by an ending '%'"
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
@@ -72,7 +72,7 @@ def test_selector_is_immutable(kind: str) -> None:
             ".rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'",
         ]),
         ({"rollingUpdate": {"maxSurge": "much", "maxUnavailable": "101%"}}, [
-            f'.rollingUpdate.maxSurge: Invalid value: "much": {NOT_PERCENT} (e.g. \'1%\',  or \'93%\', '
+            f'.rollingUpdate.maxSurge: Invalid value: "much": {RULE} (e.g. \'1%\',  or \'93%\', '
             "regex used for validation is '[0-9]+%')",
             '.rollingUpdate.maxUnavailable: Invalid value: "101%": must not be greater than 100%',
         ]),

@@ -6,7 +6,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.apiserver.http.upstream import HEAD_BYTES_MAX, Exchange
 
 
-class Played:
+class FakeConnection:
     """A fake connection that returns its chunks one by one, then EOF."""
 
     def __init__(self, *pieces: bytes) -> None:
@@ -20,8 +20,8 @@ class Played:
         self.written += data
 
 
-async def exchanged(*pieces: bytes, method: str = "GET") -> tuple[int, bytes]:
-    exchange = Exchange(Played(*pieces), method)
+async def read_response(*pieces: bytes, method: str = "GET") -> tuple[int, bytes]:
+    exchange = Exchange(FakeConnection(*pieces), method)
     head = await exchange.head()
     return head.status, b"".join([piece async for piece in exchange.body(head)])
 
@@ -46,27 +46,27 @@ async def exchanged(*pieces: bytes, method: str = "GET") -> tuple[int, bytes]:
         ),
     ],
 )
-async def test_every_way_to_frame_an_answer(
+async def test_response_body_is_read_in_every_framing(
     pieces: tuple[bytes, ...], expected: tuple[int, bytes]
 ) -> None:
-    assert await exchanged(*pieces) == expected
+    assert await read_response(*pieces) == expected
 
 
-async def test_a_head_is_not_measured_by_what_comes_with_it() -> None:
+async def test_header_size_limit_excludes_the_body() -> None:
     body = b"x" * 2 * HEAD_BYTES_MAX
     head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(body)
-    assert await exchanged(head + body) == (200, body)
+    assert await read_response(head + body) == (200, body)
     with pytest.raises(Unavailable, match="too large"):
-        await exchanged(b"HTTP/1.1 200 OK\r\nX: ", body)
+        await read_response(b"HTTP/1.1 200 OK\r\nX: ", body)
 
 
-async def test_an_answer_to_head_has_no_body() -> None:
+async def test_head_response_has_no_body() -> None:
     head = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"
-    assert await exchanged(head, method="HEAD") == (200, b"")
+    assert await read_response(head, method="HEAD") == (200, b"")
 
 
 @pytest.mark.parametrize(
-    ("pieces", "said"),
+    ("pieces", "message"),
     [
         ((), "EOF"),
         ((b"no http at all\r\n\r\n",), "malformed HTTP response"),
@@ -74,20 +74,22 @@ async def test_an_answer_to_head_has_no_body() -> None:
         ((b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhel",), "unexpected EOF"),
     ],
 )
-async def test_an_answer_that_is_none_is_explained(pieces: tuple[bytes, ...], said: str) -> None:
-    with pytest.raises(Unavailable, match=said):
-        await exchanged(*pieces)
+async def test_malformed_or_truncated_response_is_unavailable(
+    pieces: tuple[bytes, ...], message: str
+) -> None:
+    with pytest.raises(Unavailable, match=message):
+        await read_response(*pieces)
 
 
-async def test_what_comes_after_switching_is_kept() -> None:
+async def test_bytes_after_switching_protocols_are_kept() -> None:
     head = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n"
-    exchange = Exchange(Played(head + b"early"), "GET")
+    exchange = Exchange(FakeConnection(head + b"early"), "GET")
     assert (await exchange.head()).status == 101
     assert exchange.rest == b"early"
 
 
-async def test_a_request_is_written_as_asked_and_a_smuggled_line_is_refused() -> None:
-    pipe = Played()
+async def test_request_is_serialised_and_header_injection_is_rejected() -> None:
+    pipe = FakeConnection()
     exchange = Exchange(pipe, "GET")
     await exchange.send_request("/a?b", [("Host", "x")])
     assert pipe.written == b"GET /a?b HTTP/1.1\r\nHost: x\r\n\r\n"

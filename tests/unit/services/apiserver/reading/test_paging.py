@@ -35,45 +35,45 @@ def entry(number: int) -> Entry:
 
 
 @given(st.sets(st.integers(0, 99)), st.integers(1, 30), st.lists(st.integers(0, 99), max_size=30))
-def test_pages_show_everything_once_though_others_write(
+def test_pages_list_each_object_once_despite_concurrent_writes(
     numbers: set[int], limit: int, written: list[int]
 ) -> None:
     objects = Segments([entry(number) for number in numbers], length=4)
     snapshot = objects.snapshot()
-    seen: list[str] = []
-    start, left = "", len(numbers)
+    names: list[str] = []
+    start, remaining = "", len(numbers)
     for turn in range(200):
         found = page(snapshot, PREFIX, Selection(), limit, start)
-        seen += [each.name for each in found.items]
-        left -= len(found.items)
-        assert found.remaining in (None, left)
+        names += [each.name for each in found.items]
+        remaining -= len(found.items)
+        assert found.remaining in (None, remaining)
         if not found.following:
             break
         start = Token.decode(Token(5, found.following).encode()).start
         if turn < len(written):
             objects.remove(entry(written[turn]).key)
             objects.put(entry(100 + written[turn]))
-    assert seen == [f"{number:03}" for number in sorted(numbers)]
+    assert names == [f"{number:03}" for number in sorted(numbers)]
 
 
-def test_what_remains_is_not_told_when_a_selector_is_still_to_choose() -> None:
+def test_remaining_item_count_is_omitted_with_a_selector() -> None:
     objects = Segments([entry(number) for number in range(9)])
     chosen = page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
     assert ([each.name for each in chosen.items], chosen.remaining) == (["003"], None)
     assert page(objects, PREFIX, Selection(), 4).remaining == 5
 
 
-def test_only_the_last_lists_are_kept() -> None:
-    kept = Snapshots()
+def test_least_recently_used_snapshots_are_evicted() -> None:
+    snapshots = Snapshots()
     objects = Segments().snapshot()
     for revision in range(1, SNAPSHOTS_MAX + 2):
-        kept.keep(PODS, revision, objects)
-        kept.find(PODS, 1)
-    assert kept.find(PODS, 1) is not None
-    assert kept.find(PODS, 2) is None
-    assert kept.find(PODS, SNAPSHOTS_MAX + 1) is objects
-    kept.forget(SNAPSHOTS_MAX)
-    assert [kept.find(PODS, revision) is not None for revision in (1, SNAPSHOTS_MAX)] == [
+        snapshots.keep(PODS, revision, objects)
+        snapshots.find(PODS, 1)
+    assert snapshots.find(PODS, 1) is not None
+    assert snapshots.find(PODS, 2) is None
+    assert snapshots.find(PODS, SNAPSHOTS_MAX + 1) is objects
+    snapshots.forget(SNAPSHOTS_MAX)
+    assert [snapshots.find(PODS, revision) is not None for revision in (1, SNAPSHOTS_MAX)] == [
         False,
         True,
     ]
@@ -83,12 +83,12 @@ def test_only_the_last_lists_are_kept() -> None:
     "text",
     ["", "%", "e30", Token(0, "a").encode(), Token(1, "/a").encode(), Token(1, "..").encode()],
 )
-def test_a_token_of_nobody_is_refused(text: str) -> None:
+def test_invalid_continue_token_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest, match="continue key is not valid"):
         Token.decode(text)
 
 
-def test_an_expired_page_says_how_to_go_on() -> None:
+def test_expired_continue_error_has_a_token_to_resume_with() -> None:
     status = expired("default/a\0").to_status()
     assert (status["code"], status["reason"]) == (410, "Expired")
     assert Token.decode(status["metadata"]["continue"]) == Token(NEWEST, "default/a\0")

@@ -20,26 +20,26 @@ from pybernetes.services.apiserver.storage.etcd import (
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class PlayedStore(pb_grpc.KVServicer):
+class FakeStore(pb_grpc.KVServicer):
     """A fake KV store that can apply a request and then drop the response."""
 
     def __init__(self) -> None:
         self.revision = 1
         self.data: dict[bytes, kv_pb2.KeyValue] = {}
-        self.answers_to_lose = 0
+        self.responses_to_drop = 0
         self.calls = 0
 
     async def Range(self, request: pb.RangeRequest, context: Context) -> pb.RangeResponse:
         self.calls += 1
-        await self._maybe_lose(context)
+        await self._maybe_drop_response(context)
         return self._range(request)
 
     async def Txn(self, request: pb.TxnRequest, context: Context) -> pb.TxnResponse:
         self.calls += 1
-        holds = all(
+        succeeded = all(
             self._revision(compare.key) == compare.mod_revision for compare in request.compare
         )
-        if holds:
+        if succeeded:
             self.revision += 1
             for operation in request.success:
                 put = operation.request_put
@@ -49,16 +49,16 @@ class PlayedStore(pb_grpc.KVServicer):
                     )
                 else:
                     self.data.pop(operation.request_delete_range.key, None)
-        await self._maybe_lose(context)
+        await self._maybe_drop_response(context)
         responses = (
             []
-            if holds
+            if succeeded
             else [
                 pb.ResponseOp(response_range=self._range(operation.request_range))
                 for operation in request.failure
             ]
         )
-        return pb.TxnResponse(header=self._header(), succeeded=holds, responses=responses)
+        return pb.TxnResponse(header=self._header(), succeeded=succeeded, responses=responses)
 
     def _range(self, request: pb.RangeRequest) -> pb.RangeResponse:
         found = self.data.get(request.key)
@@ -71,67 +71,67 @@ class PlayedStore(pb_grpc.KVServicer):
     def _header(self) -> pb.ResponseHeader:
         return pb.ResponseHeader(revision=self.revision)
 
-    async def _maybe_lose(self, context: Context) -> None:
-        if self.answers_to_lose:
-            self.answers_to_lose -= 1
+    async def _maybe_drop_response(self, context: Context) -> None:
+        if self.responses_to_drop:
+            self.responses_to_drop -= 1
             await context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: leader changed")
 
 
 @pytest.fixture
-async def store() -> AsyncIterator[tuple[PlayedStore, Etcd]]:
-    played = PlayedStore()
+async def store() -> AsyncIterator[tuple[FakeStore, Etcd]]:
+    fake = FakeStore()
     server = grpc.aio.server()
-    pb_grpc.add_KVServicer_to_server(played, server)
+    pb_grpc.add_KVServicer_to_server(fake, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     etcd = Etcd([f"127.0.0.1:{port}"], None)
-    yield played, etcd
+    yield fake, etcd
     await etcd.close()
     await server.stop(0)
 
 
-async def test_a_write_whose_answer_was_lost_is_not_done_twice(
-    store: tuple[PlayedStore, Etcd],
+async def test_write_with_a_lost_response_is_not_applied_twice(
+    store: tuple[FakeStore, Etcd],
 ) -> None:
-    played, etcd = store
-    played.answers_to_lose = 1
-    answer = await etcd.commit(Transaction({"k": 0}, {"k": b"ours"}))
-    assert answer == Committed(2)
-    assert played.revision == 2
-    assert played.calls == 2
+    fake, etcd = store
+    fake.responses_to_drop = 1
+    result = await etcd.commit(Transaction({"k": 0}, {"k": b"ours"}))
+    assert result == Committed(2)
+    assert fake.revision == 2
+    assert fake.calls == 2
 
 
-async def test_a_lost_answer_does_not_turn_anothers_write_into_ours(
-    store: tuple[PlayedStore, Etcd],
+async def test_lost_response_does_not_hide_a_conflict(
+    store: tuple[FakeStore, Etcd],
 ) -> None:
-    played, etcd = store
+    fake, etcd = store
     await etcd.commit(Transaction({"k": 0}, {"k": b"theirs"}))
-    played.answers_to_lose = 1
-    answer = await etcd.commit(Transaction({"k": 0}, {"k": b"ours"}))
-    assert isinstance(answer, Refused)
-    found = answer.current["k"]
+    fake.responses_to_drop = 1
+    result = await etcd.commit(Transaction({"k": 0}, {"k": b"ours"}))
+    assert isinstance(result, Refused)
+    found = result.current["k"]
     assert found is not None
     assert (found.value, found.revision) == (b"theirs", 2)
 
 
-async def test_a_lost_deletion_is_recognised(store: tuple[PlayedStore, Etcd]) -> None:
-    played, etcd = store
+async def test_delete_with_a_lost_response_is_recognised(store: tuple[FakeStore, Etcd]) -> None:
+    fake, etcd = store
     await etcd.commit(Transaction({"k": 0}, {"k": b"x"}))
-    played.answers_to_lose = 1
-    answer = await etcd.commit(Transaction({"k": 2}, deletes=["k"]))
-    assert isinstance(answer, Committed)
-    assert played.data == {}
+    fake.responses_to_drop = 1
+    result = await etcd.commit(Transaction({"k": 2}, deletes=["k"]))
+    assert isinstance(result, Committed)
+    assert fake.data == {}
 
 
-async def test_reads_are_repeated(store: tuple[PlayedStore, Etcd]) -> None:
-    played, etcd = store
+async def test_reads_are_retried(store: tuple[FakeStore, Etcd]) -> None:
+    fake, etcd = store
     await etcd.commit(Transaction({"k": 0}, {"k": b"x"}))
-    played.answers_to_lose = 2
+    fake.responses_to_drop = 2
     found = await etcd.get("k")
     assert found is not None
     assert found.value == b"x"
     assert await etcd.current_revision() == 2
 
 
-def test_the_end_of_a_prefix_is_just_after_it() -> None:
+def test_prefix_end_increments_the_last_byte() -> None:
     assert prefix_end("/registry/pods/") == "/registry/pods0"

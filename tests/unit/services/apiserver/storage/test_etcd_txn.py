@@ -15,7 +15,7 @@ KEYS = st.text(min_size=1, max_size=200)
     st.lists(KEYS, max_size=2),
     st.integers(0, 2**63 - 1),
 )
-def test_it_reads_as_the_message_that_it_stands_for(
+def test_encoding_parses_as_the_equivalent_txn_request(
     guards: dict[str, int], puts: dict[str, bytes], deletes: list[str], lease: int
 ) -> None:
     wanted = pb.TxnRequest(

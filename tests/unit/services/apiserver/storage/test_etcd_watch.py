@@ -34,7 +34,7 @@ class SilentStore(pb_grpc.WatchServicer, pb_grpc.MaintenanceServicer):
             self.is_watched.set()
 
 
-async def test_a_watch_that_is_abandoned_is_a_failure_of_the_store_and_not_ours() -> None:
+async def test_abandoned_watch_raises_unavailable() -> None:
     store, server = SilentStore(), grpc.aio.server()
     pb_grpc.add_WatchServicer_to_server(store, server)
     pb_grpc.add_MaintenanceServicer_to_server(store, server)
@@ -68,7 +68,9 @@ class FragmentingStore(SilentStore):
         async for request in requests:
             assert request.create_request.fragment
             for revisions, is_last in (((5, 6), False), ((6,), False), ((6, 7), True)):
-                events = [{"kv": {"key": b"/registry/a", "mod_revision": it}} for it in revisions]
+                events = [
+                    {"kv": {"key": b"/registry/a", "mod_revision": each}} for each in revisions
+                ]
                 yield pb.WatchResponse(header={"revision": 9}, events=events, fragment=not is_last)
 
 
@@ -85,12 +87,12 @@ async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
     finally:
         await etcd.close()
         await server.stop(None)
-    revisions = [([change.revision for change in it.changes], it.revision) for it in found]
+    revisions = [([change.revision for change in batch.changes], batch.revision) for batch in found]
     assert revisions == [([5], 5), ([6, 6, 6, 7], 7)]
 
 
 @pytest.mark.parametrize(
-    ("version", "is_orderly"),
+    ("version", "is_ordered"),
     [
         ((), False),
         ((3, 3, 99), False),
@@ -103,7 +105,7 @@ async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
         ((4, 0), True),
     ],
 )
-def test_progress_is_believed_since_it_is_told_in_order(
-    version: tuple[int, ...], is_orderly: bool
+def test_progress_is_trusted_only_on_etcd_versions_that_order_it(
+    version: tuple[int, ...], is_ordered: bool
 ) -> None:
-    assert has_ordered_progress(version) is is_orderly
+    assert has_ordered_progress(version) is is_ordered

@@ -21,7 +21,7 @@ PLAIN = Provider("identity")
 OLD, NEW = Provider("aesgcm", "old", bytes(32)), Provider("aesgcm", "new", b"1" * 32)
 
 
-def vault(*providers: Provider, clock: FakeClock | None = None) -> Transformer:
+def make_transformer(*providers: Provider, clock: FakeClock | None = None) -> Transformer:
     return Transformer(
         [Encrypted(["secrets"], providers)] if providers else [],
         lambda path: ("", path.split("/")[2]),
@@ -30,28 +30,28 @@ def vault(*providers: Provider, clock: FakeClock | None = None) -> Transformer:
     )
 
 
-async def stored(by: Transformer, path: str = PATH) -> bytes:
-    return (await by.sealed({path: b"value"}))[path]
+async def encrypt(transformer: Transformer, path: str = PATH) -> bytes:
+    return (await transformer.sealed({path: b"value"}))[path]
 
 
-async def opened(by: Transformer, items: list[tuple[str, bytes]]) -> list[bytes]:
-    return [(await by.open(path, data))[0] for path, data in items]
+async def decrypt(transformer: Transformer, items: list[tuple[str, bytes]]) -> list[bytes]:
+    return [(await transformer.open(path, data))[0] for path, data in items]
 
 
 @pytest.mark.parametrize("kind", ["aesgcm", "aescbc", "secretbox"])
-async def test_what_is_stored_can_be_read_again(kind: str) -> None:
-    found = vault(Provider(kind, "a", bytes(32)))
-    data = await stored(found)
+async def test_encrypted_value_round_trips(kind: str) -> None:
+    found = make_transformer(Provider(kind, "a", bytes(32)))
+    data = await encrypt(found)
     assert data.startswith(f"k8s:enc:{kind}:v1:a:".encode())
     assert b"value" not in data
-    assert await opened(found, [(PATH, data)]) == [b"value"]
-    assert await stored(found) != data
+    assert await decrypt(found, [(PATH, data)]) == [b"value"]
+    assert await encrypt(found) != data
 
 
 @pytest.mark.needs("openssl")
-async def test_others_read_it_with_the_same_key() -> None:
-    found = vault(Provider("aescbc", "k", bytes(32)))
-    sealed = (await stored(found)).removeprefix(b"k8s:enc:aescbc:v1:k:")
+async def test_openssl_decrypts_aescbc_with_the_same_key() -> None:
+    found = make_transformer(Provider("aescbc", "k", bytes(32)))
+    sealed = (await encrypt(found)).removeprefix(b"k8s:enc:aescbc:v1:k:")
     process = await asyncio.create_subprocess_exec(
         *("openssl", "enc", "-d", "-aes-256-cbc", "-K", "00" * 32, "-iv", sealed[:16].hex()),
         stdin=asyncio.subprocess.PIPE,
@@ -60,34 +60,34 @@ async def test_others_read_it_with_the_same_key() -> None:
     assert (await process.communicate(sealed[16:]))[0] == b"value"
 
 
-async def test_a_secret_that_was_moved_is_not_read() -> None:
-    found = vault(NEW)
-    _, fault = await found.open(OTHER, await stored(found))
+async def test_ciphertext_moved_to_another_key_fails_authentication() -> None:
+    found = make_transformer(NEW)
+    _, fault = await found.open(OTHER, await encrypt(found))
     assert fault == "unable to decrypt: cipher: message authentication failed"
 
 
-async def test_keys_are_changed_one_write_at_a_time() -> None:
-    old, both = vault(OLD, PLAIN), vault(NEW, OLD, PLAIN)
-    assert await opened(both, [(PATH, await stored(old)), (OTHER, b"plain")]) == [
+async def test_key_rotation_marks_values_stale_until_rewritten() -> None:
+    old, both = make_transformer(OLD, PLAIN), make_transformer(NEW, OLD, PLAIN)
+    assert await decrypt(both, [(PATH, await encrypt(old)), (OTHER, b"plain")]) == [
         b"value",
         b"plain",
     ]
     assert await both.is_stale(PATH)
     assert await both.is_stale(OTHER)
-    await opened(both, [(PATH, await stored(both))])
+    await decrypt(both, [(PATH, await encrypt(both))])
     assert not await both.is_stale(PATH)
     both.use([Encrypted(["secrets"], [PLAIN, NEW])])
     assert await both.is_stale(PATH)
-    assert await stored(both) == b"value"
+    assert await encrypt(both) == b"value"
 
 
-async def test_other_resources_stay_as_they_are() -> None:
-    found = vault(NEW)
+async def test_unconfigured_resources_are_not_encrypted() -> None:
+    found = make_transformer(NEW)
     path = "/registry/pods/default/a"
-    assert await stored(found, path) == b"value"
-    assert await opened(found, [(path, b"value")]) == [b"value"]
+    assert await encrypt(found, path) == b"value"
+    assert await decrypt(found, [(path, b"value")]) == [b"value"]
     assert not await found.is_stale(path)
-    _, fault = await found.open(path, await stored(found))
+    _, fault = await found.open(path, await encrypt(found))
     assert fault == "unable to decrypt: no configured provider has the key 'k8s:enc:aesgcm:v1:new'"
 
 
@@ -121,20 +121,22 @@ async def plugin(tmp_path: Path) -> AsyncIterator[tuple[Plugin, str]]:
         await server.drain(0.0)
 
 
-async def test_a_service_guards_the_keys(plugin: tuple[Plugin, str]) -> None:
+async def test_kms_v2_encrypts_caches_the_dek_and_detects_rotation(
+    plugin: tuple[Plugin, str],
+) -> None:
     servicer, address = plugin
     provider = Provider("kms", "it", endpoint=address)
     async with AsyncExitStack() as stack:
-        writer, reader = vault(provider), vault(provider)
+        writer, reader = make_transformer(provider), make_transformer(provider)
         for each in (writer, reader):
             stack.push_async_callback(each.close)
-        items = [(path, await stored(writer, path)) for path in (PATH, OTHER)]
+        items = [(path, await encrypt(writer, path)) for path in (PATH, OTHER)]
         assert items[0][1].startswith(b"k8s:enc:kms:v2:it:")
-        assert await opened(reader, items) == [b"value"] * 2
+        assert await decrypt(reader, items) == [b"value"] * 2
         assert servicer.decrypted == 1
         servicer.key_id = "2"
         assert await reader.is_stale(PATH)
-        assert await opened(reader, [(PATH, await stored(reader))]) == [b"value"]
+        assert await decrypt(reader, [(PATH, await encrypt(reader))]) == [b"value"]
         assert not await reader.is_stale(PATH)
 
 
@@ -143,30 +145,30 @@ async def test_writes_survive_three_minutes_of_a_failing_kms_plugin(
 ) -> None:
     servicer, address = plugin
     clock = FakeClock()
-    writer = vault(Provider("kms", "it", endpoint=address), clock=clock)
+    writer = make_transformer(Provider("kms", "it", endpoint=address), clock=clock)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(writer.close)
-        await stored(writer)
+        await encrypt(writer)
         servicer.healthz = "updating"
         clock.advance(179)
-        assert await writer.open(PATH, await stored(writer)) == (b"value", "")
+        assert await writer.open(PATH, await encrypt(writer)) == (b"value", "")
         clock.advance(1)
         with pytest.raises(Internal, match="KMS provider it: .*updating"):
-            await stored(writer)
+            await encrypt(writer)
         servicer.healthz = "ok"
         clock.advance(2)
-        assert await writer.open(PATH, await stored(writer)) == (b"value", "")
+        assert await writer.open(PATH, await encrypt(writer)) == (b"value", "")
 
 
 async def test_an_absent_kms_plugin_makes_objects_unreadable(
     plugin: tuple[Plugin, str], tmp_path: Path
 ) -> None:
-    writer = vault(Provider("kms", "it", endpoint=plugin[1]))
-    reader = vault(Provider("kms", "it", endpoint=f"unix:{tmp_path}/absent.sock"))
+    writer = make_transformer(Provider("kms", "it", endpoint=plugin[1]))
+    reader = make_transformer(Provider("kms", "it", endpoint=f"unix:{tmp_path}/absent.sock"))
     async with AsyncExitStack() as stack:
         for each in (writer, reader):
             stack.push_async_callback(each.close)
-        data = await stored(writer)
-        kept, fault = await reader.open(PATH, data)
-    assert kept == data
+        data = await encrypt(writer)
+        returned, fault = await reader.open(PATH, data)
+    assert returned == data
     assert "KMS provider it: failed to decrypt DEK" in fault

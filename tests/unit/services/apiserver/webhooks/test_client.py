@@ -27,8 +27,8 @@ from tests.support.webhook_server import WebhookServer
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
     directory: Path = tmp_path_factory.mktemp("webhook")
-    with WebhookServer(directory, lambda path, sent: sent, "guard.far.svc") as made:
-        yield made
+    with WebhookServer(directory, lambda path, sent: sent, "guard.far.svc") as started:
+        yield started
 
 
 @pytest.fixture
@@ -44,9 +44,9 @@ def webhooks(*services: Json) -> Webhooks:
         entry = Entry(key, metadata["namespace"], orjson.dumps(service), revision, lambda tree: {})
         cache.apply(key, entry, revision)
     empty = WatchCache()
-    of: Callable[[Resource], WatchCache] = {SERVICES: cache}.get  # type: ignore[assignment]
+    lookup: Callable[[Resource], WatchCache] = {SERVICES: cache}.get  # type: ignore[assignment]
     return Webhooks(
-        lambda resource: of(resource) or empty,
+        lambda resource: lookup(resource) or empty,
         cast(Nodes, None),  # no test dials a pod, so no node agents are needed
         FakeClock(),
         random.Random(1),
@@ -57,9 +57,7 @@ def service(name: str, spec: Json) -> Json:
     return {"metadata": {"namespace": "far", "name": name}, "spec": spec}
 
 
-async def test_connections_are_kept_and_those_that_ended_are_made_again(
-    server: WebhookServer, bundle: str
-) -> None:
+async def test_connection_is_reused_across_calls(server: WebhookServer, bundle: str) -> None:
     client, before = webhooks(), server.connections
     config = {"url": f"{server.url}/some/path/", "caBundle": bundle}
     for number in range(3):
@@ -72,8 +70,8 @@ async def test_connections_are_kept_and_those_that_ended_are_made_again(
 async def test_a_service_is_called_by_its_name_in_the_cluster(
     server: WebhookServer, bundle: str
 ) -> None:
-    outside = {"type": "ExternalName", "externalName": "127.0.0.1"}
-    client = webhooks(service("guard", outside), service("other", outside))
+    external_name = {"type": "ExternalName", "externalName": "127.0.0.1"}
+    client = webhooks(service("guard", external_name), service("other", external_name))
     config = {"namespace": "far", "name": "guard", "port": server.port, "path": "/x"}
     assert await client.call({"service": config, "caBundle": bundle}, {"a": 1}, 10) == {"a": 1}
     config["name"] = "other"
@@ -86,35 +84,39 @@ async def test_errors_are_worded_as_in_kubernetes(server: WebhookServer, bundle:
     ports = [{"port": 443, "name": "https"}]
     client = webhooks(service("guard", {"type": "ClusterIP", "ports": ports}))
 
-    async def said(config: Json, timeout_s: float = 2) -> str:
+    async def error_of(config: Json, timeout_s: float = 2) -> str:
         with pytest.raises(Unavailable) as caught:
             await client.call(config, {}, timeout_s)
         return caught.value.message
 
-    away = {"namespace": "far", "name": "moved-out"}
+    missing_service = {"namespace": "far", "name": "moved-out"}
     expected = 'Post "https://moved-out.far.svc:443/?timeout=2s": service "moved-out" not found'
-    assert await said({"service": away}) == expected
-    there = {"namespace": "far", "name": "guard"}
-    assert (await said({"service": there})).endswith('no endpoints available for service "guard"')
-    there["port"] = 8443  # type: ignore[assignment]
-    assert (await said({"service": there})).endswith(
+    assert await error_of({"service": missing_service}) == expected
+    service_ref = {"namespace": "far", "name": "guard"}
+    assert (await error_of({"service": service_ref})).endswith(
+        'no endpoints available for service "guard"'
+    )
+    service_ref["port"] = 8443  # type: ignore[assignment]
+    assert (await error_of({"service": service_ref})).endswith(
         'no service port 8443 found for service "guard"'
     )
     port = free_port()
     refused = f"dial tcp 127.0.0.1:{port}: connect: connection refused"
-    assert (await said({"url": f"https://127.0.0.1:{port}"})).endswith(refused)
+    assert (await error_of({"url": f"https://127.0.0.1:{port}"})).endswith(refused)
     unknown = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
-    assert (await said({"url": server.url})).endswith(unknown)
+    assert (await error_of({"url": server.url})).endswith(unknown)
     broken = base64.b64encode(b"nothing").decode()
-    assert "unable to load root certificates" in await said({"url": server.url, "caBundle": broken})
+    assert "unable to load root certificates" in await error_of(
+        {"url": server.url, "caBundle": broken}
+    )
     server.answer = lambda path, sent: time.sleep(0.3)
-    late = f'Post "{server.url}/?timeout=1s": context deadline exceeded'
-    assert await said({"url": server.url, "caBundle": bundle}, 0.1) == late
+    timeout_message = f'Post "{server.url}/?timeout=1s": context deadline exceeded'
+    assert await error_of({"url": server.url, "caBundle": bundle}, 0.1) == timeout_message
     await client.close()
 
 
 @pytest.mark.parametrize(
-    ("answer", "kind", "expected"),
+    ("response", "kind", "expected"),
     [
         ((500, "oh no"), Internal, 'an error on the server ("oh no") has prevented'),
         ((403, "not you"), Forbidden, "not you"),
@@ -125,10 +127,10 @@ async def test_errors_are_worded_as_in_kubernetes(server: WebhookServer, bundle:
         ([], Unavailable, "json: cannot unmarshal array"),
     ],
 )
-async def test_answers_that_say_no(
-    server: WebhookServer, bundle: str, answer: object, kind: type[ApiError], expected: str
+async def test_failed_responses_map_to_api_errors(
+    server: WebhookServer, bundle: str, response: object, kind: type[ApiError], expected: str
 ) -> None:
-    server.answer = lambda path, sent: answer
+    server.answer = lambda path, sent: response
     client = webhooks()
     with pytest.raises(kind, match=re.escape(expected)):
         await client.call({"url": server.url, "caBundle": bundle}, {}, 10)

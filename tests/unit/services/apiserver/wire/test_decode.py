@@ -34,7 +34,7 @@ def test_yaml_is_read_as_kubernetes_reads_it() -> None:
     assert (tree["true"], tree["false"]) == (True, 3)
 
 
-def test_bodies_that_are_no_objects_are_refused() -> None:
+def test_non_object_bodies_are_rejected() -> None:
     config_map = kind("", "ConfigMap")
     for body in (b"{", b"[]", b"3", b""):
         with pytest.raises(BadRequest):
@@ -96,16 +96,14 @@ def test_another_kind_and_another_version_are_refused() -> None:
         ),
     ],
 )
-def test_bodies_that_cannot_be_read_are_refused_in_kubernetes_words(
-    body: bytes, message: str
-) -> None:
-    with pytest.raises(BadRequest) as refused:
+def test_undecodable_body_has_kubernetes_error_message(body: bytes, message: str) -> None:
+    with pytest.raises(BadRequest) as raised:
         decode(body, "application/json", kind("", "ConfigMap"), WARN)
     prefix = "the object provided is unrecognized (must be of type ConfigMap): "
-    assert refused.value.message == prefix + message
+    assert raised.value.message == prefix + message
 
 
-def test_a_compressed_body_is_taken_as_it_is() -> None:
+def test_gzip_body_is_not_decompressed() -> None:
     with pytest.raises(BadRequest, match="invalid character '.x1f' looking for"):
         decode(gzip.compress(b"{}"), "application/json", kind("", "ConfigMap"), WARN)
 
@@ -138,9 +136,9 @@ def test_repeated_fields_are_refused_warned_of_or_ignored(
     body: bytes, media_type: str, message: str
 ) -> None:
     config_map = kind("", "ConfigMap")
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as raised:
         decode(body, media_type, config_map, FieldValidation.STRICT)
-    assert refused.value.message == (
+    assert raised.value.message == (
         'ConfigMap in version "v1" cannot be handled as a ConfigMap: '
         f'strict decoding error: {message}, unknown field "x"'
     )
@@ -151,7 +149,7 @@ def test_repeated_fields_are_refused_warned_of_or_ignored(
 
 
 @pytest.mark.parametrize("media_type", ["application/json", "application/yaml"])
-def test_options_are_those_of_any_group(media_type: str) -> None:
+def test_delete_options_accept_any_group_version(media_type: str) -> None:
     type_ = SCHEME.kind("", "v1", "DeleteOptions")
     assert type_ is not None
     body = b'{"kind":"DeleteOptions","apiVersion":"apps/v1","gracePeriodSeconds":0}'
@@ -210,7 +208,7 @@ def _decoded(type_: Type, message: object) -> Json:
     return decode(body, protobuf.MEDIA_TYPE, type_, FieldValidation.STRICT).tree
 
 
-def test_protobuf_says_the_same_as_json() -> None:
+def test_protobuf_decodes_to_the_same_tree_as_json() -> None:
     type_ = kind("apps", "Deployment")
     classes = _messages()
     (name,) = [name for name in classes if name.endswith("apps.v1.Deployment")]
@@ -246,7 +244,7 @@ def test_malformed_protobuf_is_refused() -> None:
             decode(body, protobuf.MEDIA_TYPE, type_, WARN)
 
 
-def test_hostile_protobuf_is_refused_and_nothing_worse() -> None:
+def test_corrupted_protobuf_raises_only_bad_request() -> None:
     type_ = kind("", "Pod")
     random = Random(2)
     outcomes = {"read": 0, "refused": 0}
@@ -272,24 +270,24 @@ def test_hostile_protobuf_is_refused_and_nothing_worse() -> None:
     assert min(outcomes.values()) > 20
 
 
-def within(number: int, inner: bytes) -> bytes:
+def length_delimited(number: int, inner: bytes) -> bytes:
     return varint(number << 3 | 2) + varint(len(inner)) + inner
 
 
 def many_schemas() -> bytes:
     """A CRD with a property whose `items` are many schemas."""
-    message = within(2, b"") * 210_000
+    message = length_delimited(2, b"") * 210_000
     for number in (24, 2, 29, 1, 4, 7, 2):
-        message = within(number, message)
+        message = length_delimited(number, message)
     return message
 
 
 @pytest.mark.parametrize(
     ("group", "name", "make"),
     [
-        ("", "Pod", lambda: within(2, within(2, b"") * 210_000)),
-        ("", "Pod", lambda: within(1, within(14, b"") * 210_000)),
-        ("", "ConfigMap", lambda: within(2, b"") * 210_000),
+        ("", "Pod", lambda: length_delimited(2, length_delimited(2, b"") * 210_000)),
+        ("", "Pod", lambda: length_delimited(1, length_delimited(14, b"") * 210_000)),
+        ("", "ConfigMap", lambda: length_delimited(2, b"") * 210_000),
         ("apiextensions.k8s.io", "CustomResourceDefinition", many_schemas),
     ],
 )

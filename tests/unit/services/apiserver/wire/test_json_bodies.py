@@ -49,14 +49,14 @@ from pybernetes.services.apiserver.wire.json_bodies import (
         (b'"\\u00g0"', "invalid character 'g' in \\u hexadecimal character escape"),
     ],
 )
-def test_faults_are_worded_as_go_words_them(text: bytes, message: str) -> None:
-    with pytest.raises(JsonError) as refused:
+def test_syntax_errors_match_go(text: bytes, message: str) -> None:
+    with pytest.raises(JsonError) as raised:
         load(text)
-    assert str(refused.value) == message
+    assert str(raised.value) == message
 
 
 @pytest.mark.parametrize("text", [b'"\xff"', b'{"a":"\xc3"}', b'"\\ud800"'])
-def test_what_is_no_unicode_is_refused(text: bytes) -> None:
+def test_invalid_unicode_is_rejected(text: bytes) -> None:
     with pytest.raises(JsonError, match="invalid UTF-8"):
         load(text)
 
@@ -69,14 +69,14 @@ VALUES = st.recursive(
 
 
 @given(VALUES, st.booleans())
-def test_what_is_json_has_no_fault(value: object, indented: bool) -> None:
+def test_valid_json_has_no_errors(value: object, indented: bool) -> None:
     text = json.dumps(value, indent=2 if indented else None).encode()
     assert syntax_error(text) == ""
     assert strict_errors(text, check(orjson.loads(text), len(text))) == []
 
 
 @given(st.text('{}[]:,"0123eE.-+truefalsn\\u ', max_size=12) | st.text(max_size=6))
-def test_a_fault_is_found_where_a_parser_finds_one(text: str) -> None:
+def test_syntax_error_agrees_with_the_json_module(text: str) -> None:
     try:
         json.loads(text, parse_constant=_refuse)
     except ValueError:
@@ -94,7 +94,7 @@ def duplicates(text: bytes) -> list[str]:
     return [each.split('"')[1] for each in found if each.startswith("duplicate")]
 
 
-def test_fields_that_come_twice_are_named_by_their_paths() -> None:
+def test_duplicate_fields_are_reported_by_path() -> None:
     text = b'{"a":1,"spec":{"b":[{"c":1,"c":2}],"b":3,"d":":","b":4},"a":2}'
     assert duplicates(text) == ["spec.b[0].c", "spec.b", "a"]
 
@@ -110,7 +110,7 @@ def test_strict_errors_come_in_the_order_of_the_text() -> None:
     ]
 
 
-def test_an_escaped_colon_hides_nothing() -> None:
+def test_escaped_colon_does_not_hide_a_duplicate() -> None:
     text = b'{"a\\u003a":1,"b":1,"b":2}'
     assert duplicates(text) == ["b"]
 
@@ -128,7 +128,7 @@ def test_nesting_and_numbers_of_values_are_bounded() -> None:
     check(load(text), len(text))
 
 
-def test_a_late_error_is_worded_without_scanning_up_to_it() -> None:
+def test_late_syntax_error_is_reported_without_a_full_scan() -> None:
     text = b"[" + b"1," * 100_000 + b"x]"
     assert syntax_error(text) is None
     with pytest.raises(JsonError, match=r"line 1 column 200002 \(char 200001\)"):

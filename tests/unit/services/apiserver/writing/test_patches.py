@@ -23,10 +23,10 @@ def test_a_patch_cannot_nest_deeper_than_a_body() -> None:
     deep: Any = 1
     for _ in range(200):
         deep = {"a": deep}
-    place = "/a" * 190
+    path = "/a" * 190
     operations = [
         {"op": "add", "path": "/x", "value": deep},
-        {"op": "add", "path": f"/x{place}", "value": deep},
+        {"op": "add", "path": f"/x{path}", "value": deep},
     ]
     with pytest.raises(BadRequest, match="exceeded max depth"):
         patched(PatchType.JSON, operations)
@@ -39,10 +39,10 @@ def test_a_patched_object_shares_nothing_with_the_old_one_or_the_patch(type_: Pa
     patch = Patch(PatchRequest(type_, b'{"metadata":{"labels":{"a":"1"}}}'), schema)
     old: Json = {"metadata": {"name": "m", "finalizers": ["a/b"]}, "data": {"a": "1"}}
     for _ in range(2):  # a conflict makes the server apply the patch again
-        made = patch.applied_to(old)
-        assert made["metadata"] == {**old["metadata"], "labels": {"a": "1"}}
-        made["metadata"]["labels"]["b"] = made["data"]["b"] = "2"
-        made["metadata"]["finalizers"].append("c/d")
+        result = patch.applied_to(old)
+        assert result["metadata"] == {**old["metadata"], "labels": {"a": "1"}}
+        result["metadata"]["labels"]["b"] = result["data"]["b"] = "2"
+        result["metadata"]["finalizers"].append("c/d")
     assert old == {"metadata": {"name": "m", "finalizers": ["a/b"]}, "data": {"a": "1"}}
 
 
@@ -57,7 +57,9 @@ def test_a_patched_object_shares_nothing_with_the_old_one_or_the_patch(type_: Pa
         (PatchType.JSON, [{"op": "add", "path": "/kind", "value": 3}]),
     ],
 )
-def test_what_is_no_object_of_the_kind_any_more_is_refused(type_: PatchType, changes: Any) -> None:
-    with pytest.raises(ApiError) as refused:
+def test_patch_that_corrupts_kind_or_api_version_is_rejected(
+    type_: PatchType, changes: Any
+) -> None:
+    with pytest.raises(ApiError) as raised:
         patched(type_, changes)
-    assert refused.value.http_code in (400, 422)
+    assert raised.value.http_code in (400, 422)

@@ -33,7 +33,7 @@ def with_memory(amount: str) -> Json:
     return {**CONTAINER, "resources": {"requests": {"memory": amount}}}
 
 
-def ask_for(amount: str) -> Callable[[Json], None]:
+def request_memory(amount: str) -> Callable[[Json], None]:
     def change(new: Json) -> None:
         spec = new["spec"]["template"]["spec"] if "template" in new["spec"] else new["spec"]
         spec["containers"] = [with_memory(amount)]
@@ -42,28 +42,28 @@ def ask_for(amount: str) -> Callable[[Json], None]:
 
 
 @pytest.mark.parametrize(("amount", "generation"), [("1e9", 1), ("1000001k", 2)])
-def test_another_spelling_of_an_amount_is_stored_and_makes_no_generation(
+def test_equal_quantity_in_another_notation_keeps_the_generation(
     amount: str, generation: int
 ) -> None:
     template = pod_template(containers=[with_memory("1G")])
     selector = {"matchLabels": {"app": "web"}}
     old = create("Deployment", "apps/v1", spec={"selector": selector, "template": template})
-    decision = replaced(old, ask_for(amount))
+    decision = replaced(old, request_memory(amount))
     assert isinstance(decision, Store)
     (container,) = decision.tree["spec"]["template"]["spec"]["containers"]
     assert container["resources"]["requests"]["memory"] == amount
     assert decision.tree["metadata"]["generation"] == generation
 
 
-def test_what_may_not_change_may_be_spelled_otherwise() -> None:
+def test_immutable_quantity_may_change_notation() -> None:
     old = create("Pod", spec={"containers": [with_memory("1G")]})
-    decision = replaced(old, ask_for("1e9"))
+    decision = replaced(old, request_memory("1e9"))
     assert isinstance(decision, Store)
     assert decision.tree["metadata"]["generation"] == 1
 
 
 @pytest.mark.parametrize("rules", [None, []])
-def test_an_empty_list_is_as_good_as_none(rules: list[Json] | None) -> None:
+def test_empty_list_equals_a_missing_one(rules: list[Json] | None) -> None:
     def change(new: Json) -> None:
         if "rules" in new:
             del new["rules"]
@@ -75,7 +75,7 @@ def test_an_empty_list_is_as_good_as_none(rules: list[Json] | None) -> None:
     assert isinstance(replaced(old, change), Leave)
 
 
-def test_a_write_of_the_object_leaves_the_spelling_in_its_status() -> None:
+def test_status_quantity_notation_changes_only_through_status() -> None:
     old = create("Node")
     old["status"] = {"capacity": {"memory": "1G"}}
 
@@ -88,7 +88,7 @@ def test_a_write_of_the_object_leaves_the_spelling_in_its_status() -> None:
     assert reported.tree["status"]["capacity"]["memory"] == "1e9"
 
 
-def test_true_is_not_one() -> None:
+def test_change_from_1_to_true_is_detected() -> None:
     schema = {"type": "object", "example": 1}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"plural": "ships", "singular": "ship", "kind": "Ship", "listKind": "ShipList"}
@@ -113,8 +113,8 @@ def test_true_is_not_one() -> None:
         [{"manager": "m", "operation": "Guess", "apiVersion": "v1", "fieldsV1": {}}],
     ],
 )
-def test_accounts_that_nobody_can_read_do_not_replace_those_there_are(given: list[Json]) -> None:
-    accounts = [
+def test_malformed_managed_fields_do_not_replace_existing_ones(given: list[Json]) -> None:
+    managed_fields = [
         {
             "manager": "somebody",
             "operation": "Update",
@@ -125,7 +125,7 @@ def test_accounts_that_nobody_can_read_do_not_replace_those_there_are(given: lis
         }
     ]
     old = create("ConfigMap", data={"a": "1"})
-    old["metadata"]["managedFields"] = accounts
+    old["metadata"]["managedFields"] = managed_fields
     read = [{**each, "fieldsType": "FieldsV1"} for each in given]
 
     def change(new: Json) -> None:

@@ -16,68 +16,68 @@ class Counter:
 
     verbs: tuple[str, ...]
     name: str = "Counter"
-    seen: list[tuple[str, Json | None, Json | None]] = field(default_factory=list)
+    calls: list[tuple[str, Json | None, Json | None]] = field(default_factory=list)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return verb in self.verbs
 
     async def admit(self, attributes: Attributes) -> None:
         if attributes.new is not None:
-            attributes.new["asked"] = len(self.seen) + 1
+            attributes.new["attempts"] = len(self.calls) + 1
 
     async def validate(self, attributes: Attributes) -> None:
-        self.seen.append((attributes.verb, attributes.old, attributes.new))
+        self.calls.append((attributes.verb, attributes.old, attributes.new))
 
     def basis(self, attributes: Attributes) -> None:
         """Never cacheable."""
 
 
 def review(plugin: Counter, verb: str = "update") -> Review:
-    asked = Attributes(user=None, verb=verb, resource=LEASES, name="a")
+    attributes = Attributes(user=None, verb=verb, resource=LEASES, name="a")
     served = scheme.load().by_kind(LEASES.group, LEASES.version, LEASES.kind)
     assert served is not None
-    return Review(Chain((plugin,), (plugin,)), asked, served)
+    return Review(Chain((plugin,), (plugin,)), attributes, served)
 
 
-async def test_what_the_plugins_complete_is_decided_on_and_judged() -> None:
+async def test_each_attempt_is_mutated_and_validated() -> None:
     plugin = Counter(("update",))
-    asked = review(plugin)
-    complete, judge = asked.mutation(lambda _: {"spec": {}}), asked.validation
-    assert complete is not None
-    assert judge is not None
+    admission = review(plugin)
+    mutate, validate = admission.mutation(lambda _: {"spec": {}}), admission.validation
+    assert mutate is not None
+    assert validate is not None
     for attempt in (1, 2):
         old: Json = {"attempt": attempt}
-        await complete(old)
-        new = asked.wanted(old, lambda _: {"never": True})
-        assert new == {"spec": {}, "asked": attempt}
-        asked.record(old, new)
-        await judge()
-    assert [seen[1] for seen in plugin.seen] == [{"attempt": 1}, {"attempt": 2}]
+        await mutate(old)
+        new = admission.wanted(old, lambda _: {"never": True})
+        assert new == {"spec": {}, "attempts": attempt}
+        admission.record(old, new)
+        await validate()
+    assert [call[1] for call in plugin.calls] == [{"attempt": 1}, {"attempt": 2}]
 
 
-async def test_an_update_that_makes_an_object_is_a_creation() -> None:
+async def test_update_that_creates_an_object_is_admitted_as_a_create() -> None:
     plugin = Counter(("create",))
-    asked = review(plugin)
-    complete, judge = asked.mutation(lambda _: {}), asked.validation
-    assert complete is not None
-    assert judge is not None
-    await complete(None)
-    asked.record(None, asked.wanted(None, lambda _: {}))
-    await judge()
-    assert plugin.seen == [("create", None, {"asked": 1})]
+    admission = review(plugin)
+    mutate, validate = admission.mutation(lambda _: {}), admission.validation
+    assert mutate is not None
+    assert validate is not None
+    await mutate(None)
+    admission.record(None, admission.wanted(None, lambda _: {}))
+    await validate()
+    assert plugin.calls == [("create", None, {"attempts": 1})]
 
 
-async def test_whoever_completes_objects_may_refuse_their_end() -> None:
+async def test_delete_is_validated_with_the_old_object() -> None:
     plugin = Counter(("delete",))
-    asked = review(plugin, "delete")
-    judge = asked.validation
-    assert judge is not None
-    asked.record({"old": True}, None)
-    await judge()
-    assert plugin.seen == [("delete", {"old": True}, None)]
+    admission = review(plugin, "delete")
+    validate = admission.validation
+    assert validate is not None
+    admission.record({"old": True}, None)
+    await validate()
+    assert plugin.calls == [("delete", {"old": True}, None)]
 
 
-def test_a_change_that_concerns_nobody_is_not_looked_at() -> None:
-    asked = review(Counter(()))
-    assert asked.mutation(lambda _: {}) is None
-    assert asked.validation is None
+def test_unhandled_request_skips_admission() -> None:
+    admission = review(Counter(()))
+    assert admission.mutation(lambda _: {}) is None
+    assert admission.validation is None
