@@ -13,21 +13,21 @@ from . import convert
 
 
 def stored_as(served: ResourceType) -> Resource:
-    """Return the resource as which objects are stored."""
+    """Return a served resource's storage version."""
     if isinstance(served, CustomResource):
         return served.storage
     return convert.storage_of(served.resource)
 
 
 def to_storage(obj: Json, served: ResourceType) -> Json:
-    """Return an object in the form in which it is stored."""
+    """Convert an object to its storage version."""
     if isinstance(served, CustomResource):
         return kind.to_storage(obj, served)
     return convert.to_storage(obj, served.resource)
 
 
 def from_storage(obj: Json, served: ResourceType) -> Json:
-    """Return a stored object in the form in which it is served."""
+    """Convert a stored object to the served version."""
     if isinstance(served, CustomResource):
         return kind.from_storage(obj, served)
     return convert.from_storage(obj, served.resource)
@@ -41,14 +41,14 @@ def needs_migration(stored: Json | None, served: ResourceType) -> bool:
 
 
 def to_version(served: ResourceType, obj: Json, version: str) -> tuple[Type, Json] | None:
-    """Return an object in another version, and its type there; None if there is no such version."""
+    """Convert an object to another version and return it with its type; None if there is none."""
     if isinstance(served, CustomResource):
         return kind.in_version(obj, version, served)
     return convert.to_version(obj, version)
 
 
 def json_of(entry: Entry, served: ResourceType) -> bytes:
-    """Return the JSON of a stored object in the form in which it is served; made once."""
+    """Return a stored object's JSON in the served version, cached."""
     if isinstance(served, CustomResource):
         return kind.json_of(entry, served)
     if is_as_stored(served):
@@ -57,7 +57,7 @@ def json_of(entry: Entry, served: ResourceType) -> bytes:
 
 
 def written(raw: bytes, served: ResourceType) -> bytes:
-    """Return the JSON of an object that has just been stored, in the form in which it is served."""
+    """Return the JSON of a just-stored object in the served version."""
     if isinstance(served, CustomResource):
         return kind.written(raw, served)
     stored = convert.storage_of(served.resource)
@@ -67,7 +67,7 @@ def written(raw: bytes, served: ResourceType) -> bytes:
 
 
 def is_as_stored(served: ResourceType) -> bool:
-    """Return whether every object is served in the very bytes that are stored."""
+    """Return whether the stored bytes can be served without conversion."""
     if isinstance(served, CustomResource):
         return False
     return convert.storage_of(served.resource) == served.resource
