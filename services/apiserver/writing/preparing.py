@@ -106,9 +106,9 @@ class Preparer:
         strategy.prepare_for_create(new, context)
         _fill_empty_status(served, new)
         spec_key = self._validated.key(strategy, new)
-        is_judged = spec_key in self._validated
-        structural = _structural(served, new, is_judged=is_judged)
-        check_create(new, resource, strategy, structural, is_judged=is_judged)
+        is_validated = spec_key in self._validated
+        structural = _structural(served, new, is_validated=is_validated)
+        check_create(new, resource, strategy, structural, is_validated=is_validated)
         self._validated.add(spec_key)
 
     def replaced(
@@ -139,16 +139,16 @@ class Preparer:
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
         spec_key = self._validated.key(strategy, new)
-        is_judged = spec_key in self._validated
+        is_validated = spec_key in self._validated
         check_update(
             new,
             comparable_old,
             resource,
             strategy,
-            _structural(served, new, is_judged=is_judged),
+            _structural(served, new, is_validated=is_validated),
             validate_update(served.type, new, comparable_old),
             subresource=subresource,
-            is_judged=is_judged,
+            is_validated=is_validated,
         )
         if subresource != "status":
             self._validated.add(spec_key)
@@ -197,9 +197,9 @@ def _fill_empty_status(served: ResourceType, new: Json) -> None:
         normalise(status, new["status"])
 
 
-def _structural(served: ResourceType, obj: Json, *, is_judged: bool) -> Iterator[Cause]:
+def _structural(served: ResourceType, obj: Json, *, is_validated: bool) -> Iterator[Cause]:
     """Lazily yield the schema validation errors."""
-    if not is_judged:
+    if not is_validated:
         yield from validate(served.type, obj)
         return
     metadata = served.type.fields["metadata"].type

@@ -20,14 +20,14 @@ def check_create(
     strategy: Strategy,
     structural: Iterable[Cause] = (),
     *,
-    is_judged: bool = False,
+    is_validated: bool = False,
 ) -> None:
     """Raise Invalid unless the object may be stored.
 
     `structural` are the schema's errors, unless the strategy skips them. `is_validated`:
     `strategy.validate` is already known to pass.
     """
-    strategy_errors = () if is_judged else tuple(strategy.validate(obj))
+    strategy_errors = () if is_validated else tuple(strategy.validate(obj))
     _raise_if_any(
         [
             *meta.validate_metadata(obj, resource, strategy),
@@ -50,7 +50,7 @@ def check_update(
     changed: Iterable[Cause] = (),
     *,
     subresource: str = "",
-    is_judged: bool = False,
+    is_validated: bool = False,
 ) -> None:
     """Raise Invalid unless `old` may become `new`.
 
@@ -59,7 +59,7 @@ def check_update(
     therefore not validated again. `is_validated`: `strategy.validate` is already known to pass.
     """
     is_status = subresource == "status"
-    strategy_errors = () if is_judged or is_status else tuple(strategy.validate(new))
+    strategy_errors = () if is_validated or is_status else tuple(strategy.validate(new))
     update_errors = tuple(strategy.validate_update(new, old, subresource=subresource))
     object_errors = [*_unreported(structural, strategy_errors, strategy), *strategy_errors]
     changes = [*_unreported(changed, update_errors, strategy), *update_errors]
