@@ -1,7 +1,7 @@
 """A naive reference model of etcd's KV service, computed from a list of all events.
 
-Made for judging histories: it is given what happened, and says what a request must have been
-answered at a revision. It shares nothing with the store but the messages on the wire.
+It is used to check histories: given the events, it computes the correct response to a request at
+any revision. It shares only the protobuf messages with the store.
 """
 
 from bisect import bisect_right
@@ -14,14 +14,14 @@ from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 FIRST_REVISION = 1
-"""Of an empty store."""
+"""The revision of an empty store."""
 
 Event = kv_pb2.Event
 KeyValue = kv_pb2.KeyValue
 
 
 def covers(key: bytes, end: bytes, candidate: bytes) -> bool:
-    """Say whether a key is in a range, as etcd writes ranges."""
+    """Return whether `candidate` is in the etcd key range [key, end)."""
     if not end:
         return candidate == key
     return key <= candidate and (end == b"\0" or candidate < end)
@@ -33,7 +33,7 @@ class Inconsistent(Exception):
 
 @dataclass(slots=True)
 class _Key:
-    """One key's life: its state from each revision on; None: it does not exist."""
+    """The history of one key: its state at each revision, or None while it does not exist."""
 
     revisions: list[int] = field(default_factory=list)
     states: list[KeyValue | None] = field(default_factory=list)
@@ -51,7 +51,7 @@ class _Key:
 
 
 class World:
-    """Every state that the store was in, by revision."""
+    """Every state of the store, by revision."""
 
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
@@ -60,14 +60,14 @@ class World:
 
     @classmethod
     def of(cls, events: Mapping[int, Iterable[Event]]) -> "World":
-        """Return the world in which this happened. Raises Inconsistent where it cannot have."""
+        """Build the model from events by revision. Raises Inconsistent for impossible events."""
         world = cls()
         for revision in sorted(events):
             world.add(revision, tuple(events[revision]))
         return world
 
     def add(self, revision: int, events: tuple[Event, ...]) -> None:
-        """Let a revision happen; its events must follow from what was there."""
+        """Apply the next revision; its events must be consistent with the previous state."""
         if revision != self.revision + 1:
             raise Inconsistent(f"revision {revision} follows {self.revision}")
         if not events:
@@ -96,12 +96,12 @@ class World:
         return self._keys.setdefault(key, _Key())
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
-        """Return a key as it was."""
+        """Return a key's record at a revision."""
         found = self._keys.get(key)
         return found.at(revision) if found else None
 
     def range(self, key: bytes, end: bytes, revision: int) -> list[KeyValue]:
-        """Return the keys of a range as they were, in order."""
+        """Return the records of a key range at a revision, sorted by key."""
         if not end:
             one = self.get(key, revision)
             return [one] if one else []
@@ -109,27 +109,27 @@ class World:
         return [state for name in inside if (state := self._keys[name].at(revision))]
 
     def leased(self, lease: int, revision: int) -> set[bytes]:
-        """Return the keys that hung on a lease."""
+        """Return the keys attached to a lease at a revision."""
         return {one.key for one in self.range(b"\0", b"\0", revision) if one.lease == lease}
 
 
 class Trial:
-    """A request that is made at one revision of a world; what it writes is of the next."""
+    """Evaluates a request against one revision; its writes belong to the next revision."""
 
     def __init__(self, world: World, revision: int) -> None:
         self._world = world
         self._base = revision
         self._written: dict[bytes, KeyValue | None] = {}
         self.events: list[Event] = []
-        """What it writes, in order."""
+        """The events of its writes, in order."""
 
     @property
     def revision(self) -> int:
-        """The revision after it."""
+        """The revision after the request."""
         return self._base + bool(self.events)
 
     def range(self, request: pb.RangeRequest) -> pb.RangeResponse:
-        """Answer a range."""
+        """Evaluate a Range request."""
         found = self._read(request.key, request.range_end, request.revision)
         count = len(found)
         if request.count_only:
@@ -155,7 +155,7 @@ class Trial:
         return [found[name] for name in sorted(found)]
 
     def put(self, request: pb.PutRequest) -> pb.PutResponse:
-        """Answer a put."""
+        """Evaluate a Put request."""
         before = next(iter(self._read(request.key, b"")), None)
         revision = self._base + 1
         after = KeyValue(
@@ -171,7 +171,7 @@ class Trial:
         return pb.PutResponse(prev_kv=before if request.prev_kv else None)
 
     def delete(self, request: pb.DeleteRangeRequest) -> pb.DeleteRangeResponse:
-        """Answer a deletion."""
+        """Evaluate a DeleteRange request."""
         gone = self._read(request.key, request.range_end)
         for one in gone:
             self._written[one.key] = None
@@ -180,7 +180,7 @@ class Trial:
         return pb.DeleteRangeResponse(deleted=len(gone), prev_kvs=gone if request.prev_kv else None)
 
     def txn(self, request: pb.TxnRequest) -> pb.TxnResponse:
-        """Answer a transaction."""
+        """Evaluate a Txn request."""
         succeeded = all(self._holds(compare) for compare in request.compare)
         answers = []
         for operation in request.success if succeeded else request.failure:
@@ -191,7 +191,7 @@ class Trial:
         return pb.TxnResponse(succeeded=succeeded, responses=answers)
 
     def answer(self, request: Any) -> Any:
-        """Answer any request of the KV service that reads or writes."""
+        """Evaluate any read or write request of the KV service."""
         answers: dict[type, Callable[[Any], Any]] = {
             pb.RangeRequest: self.range,
             pb.PutRequest: self.put,
@@ -225,7 +225,7 @@ class Trial:
 
 
 def writes(request: Any) -> Iterator[Any]:
-    """Yield every put and deletion that a request may do."""
+    """Yield every put and delete in a request, from both branches of a transaction."""
     if isinstance(request, pb.TxnRequest):
         for operation in (*request.success, *request.failure):
             kind = operation.WhichOneof("request")
@@ -236,7 +236,7 @@ def writes(request: Any) -> Iterator[Any]:
 
 
 def without_headers(answer: Any) -> Any:
-    """Return a copy of an answer that says nothing about who answered when."""
+    """Return a copy of a response with all response headers removed."""
     bare = type(answer)()
     bare.CopyFrom(answer)
     _strip(bare)

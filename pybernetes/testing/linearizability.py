@@ -1,10 +1,10 @@
 """A linearizability checker for histories of operations.
 
-Wing and Gong's search for such an order, with Lowe's memory of what was tried: a set of finished
-operations together with the state that they left is looked at once. Histories of independent
-objects are linearizable if each of them is (Herlihy and Wing), so `partition` first.
+Implements Wing and Gong's search for a linearization, with Lowe's memoization: each pair of
+completed operations and resulting state is visited once. Histories of independent objects are
+linearizable if each of them is (Herlihy and Wing), so `partition` first.
 
-An operation whose outcome nobody knows may have happened at any time after its start, or never.
+An operation with an unknown outcome may take effect at any time after its invocation, or never.
 
 Source: Wing, Gong: Testing and Verifying Concurrent Objects, 1993. Lowe: Testing for
 Linearizability, 2017.
@@ -18,7 +18,7 @@ from typing import Generic, Protocol, TypeVar
 from pybernetes.machinery.dataclass import dataclass
 
 STEPS_MAX = 500_000
-"""Some seconds; who looks longer has a history with too many unknown outcomes."""
+"""A few seconds of search; needing more indicates too many unknown outcomes."""
 
 S = TypeVar("S", bound=Hashable)
 Q = TypeVar("Q")
@@ -29,35 +29,35 @@ A_contra = TypeVar("A_contra", contravariant=True)
 
 @dataclass(frozen=True, slots=True)
 class Operation(Generic[Q, A]):
-    """What one client asked and heard."""
+    """One client request and its response."""
 
     request: Q
     answer: A | None
-    """None: it heard nothing."""
+    """None if no response was received."""
 
     invoked: float
     returned: float = inf
-    """Infinity: the outcome is unknown for ever."""
+    """Infinity if the outcome is unknown."""
 
 
 class Model(Protocol[S, Q_contra, A_contra]):
-    """The object as if there were only one client. States are values."""
+    """The sequential specification of an object. States are immutable values."""
 
     @property
     def initial(self) -> S:
-        """The state before everything."""
+        """The initial state."""
         ...
 
     def step(self, state: S, request: Q_contra, answer: A_contra | None) -> Iterable[S]:
-        """Return the states in which this request may leave us with this answer.
+        """Return the possible states after this request and response.
 
-        None: with any answer. No state: it cannot be.
+        A response of None matches any response. An empty result means that the step is impossible.
         """
         ...
 
 
 class Verdict(Enum):
-    """What came of the search."""
+    """The outcome of the search."""
 
     LINEARIZABLE = "linearizable"
     VIOLATION = "violation"
@@ -66,11 +66,11 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Result(Generic[Q, A]):
-    """The verdict, and what it rests on."""
+    """The verdict and its evidence."""
 
     verdict: Verdict
     order: tuple[Operation[Q, A], ...]
-    """An order that explains everything; with a violation, the longest one that was found."""
+    """A valid linearization, or for a violation the longest valid prefix found."""
 
     steps: int
 
@@ -110,20 +110,20 @@ def partition(
 
 @dataclass(slots=True)
 class _Frame(Generic[S]):
-    """A configuration, and what may come next in it."""
+    """A search configuration and its remaining choices."""
 
     base: int
-    """All operations before it are done."""
+    """All operations before this index are linearized."""
 
     mask: int
-    """Those from `base` on that are done, as bits."""
+    """A bitmask of the linearized operations from `base` on."""
 
     state: S
     choices: list[tuple[int, S]]
 
 
 class _Search(Generic[S, Q, A]):
-    """Depth first; operations are numbers in order of their start."""
+    """A depth-first search; operations are indexed in order of invocation."""
 
     def __init__(
         self, operations: Sequence[Operation[Q, A]], model: Model[S, Q, A], steps_max: int
@@ -172,7 +172,7 @@ class _Search(Generic[S, Q, A]):
         )
 
     def _frame(self, base: int, mask: int, state: S) -> _Frame[S]:
-        """Find what may come next: whatever began before anything that is not done returned."""
+        """Find the next choices: operations invoked before any pending operation returned."""
         enabled: list[int] = []
         first_return = inf
         for at in range(base, len(self._operations)):
@@ -190,11 +190,12 @@ class _Search(Generic[S, Q, A]):
             operation = self._operations[at]
             is_open = operation.answer is None and operation.returned == inf
             if is_open and operation.request in tried:
-                continue  # as well as the other
+                continue  # equivalent to one already tried
             after = self._model.step(state, operation.request, operation.answer)
             if is_open:
                 tried.append(operation.request)
-                after = [it for it in after if it != state]  # as well as never
+                # a no-op is equivalent to never happening
+                after = [it for it in after if it != state]
             choices += [(at, it) for it in after]
         return _Frame(base, mask, state, choices)
 
@@ -207,24 +208,24 @@ def _with(base: int, mask: int, at: int) -> tuple[int, int]:
     return base, mask
 
 
-# An object to check: the value of one key.
+# A register: the value of one key.
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Answered with the value; None: there is none, so answers come in a tuple of one."""
+    """A read; its response is a 1-tuple, so that an absent value differs from no response."""
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Sets the value; None: takes it away. The answer says nothing."""
+    """Sets the value, or deletes it for None. The response is ignored."""
 
     value: bytes | None
 
 
 @dataclass(frozen=True, slots=True)
 class CompareAndSet:
-    """Sets the value if it is the expected one; the answer says whether it was."""
+    """Sets the value if it equals `expected`; the response is whether it did."""
 
     expected: bytes | None
     value: bytes | None
@@ -235,14 +236,14 @@ RegisterAnswer = tuple[bytes | None] | bool
 
 
 class Register:
-    """One value, absent at first."""
+    """A single value, initially absent."""
 
     initial: bytes | None = None
 
     def step(
         self, state: bytes | None, request: RegisterRequest, answer: RegisterAnswer | None
     ) -> Iterable[bytes | None]:
-        """Return the value afterwards, if the answer fits."""
+        """Return the next value, if the response is consistent with the state."""
         match request:
             case Read():
                 return (state,) if answer is None or answer == (state,) else ()

@@ -15,7 +15,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class NodePlugin(registration_pb2_grpc.RegistrationServicer):
-    """A driver whose own socket serves for its registration, too."""
+    """A driver that serves the plugin registration service on its own socket."""
 
     type: ClassVar[str]
     versions: ClassVar[tuple[str, ...]]
@@ -23,12 +23,12 @@ class NodePlugin(registration_pb2_grpc.RegistrationServicer):
     def __init__(self, name: str) -> None:
         self.name = name
         self.registered: list[registration_pb2.RegistrationStatus] = []
-        """What the node thought of it."""
+        """The registration statuses reported by the node."""
 
     async def GetInfo(
         self, request: registration_pb2.InfoRequest, context: Context
     ) -> registration_pb2.PluginInfo:
-        """Say who this is."""
+        """Return the plugin's type, name and supported versions."""
         return registration_pb2.PluginInfo(
             type=self.type, name=self.name, supported_versions=self.versions
         )
@@ -36,7 +36,7 @@ class NodePlugin(registration_pb2_grpc.RegistrationServicer):
     async def NotifyRegistrationStatus(
         self, request: registration_pb2.RegistrationStatus, context: Context
     ) -> registration_pb2.RegistrationStatusResponse:
-        """Take note."""
+        """Record the registration status."""
         self.registered.append(request)
         return registration_pb2.RegistrationStatusResponse()
 
@@ -45,7 +45,7 @@ class NodePlugin(registration_pb2_grpc.RegistrationServicer):
 async def listening(
     plugin: NodePlugin, socket: Path, add_service: Callable[[Any, Any], None]
 ) -> AsyncIterator[None]:
-    """Let a driver listen at a socket; `add_service` adds what it does to the server."""
+    """Serve a driver on a socket; `add_service` registers its gRPC services."""
     server = RpcServer(f"unix:{socket}", None)
     add_service(plugin, server.server)
     registration_pb2_grpc.add_RegistrationServicer_to_server(plugin, server.server)

@@ -6,11 +6,11 @@ from contextlib import suppress
 from pybernetes.cluster import ports
 
 NETWORKS = range(128, 192)
-"""Second bytes of addresses in 10/8."""
+"""The second octets of the /16 networks in 10/8."""
 
 
 def free_network() -> str:
-    """Return the begin of a /16, as `10.130`, that no other test gets while this process lives."""
+    """Reserve a /16 for the lifetime of this process; return its prefix, such as `10.130`."""
     for number in NETWORKS:
         holder = socket.socket(socket.AF_UNIX)
         with suppress(OSError):
@@ -22,10 +22,10 @@ def free_network() -> str:
 
 
 def free_port() -> int:
-    """Return a port that nobody else on this machine is told as long as this process lives."""
+    """Reserve a free port on this machine for the lifetime of this process."""
     port = ports.free_port()
     holder = socket.socket()
-    # Servers set this, too, and may listen beside a socket that does not.
+    # Servers also set SO_REUSEADDR, so they can bind while this socket is not listening.
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     holder.bind(("", port))
     holder.detach()  # it stays open until the process ends

@@ -1,4 +1,6 @@
-"""Many runs, one after the other; what failed is kept, with the command that repeats it."""
+"""Run the robustness suite for many seeds; failed runs are kept, with a command to
+reproduce them.
+"""
 
 import argparse
 import asyncio
@@ -18,12 +20,12 @@ PROMISES = {
     Kind.OURS: Promises(),
     Kind.ETCD: Promises(bookmarks=False, leases=False),
 }
-"""etcd 3.4 sends progress before the events it speaks of when a watcher lags (issue 15220), and a
-leader that was frozen ends leases that its successor renewed (issue 15247)."""
+"""etcd 3.4 sends a lagging watcher progress notifications ahead of their events (issue 15220), and
+a paused leader expires leases that its successor renewed (issue 15247).
+"""
 
 
 def main() -> int:
-    """Run from the command line."""
     arguments = _parser().parse_args()
     if arguments.check:
         violations = judge(load(arguments.check)).violations
@@ -72,7 +74,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def parse_seeds(text: str) -> range:
-    """Return the seeds of `7` or `1-10`."""
+    """Parse a seed or a range of seeds: `7` or `1-10`."""
     first, _, last = text.partition("-")
     return range(int(first), int(last or first) + 1)
 

@@ -25,24 +25,24 @@ from .revisions import order
 from .watches import check_watch, record
 
 REGISTERS = b"register/"
-"""Keys that are only read, written and compared one at a time: their histories are searched."""
+"""The prefix of keys used as single registers, whose histories are checked by search."""
 
 SEARCH_STEPS_MAX = 30_000
-"""Of one register, whose unknown outcomes may be too many; the revisions say enough then."""
+"""The limit per register. If unknown outcomes exhaust it, the revision checks still apply."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Promises:
-    """What is not expected of every store in every run."""
+    """The optional guarantees, which not every store provides in every run."""
 
     bookmarks: bool = True
-    """A progress notification tells the truth."""
+    """Progress notifications never run ahead of events."""
 
     leases: bool = True
-    """No lease ends early."""
+    """No lease expires early."""
 
     clock_rate_max: float = 1.0
-    """How much faster than the clients' clock a member's may go."""
+    """The maximum rate of a member's clock relative to the clients' clock."""
 
 
 ALL = Promises()
@@ -50,19 +50,19 @@ ALL = Promises()
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """What is wrong, and how much was looked at."""
+    """The violations found, and how much was checked."""
 
     violations: tuple[str, ...]
     revisions: int
     searched: int
-    """Operations on registers that were put in order by search."""
+    """The number of register operations checked by search."""
 
     undecided: int
-    """Registers whose search was given up."""
+    """The number of registers whose search hit the step limit."""
 
 
 def judge(history: History, promises: Promises = ALL) -> Judgement:
-    """Check everything."""
+    """Run all checks on a history."""
     seen = record(history.watches)
     violations = list(seen.violations)
     complete = {at: events for at, events in seen.events.items() if at <= seen.complete_to}
@@ -104,7 +104,7 @@ def _key(request: tuple[bytes, RegisterRequest]) -> tuple[bytes]:
 def _registers(
     calls: Iterable[Call],
 ) -> Iterator[Operation[tuple[bytes, RegisterRequest], RegisterAnswer]]:
-    """Yield the calls on registers as operations on a value."""
+    """Yield the calls on register keys as register operations."""
     for call in calls:
         register = _register(call)
         if register is None or call.outcome is Outcome.FAILED:

@@ -10,10 +10,10 @@ from .members import Member
 from .membership import move, replace
 
 WATCH_S = 0.02
-"""How soon it is noticed that a member ended by itself."""
+"""The polling interval for unexpected member exits."""
 
 GIVE_UP_S = 0.5
-"""How long after its disk was full a member may still end for that."""
+"""How long after its disk was full a member may still exit because of it."""
 
 
 Fault = Callable[[Field], Coroutine[None, None, None]]
@@ -24,7 +24,7 @@ def _names(members: Sequence[Member]) -> str:
 
 
 async def kill(field: Field) -> None:
-    """Members die at once, and come back."""
+    """Kill members simultaneously, then restart them."""
     members = await field.some()
     async with field.broken(f"kill {_names(members)}"):
         for member in members:
@@ -38,7 +38,7 @@ async def kill(field: Field) -> None:
 
 
 async def term(field: Field) -> None:
-    """A member is stopped as an operator would, and started again."""
+    """Stop a member gracefully, then restart it."""
     member = await field.one()
     async with field.broken(f"term {member.name}"):
         await asyncio.to_thread(member.signal, signal.SIGTERM)
@@ -46,7 +46,7 @@ async def term(field: Field) -> None:
 
 
 async def pause(field: Field) -> None:
-    """Members freeze, and go on as if nothing had been."""
+    """Pause members with SIGSTOP, then resume them."""
     members = await field.some()
     async with field.broken(f"pause {_names(members)}"):
         for member in members:
@@ -57,7 +57,7 @@ async def pause(field: Field) -> None:
 
 
 async def cut(field: Field) -> None:
-    """The network between members is cut: one member off, a bridge left, one way only."""
+    """Partition the network: isolate a member or cut one link, in one or both directions."""
     first = await field.one()
     others = [member for member in field.members if member is not first]
     other = field.rng.choice(others)
@@ -76,7 +76,7 @@ async def cut(field: Field) -> None:
 
 
 async def lossy(field: Field) -> None:
-    """A part of what members send each other is lost."""
+    """Drop a share of the packets between members."""
     share = field.rng.choice((0.05, 0.2, 0.4))
     async with field.network(f"lossy {share}") as wires:
         for member in field.members:
@@ -85,7 +85,7 @@ async def lossy(field: Field) -> None:
 
 
 async def slow(field: Field) -> None:
-    """A member can send only little."""
+    """Limit a member's outgoing bandwidth."""
     member, rate = await field.one(), field.rng.choice((64, 256, 1024))
     async with field.network(f"slow {member.name} {rate} kbit/s") as wires:
         await asyncio.to_thread(wires.slow, member.name, rate)
@@ -93,7 +93,7 @@ async def slow(field: Field) -> None:
 
 
 async def full(field: Field) -> None:
-    """Disks fill up; when there is space again, whoever gave up is started again."""
+    """Fill members' disks, then free the space; members that exited are restarted."""
     members = await field.some()
     left_bytes = field.rng.choice((0, 4096, 100_000))
     async with field.broken(f"full {_names(members)} {left_bytes} bytes left"):
@@ -112,7 +112,7 @@ async def full(field: Field) -> None:
 
 
 async def clock(field: Field) -> None:
-    """A member's wall clock jumps, or runs at another speed."""
+    """Make a member's wall clock jump or change its rate."""
     member = await field.one()
     text = field.rng.choice(("+2h", "-2h", "+40d", "-40d", "+0 x3", "+0 x0.3"))
     async with field.broken(f"clock {member.name} {text}"):
@@ -122,7 +122,7 @@ async def clock(field: Field) -> None:
 
 
 async def behind(field: Field) -> None:
-    """A member is away for so long that the others' logs no longer reach back to it."""
+    """Keep a member down until the others have compacted the log entries that it needs."""
     member = await field.one()
     async with field.broken(f"behind {member.name}"):
         member.kill()
@@ -150,7 +150,7 @@ CLOCK = frozenset(("clock",))
 
 
 async def break_things(field: Field, until_s: float) -> None:
-    """Break one thing after the other until the time has come; sometimes two at once."""
+    """Inject faults in sequence until `until_s`, sometimes overlapping them."""
     async with asyncio.TaskGroup() as tasks:
         while time.monotonic() < until_s:
             await asyncio.sleep(field.rng.uniform(0.05, 0.8))
@@ -160,7 +160,7 @@ async def break_things(field: Field, until_s: float) -> None:
 
 
 async def keep_alive(field: Field) -> None:
-    """Start again whoever ended without being asked, until cancelled."""
+    """Restart members that exit on their own, until cancelled."""
     while True:
         await asyncio.sleep(WATCH_S)
         for member in field.members:
@@ -176,7 +176,7 @@ async def keep_alive(field: Field) -> None:
 
 
 async def mend(field: Field) -> None:
-    """Give everything back that was taken, and start everybody."""
+    """Undo all faults and start all members."""
     if field.wires is not None:
         await asyncio.to_thread(field.wires.mend)
     for member in field.members:

@@ -18,29 +18,29 @@ from .wires import Wires
 
 @dataclass(slots=True)
 class Field:
-    """What faults need to know, and what is known of them."""
+    """The cluster under test, and the record of the injected faults."""
 
     members: Sequence[Member]
     wires: Wires | None
     leader: Callable[[], Awaitable[str | None]]
-    """Ask who leads: the member's name."""
+    """Returns the name of the current leader."""
 
     endpoints: Sequence[Endpoint]
     history: History
     rng: random.Random
     kinds: Sequence[str]
-    """What may be done."""
+    """The enabled fault kinds."""
 
     has_disks: bool = False
     has_clocks: bool = False
     injected: Counter[str] = field(default_factory=Counter)
     replacing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Held while the members change."""
+    """Held during a membership change."""
 
     _cuts: int = 0
 
     async def one(self) -> Member:
-        """Pick a member: the leader, half of the time."""
+        """Pick a member, choosing the leader half of the time."""
         if self.rng.random() < 0.5:
             name = await self.leader()
             for member in self.members:
@@ -57,12 +57,12 @@ class Field:
         return [first, *self.rng.sample(others, number - 1)]
 
     def note(self, text: str) -> None:
-        """Write down what happens now."""
+        """Add a timestamped note to the history."""
         self.history.notes.append((time.monotonic(), text))
 
     @asynccontextmanager
     async def broken(self, what: str) -> AsyncIterator[None]:
-        """Count a fault, and note when it begins and ends."""
+        """Count a fault, and note its start and end."""
         self.injected[what.split()[0]] += 1
         self.note(f"break: {what}")
         try:
@@ -72,7 +72,7 @@ class Field:
 
     @asynccontextmanager
     async def network(self, what: str) -> AsyncIterator[Wires]:
-        """Break the network; it is mended when the last fault in it ends."""
+        """Wrap a network fault; the network is repaired when the last such fault ends."""
         assert self.wires is not None
         async with self.broken(what):
             self._cuts += 1

@@ -1,7 +1,7 @@
 """The recorded requests, responses and watch events of all clients; the checks' only input.
 
-Times are seconds of one monotonic clock, the clients'. A history is saved as lines of text, one
-for each call, watch and note, and can be read again.
+Times are seconds on the clients' monotonic clock. A history is saved as JSON lines, one for each
+call, watch and note, and can be loaded again.
 """
 
 import json
@@ -24,15 +24,15 @@ class Outcome(Enum):
 
     OK = "ok"
     FAILED = "failed"
-    """Refused: it changed nothing."""
+    """Rejected without effect."""
 
     UNKNOWN = "unknown"
-    """It may have happened, may yet, or never will."""
+    """The request may have taken effect, may do so later, or may never."""
 
 
 @dataclass(slots=True)
 class Call:
-    """One request and what came of it."""
+    """One request and its outcome."""
 
     client: str
     member: str
@@ -44,7 +44,7 @@ class Call:
     error: str = ""
 
     def __str__(self) -> str:
-        """Return one line that says it all."""
+        """Format the call on one line."""
         answer = self.error if self.answer is None else _one_line(self.answer)
         return (
             f"[{self.invoked_s:.4f}, {self.returned_s:.4f}] {self.client}@{self.member}"
@@ -55,7 +55,7 @@ class Call:
 
 @dataclass(slots=True)
 class Watched:
-    """One watch on one stream, from its creation to whatever ended it."""
+    """One watch on one stream, from its creation to its end."""
 
     client: str
     member: str
@@ -65,7 +65,7 @@ class Watched:
     error: str = ""
 
     def __str__(self) -> str:
-        """Return which watch this is."""
+        """Identify the watch."""
         return f"{self.client}@{self.member} opened {self.opened_s:.4f} ({_one_line(self.request)})"
 
 
@@ -76,18 +76,18 @@ class History:
     calls: list[Call] = field(default_factory=list)
     watches: list[Watched] = field(default_factory=list)
     notes: list[tuple[float, str]] = field(default_factory=list)
-    """What was broken and mended, and when."""
+    """Timestamped notes on injected and repaired faults."""
 
     def outcomes(self) -> Counter[str]:
-        """Count calls by how they ended."""
+        """Count calls by outcome."""
         return Counter(call.outcome.value for call in self.calls)
 
     def events(self) -> int:
-        """Count the events that watchers saw."""
+        """Count the events received by all watches."""
         return sum(len(one.events) for watch in self.watches for _, one in watch.responses)
 
     def save(self, path: Path) -> None:
-        """Write it to a file."""
+        """Write the history to a file."""
         with path.open("w") as file:
             for line in self._lines():
                 file.write(json.dumps(line) + "\n")

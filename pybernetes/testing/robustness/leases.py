@@ -14,22 +14,22 @@ from .watches import Record
 
 @dataclass(slots=True)
 class _Life:
-    """What clients know of a lease."""
+    """The client-visible history of a lease."""
 
     confirmed: list[Call] = field(default_factory=list)
-    """Its grant and renewals."""
+    """Its successful grant and renewals."""
 
     revoked_s: float = inf
-    """When somebody first asked for its end."""
+    """When a revocation was first requested."""
 
     ended_s: float = inf
-    """When somebody was first told that it has ended on request."""
+    """When a revocation first succeeded."""
 
 
 def check_leases(
     calls: Iterable[Call], ordered: Ordered, seen: Record, *, rate_max: float = 1.0
 ) -> Iterator[str]:
-    """Yield leases that ended early. `rate_max`: how much faster than ours a clock may go."""
+    """Yield lease violations. `rate_max` is the maximum relative rate of a member's clock."""
     lives = _lives(calls)
     for revision, ids in ordered.lease_ends.items():
         at_s = seen.first_seen_s[revision]

@@ -1,4 +1,4 @@
-"""Store members, ours or etcd's, as processes to inject faults into."""
+"""Pybernetes store or etcd members, run as processes to inject faults into."""
 
 import os
 import shutil
@@ -18,7 +18,7 @@ from .wires import Wires
 STOP_S = 20.0
 FILLER = "filler"
 DISK_MIB = {"ours": 96, "etcd": 320}
-"""A small disk; etcd reserves files of 64 MB."""
+"""Small disk sizes; etcd preallocates files of 64 MB."""
 
 FAKETIME = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketimeMT.so.1")
 OURS = """
@@ -38,7 +38,7 @@ sys.exit(main())
 
 
 class Kind(Enum):
-    """Whose store it is."""
+    """The store implementation."""
 
     OURS = "ours"
     ETCD = "etcd"
@@ -55,47 +55,47 @@ class Member:
     peer: str
     cluster: dict[str, str]
     inside: tuple[str, ...] = ()
-    """Put before its command."""
+    """The command prefix that enters the member's network namespace."""
 
     is_small: bool = False
-    """Snapshots are taken all the time, and logs are short."""
+    """Whether to use small limits, for frequent snapshots and short logs."""
 
     lies: bool = False
-    """Its clock is whatever `set_clock` says."""
+    """Whether the wall clock is faked, as set by `set_clock`."""
 
     sabotage: str = ""
-    """Python that makes our store worse before it starts: whether that is noticed tests us."""
+    """Python code that injects a bug before the store starts, to test the suite itself."""
 
     process: subprocess.Popen[bytes] | None = None
     is_paused: bool = False
     is_stopping: bool = False
     is_removed: bool = False
-    """It is no member now, and must not run."""
+    """Whether it has been removed from the cluster and must not run."""
 
     joins: bool = False
-    """It was added to a cluster that existed before it."""
+    """Whether it joins an existing cluster."""
 
     fillings: int = 0
-    """How many faults keep its disk full now."""
+    """The number of active faults that keep its disk full."""
 
     excuses: int = 0
-    """How many faults may end it now: full disks, and its removal."""
+    """The number of active faults that may make it exit: full disks and its removal."""
 
     exits: list[str] = field(default_factory=list)
-    """How it ended when nobody had asked for it."""
+    """Descriptions of its unexpected exits."""
 
     @property
     def log(self) -> Path:
-        """Where it says what it does."""
+        """The path of its log file."""
         return self.root.parent / f"{self.name}.log"
 
     @property
     def is_running(self) -> bool:
-        """There is a process."""
+        """Whether it has a process."""
         return self.process is not None
 
     def start(self) -> None:
-        """Start it, unless it runs."""
+        """Start the process, unless it is running or the member was removed."""
         if self.process is not None or self.is_removed:
             return
         with self.log.open("ab") as log:
@@ -107,7 +107,7 @@ class Member:
             )
 
     def signal(self, number: int) -> None:
-        """Send it a signal that ends it, and wait for its end."""
+        """Send a terminating signal and wait for the process to exit."""
         if self.process is None or self.is_stopping:
             return
         self.is_stopping = True
@@ -123,59 +123,60 @@ class Member:
         self.process, self.is_stopping = None, False
 
     def kill(self) -> None:
-        """Kill it and wait for its end, even while another thread waits for it to stop."""
+        """Kill the process and wait for it, even while another thread is stopping it."""
         if self.is_stopping and (process := self.process) is not None:
             process.kill()
             process.wait(STOP_S)
         self.signal(signal.SIGKILL)
 
     def pause(self) -> None:
-        """Freeze it."""
+        """Pause the process with SIGSTOP."""
         if self.process is not None:
             self.process.send_signal(signal.SIGSTOP)
             self.is_paused = True
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Resume a paused process."""
         if self.process is not None and self.is_paused:
             self.process.send_signal(signal.SIGCONT)
         self.is_paused = False
 
     def reap(self) -> bool:
-        """Note it if it ended by itself; say whether it did."""
+        """Record an unexpected exit; return whether there was one."""
         if self.process is None or self.is_stopping or self.process.poll() is None:
             return False
         self.exits.append(f"{self.name} ended by itself with {self.process.returncode}")
         self.process = None
         return True
 
-    # Its disk.
+    # Disk.
 
     def mount(self) -> None:
-        """Give it a small disk of its own."""
+        """Mount a small tmpfs as the member's disk."""
         self.root.mkdir(parents=True, exist_ok=True)
         size = f"size={DISK_MIB[self.kind.value]}m"
         subprocess.run(["mount", "-t", "tmpfs", "-o", size, "tmpfs", self.root], check=True)
 
     def unmount(self) -> None:
-        """Take its disk away; it must have ended."""
+        """Unmount the disk; the process must have exited."""
         subprocess.run(["umount", "--lazy", self.root], check=False, capture_output=True)
 
     def fill(self, left_bytes: int) -> None:
-        """Leave only so much space on its disk."""
+        """Fill the disk, leaving `left_bytes` free."""
         free = shutil.disk_usage(self.root).free - left_bytes
         if free > 0:
             with suppress(OSError), (self.root / FILLER).open("ab") as file:
-                os.posix_fallocate(file.fileno(), 0, free)  # or less, if somebody was faster
+                # may fail if another write got there first
+                os.posix_fallocate(file.fileno(), 0, free)
 
     def empty(self) -> None:
-        """Give the space back."""
+        """Free the space taken by `fill`."""
         (self.root / FILLER).unlink(missing_ok=True)
 
-    # Its clock.
+    # Clock.
 
     def set_clock(self, text: str) -> None:
-        """Let its wall clock be this, as libfaketime writes it."""
+        """Set the wall clock, in libfaketime's syntax."""
         self._clock.write_text(text)
 
     @property
@@ -232,7 +233,7 @@ def make_members(
     lies: bool,
     sabotage: str = "",
 ) -> list[Member]:
-    """Describe the members of a new cluster; nothing runs yet."""
+    """Return the members of a new cluster, without starting them."""
     names = [f"s{number}" for number in range(1, count + 1)]
 
     def address(name: str, port: int) -> str:

@@ -18,17 +18,17 @@ from .traffic import Endpoint
 CALL_S = 3.0
 AGAIN_S = 0.2
 REPLACED_S = 60.0
-"""Longer than all other faults, which may be in the way."""
+"""Longer than any other fault, which may delay a replacement."""
 
 
 class NotReplaced(Exception):
-    """A change of the members did not come about in time."""
+    """A membership change did not complete in time."""
 
 
 async def replace(field: Field) -> None:
     """Remove a member, and add an empty one with its name and address in its place."""
     if field.replacing.locked():
-        return  # one at a time, as operators should
+        return  # one membership change at a time
     async with field.replacing:
         victim = await field.one()
         others = [one for one in field.endpoints if one.name != victim.name]
@@ -36,7 +36,7 @@ async def replace(field: Field) -> None:
             deadline_s = time.monotonic() + REPLACED_S
             old = await _until(deadline_s, lambda: _listed(field, others, victim))
             assert old is not None
-            victim.excuses += 1  # it ends as soon as it knows
+            victim.excuses += 1  # it exits once it learns of its removal
             await _until(deadline_s, lambda: _removed(field, others, victim, old.ID))
             victim.is_removed = True
             victim.kill()
@@ -53,7 +53,7 @@ async def replace(field: Field) -> None:
 
 
 async def _until(deadline_s: float, attempt: Callable[[], Awaitable[Any]]) -> Any:
-    """Try until it is done: what an attempt returns that is not None."""
+    """Retry `attempt` until it returns a value other than None, and return that value."""
     error = ""
     while time.monotonic() < deadline_s:
         try:
@@ -68,7 +68,7 @@ async def _until(deadline_s: float, attempt: Callable[[], Awaitable[Any]]) -> An
 
 
 async def _members(field: Field, others: Sequence[Endpoint]) -> Sequence[pb.Member]:
-    """Ask a member for all of them; the list of a member that lags would mislead us."""
+    """List the members with a linearizable read, because a lagging member's list is stale."""
     endpoint = field.rng.choice(others)
     await endpoint.kv.Range(pb.RangeRequest(key=b"members"), timeout=CALL_S)
     stub = pb_grpc.ClusterStub(endpoint.channel)
@@ -78,7 +78,7 @@ async def _members(field: Field, others: Sequence[Endpoint]) -> Sequence[pb.Memb
 
 
 async def _listed(field: Field, others: Sequence[Endpoint], victim: Member) -> pb.Member | None:
-    """Return a member as it is listed, by its peers' address."""
+    """Return the listed member with the victim's peer address."""
     for member in await _members(field, others):
         if member.peerURLs[0].endswith(f"//{victim.peer}"):
             return member
@@ -119,7 +119,7 @@ async def _promoted(
 
 
 async def move(field: Field) -> None:
-    """Let another member lead."""
+    """Transfer leadership to a random member."""
     target = field.rng.choice(field.members)
     async with field.broken(f"move {target.name}"):
         for endpoint in field.endpoints:

@@ -1,9 +1,9 @@
 """A linear-time consistency check of calls against the store's revisions.
 
-Every answer carries the revision at which it was made, so nothing need be searched: writes are in
-the order of their revisions, reads stand where they say. What is left to check is that each
-answer is right at its place, that each revision was asked for by somebody, once, and that the
-order respects real time: nothing stands before what had returned when it began.
+Every response carries its revision, so no search is needed: writes are ordered by revision, and
+reads are placed at the revision that they report. It remains to check that each response is correct
+at its revision, that each revision was caused by exactly one request, and that the order respects
+real time: no call is ordered before one that returned before it was invoked.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,25 +23,25 @@ ANSWERS_SHOWN = 3
 
 @dataclass(slots=True)
 class Ordered:
-    """Calls with their places, and what is wrong with them."""
+    """The calls ordered by revision, and the violations found."""
 
     world: World
     writers: dict[int, Call] = field(default_factory=dict)
-    """Who asked for each revision, where that is known."""
+    """The call that caused each revision, where known."""
 
     lease_ends: dict[int, tuple[int, ...]] = field(default_factory=dict)
-    """Revisions at which leases took their keys with them."""
+    """The leases whose expiry or revocation caused a revision."""
 
     violations: list[str] = field(default_factory=list)
     _reads: list[Call] = field(default_factory=list)
 
     def complain(self, what: str) -> None:
-        """Note a violation."""
+        """Record a violation."""
         self.violations.append(what)
 
 
 def order(calls: Iterable[Call], world: World) -> Ordered:
-    """Give every call its place, and check it there."""
+    """Order the calls by revision and check each response."""
     ordered = Ordered(world)
     calls = [call for call in calls if isinstance(call.request, KV)]
     for call in calls:
@@ -66,7 +66,7 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
 
 
 def wrote(request: Any, answer: Any) -> bool:
-    """Say whether an answered request made a revision."""
+    """Return whether a successful request created a revision."""
     if isinstance(request, pb.PutRequest):
         return True
     if isinstance(request, pb.DeleteRangeRequest):
@@ -86,7 +86,7 @@ def _of(union: Any, name: str) -> Any:
 
 
 def _place(ordered: Ordered, call: Call) -> None:
-    """Check an answer at the revision that it names."""
+    """Check a response at the revision in its header."""
     revision, is_write = call.answer.header.revision, wrote(call.request, call.answer)
     if not 0 < revision <= ordered.world.revision:
         ordered.complain(
@@ -105,7 +105,7 @@ def _place(ordered: Ordered, call: Call) -> None:
 
 
 def _claim(ordered: Ordered, revision: int, call: Call, trial: Trial) -> None:
-    """Make a call the cause of a revision."""
+    """Attribute a revision to a call."""
     if tuple(trial.events) != ordered.world.events[revision]:
         ordered.complain(
             f"revision {revision} is not what was asked for: {call};"
@@ -120,7 +120,7 @@ def _claim(ordered: Ordered, revision: int, call: Call, trial: Trial) -> None:
 
 
 def _check_values(ordered: Ordered) -> None:
-    """Every value is written by one request, so it comes once."""
+    """Check that no value is written twice; each request has unique values."""
     seen: dict[bytes, int] = {}
     for revision, events in ordered.world.events.items():
         for event in events:
@@ -140,7 +140,7 @@ def _check_refused(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) 
 
 
 def _attribute(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> bool:
-    """Find out whether an unanswered request was done; False: its values do not say."""
+    """Attribute an indeterminate request by its values; return False if they are inconclusive."""
     if isinstance(call.request, pb.RangeRequest):
         return True
     puts = [one for one in writes(call.request) if isinstance(one, pb.PutRequest)]
@@ -153,10 +153,10 @@ def _attribute(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> b
 
 
 def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
-    """Explain revisions that nobody was told of: leases that ended, unanswered deletions.
+    """Attribute the remaining revisions to lease expiries and indeterminate deletes.
 
-    Revisions are explained in their order, and each takes the first request that fits: one that
-    began early fits wherever a later one would.
+    Revisions are processed in order, and each takes the earliest matching request: an earlier
+    request fits wherever a later one would.
     """
     for revision, events in ordered.world.events.items():
         if revision in ordered.writers:
@@ -177,7 +177,7 @@ def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
 
 
 def _ended(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int, ...]:
-    """Return the leases whose end is all that a revision is; none if it is something else."""
+    """Return the leases whose expiry fully explains a revision, or none."""
     before = [world.get(event.kv.key, revision - 1) for event in events]
     if any(event.type != Event.DELETE for event in events):
         return ()
@@ -189,7 +189,7 @@ def _ended(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int,
 
 
 def _check_real_time(ordered: Ordered) -> None:
-    """Nothing stands before a call that had returned when it began."""
+    """Check that no call is ordered before one that returned before it was invoked."""
     places = [((revision, 0, 0.0), call) for revision, call in ordered.writers.items()]
     for call in ordered._reads:
         revision = call.answer.header.revision

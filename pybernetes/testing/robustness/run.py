@@ -1,6 +1,6 @@
 """One run: a new store, clients, faults, and final reads from every member.
 
-Everything that is drawn comes from one seed; the processes' own timing does not.
+All random choices derive from one seed; process timing is not deterministic.
 """
 
 import asyncio
@@ -30,27 +30,31 @@ from .wires import Wires
 
 START_S = 40.0
 RECOVER_S = 40.0
-"""After the last fault: longer than any election, restart or connection's back-off."""
+"""The time to recover after the last fault: longer than any election, restart or reconnect
+backoff.
+"""
 
 LONE_BURST_S = 1.0
-"""A single member recovers after each such burst of faults, or a slow machine would never see it
-serve."""
+"""A single member is allowed to recover after each burst of this length, or on a slow machine it
+would never serve.
+"""
 
 AGREE_S = 20.0
 POLL_S = 0.1
 LEADER_S = 0.5
 LINGER_SHARE = 0.15
 LINGER_S = 11.0
-"""Of runs, and for how long, that wait until all leases have ended: the longest, and again if the
-leader should change."""
+"""The share of runs that wait for all leases to expire, and for how long: the longest TTL, twice in
+case the leader changes.
+"""
 
 COMPLAINTS = ("AssertionError", "KeyError", "TypeError", "AttributeError", "IndexError")
-"""In a member's log: signs of a mistake in its program."""
+"""Exception names that indicate a bug when they appear in a member's log."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """What to do."""
+    """The parameters of a run."""
 
     kind: Kind = Kind.OURS
     members: int = 3
@@ -59,12 +63,12 @@ class Plan:
     faults: tuple[str, ...] = tuple(faults.FAULTS)
     promises: Promises = Promises()
     sabotage: str = ""
-    """Python that makes our store worse, to see whether it is noticed."""
+    """Python code that injects a bug into the store, to test that the suite detects it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What came of it."""
+    """The results of a run."""
 
     plan: Plan
     history: History
@@ -75,11 +79,11 @@ class Report:
 
 
 class Violation(Exception):
-    """The store broke a promise that no history need be searched for."""
+    """The store violated a guarantee that is checked during the run, not from the history."""
 
 
 async def run(plan: Plan, directory: Path) -> Report:
-    """Do it, in an empty directory; leave nothing behind but the directory."""
+    """Execute a plan in an empty directory, cleaning up everything outside that directory."""
     started_s = time.monotonic()
     rng = random.Random(plan.seed)
     history, seen = History(), Record()
@@ -110,7 +114,7 @@ async def _set_up(
     history: History,
     resources: AsyncExitStack,
 ) -> tuple[Field, list[Endpoint]]:
-    """Make the network, the disks, and the members; nothing runs yet."""
+    """Create the network, the disks and the members, without starting them."""
     kinds = drawn(plan, rng)
     names = [f"s{number}" for number in range(1, plan.members + 1)]
     wires = None
@@ -147,7 +151,7 @@ async def _set_up(
 
 
 def drawn(plan: Plan, rng: random.Random) -> list[str]:
-    """Pick a few kinds of faults for this run, among those that can be had here."""
+    """Pick a few of the fault kinds that apply to this plan."""
     kinds = [kind for kind in plan.faults if plan.members > 1 or kind not in NEED_OTHERS]
     kinds = [kind for kind in kinds if kind not in CLOCK or _can_lie(plan)]
     if len(kinds) > 2:
@@ -156,12 +160,12 @@ def drawn(plan: Plan, rng: random.Random) -> list[str]:
 
 
 def _can_lie(plan: Plan) -> bool:
-    """Say whether clocks can be forged: etcd asks the kernel without the C library."""
+    """Return whether clocks can be faked; etcd bypasses libc, and thus libfaketime."""
     return plan.kind is Kind.OURS and FAKETIME.exists()
 
 
 async def _stress(plan: Plan, field: Field, endpoints: Sequence[Endpoint], seen: Record) -> None:
-    """Load the store, break it, mend it, and ask everybody what they hold."""
+    """Run load and faults, repair the cluster, and compare the members' final states."""
     rng, history, bookmarks = field.rng, field.history, plan.promises.bookmarks
 
     def client(name: str) -> Client:
@@ -190,7 +194,7 @@ async def _stress(plan: Plan, field: Field, endpoints: Sequence[Endpoint], seen:
                 await faults.mend(field)
                 field.note("all is mended")
                 await _until_served(field.members, endpoints, RECOVER_S)
-        await faults.mend(field)  # whoever ended last
+        await faults.mend(field)  # restart a member that exited meanwhile
         await _until_served(field.members, endpoints, RECOVER_S)
         if lingers:
             field.note("all leases must end")
@@ -204,7 +208,7 @@ async def _stress(plan: Plan, field: Field, endpoints: Sequence[Endpoint], seen:
 
 @asynccontextmanager
 async def _meanwhile(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
-    """Do all this until the block ends."""
+    """Run coroutines in the background for the duration of the context."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(one) for one in work]
         yield
@@ -213,7 +217,7 @@ async def _meanwhile(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterat
 
 
 async def _leader(endpoints: Sequence[Endpoint]) -> str | None:
-    """Return who calls itself the leader."""
+    """Return the name of the first member that reports itself as leader."""
     for endpoint in endpoints:
         try:
             status = await endpoint.maintenance.Status(pb.StatusRequest(), timeout=LEADER_S)
@@ -227,7 +231,7 @@ async def _leader(endpoints: Sequence[Endpoint]) -> str | None:
 async def _until_served(
     members: Sequence[Member], endpoints: Sequence[Endpoint], within_s: float
 ) -> None:
-    """Wait until every member answers a read that needs a majority."""
+    """Wait until every member serves a linearizable read."""
     deadline_s = time.monotonic() + within_s
     for endpoint in endpoints:
         error = ""
@@ -244,7 +248,7 @@ async def _until_served(
 
 
 async def _last_write(client: Client) -> int:
-    """Write once more, after everything; return the revision."""
+    """Make a final write and return its revision."""
     for _ in range(20):
         request = pb.PutRequest(key=b"last", value=client.next_value())
         call = await client.call(lambda at: at.kv.Put, request, 6)
@@ -254,7 +258,7 @@ async def _last_write(client: Client) -> int:
 
 
 async def _until_seen(recorders: Sequence[Watcher], revision: int) -> None:
-    """Wait until all who watch everything have seen a revision."""
+    """Wait until all full-range watchers have received a revision."""
     deadline_s = time.monotonic() + AGREE_S
     while late := [one for one in recorders if one.next_revision <= revision]:
         if time.monotonic() > deadline_s:
@@ -264,7 +268,7 @@ async def _until_seen(recorders: Sequence[Watcher], revision: int) -> None:
 
 
 def _expect_no_leases(seen: Record) -> None:
-    """Nobody has renewed a lease for longer than any lives: no key may hang on one."""
+    """Check that no key is still attached to a lease, after all TTLs have passed."""
     left: dict[bytes, int] = {}
     for revision in sorted(seen.events):
         for event in seen.events[revision]:
@@ -276,7 +280,7 @@ def _expect_no_leases(seen: Record) -> None:
 
 
 async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int) -> None:
-    """Let everybody say what it holds at a revision: all must say the same."""
+    """Check that all members have the same content at a revision."""
     deadline_s = time.monotonic() + AGREE_S
     for _ in endpoints:
         for serializable in (False, True):
@@ -306,7 +310,7 @@ async def _hash(endpoint: Endpoint, revision: int) -> tuple[int, int] | None:
 
 
 def _complaints(member: Member) -> list[str]:
-    """Return what a member's log says that none should."""
+    """Return the first sign of a bug in a member's log."""
     if not member.log.exists():
         return []
     lines = member.log.read_text(errors="replace").splitlines()

@@ -1,7 +1,7 @@
 """Clients that send all kinds of requests concurrently and record the responses.
 
-Every value is written only once, so that whoever reads it knows who wrote it. A client stays with
-one member while that answers.
+Every value is written only once, so a value identifies its write. A client stays with one member as
+long as that member responds.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ UNKNOWN = (
     grpc.StatusCode.UNKNOWN,
     grpc.StatusCode.INTERNAL,
 )
-"""Of a call that ended so nobody knows whether it was done."""
+"""Status codes after which the outcome of a call is unknown."""
 
 CHANNEL_OPTIONS = (
     ("grpc.initial_reconnect_backoff_ms", 50),
@@ -39,26 +39,26 @@ CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),
 )
-"""Try again soon, but never a request that may have been done."""
+"""Reconnect quickly, but never retry a request, which may have taken effect."""
 
 DEADLINES_S = (0.4, 1.5, 6.0)
-"""Some give up while the store still tries, some outlive elections."""
+"""Some deadlines expire while the store is still working; others outlast an election."""
 
 AFTER_ERROR_S = 0.05
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """How much is asked."""
+    """The intensity of the client load."""
 
     clients: int = 10
     pause_max_s: float = 0.04
     value_bytes: int = 0
-    """Added to each value."""
+    """Padding added to each value."""
 
 
 class Endpoint:
-    """One member as clients reach it."""
+    """The client stubs of one member."""
 
     def __init__(self, name: str, address: str) -> None:
         self.name = name
@@ -70,7 +70,7 @@ class Endpoint:
 
 
 class Client:
-    """Makes calls and keeps them."""
+    """Makes calls and records them in the history."""
 
     def __init__(
         self, name: str, endpoints: Sequence[Endpoint], history: History, rng: random.Random
@@ -86,22 +86,22 @@ class Client:
 
     @property
     def endpoint(self) -> Endpoint:
-        """The member that is asked now."""
+        """The member currently in use."""
         return self._endpoints[self._at]
 
     def move(self) -> None:
-        """Ask another member from now on."""
+        """Switch to the next member."""
         self._at = (self._at + 1) % len(self._endpoints)
 
     def next_value(self, padding: int = 0) -> bytes:
-        """Return a value that nobody else writes."""
+        """Return a unique value."""
         self._values += 1
         return b"%s.%d " % (self.name.encode(), self._values) + b"x" * padding
 
     async def call(
         self, pick: Callable[[Endpoint], Any], request: Any, deadline_s: float | None = None
     ) -> Call:
-        """Ask, and keep question and answer."""
+        """Make a call and record its request and outcome."""
         endpoint = self.endpoint
         timeout_s = deadline_s or self.rng.choice(DEADLINES_S)
         call = Call(self.name, endpoint.name, request, time.monotonic())
@@ -125,7 +125,7 @@ class Client:
 
 
 async def ask(client: Client, load: Load) -> None:
-    """Make requests of all kinds, until cancelled."""
+    """Send random key-value requests until cancelled."""
     rng = client.rng
     kinds: list[Callable[[Client, Load], tuple[Callable[[Endpoint], Any], Any]]] = []
     for kind, weight in (
@@ -149,7 +149,7 @@ async def ask(client: Client, load: Load) -> None:
 
 
 def _learn(client: Client, call: Call) -> None:
-    """Remember what was read, for the next guard."""
+    """Remember the values and revisions read, for later comparisons."""
     if isinstance(call.answer, pb.RangeResponse) and not call.request.count_only:
         for one in call.answer.kvs:
             client.mod_revisions[one.key] = one.mod_revision
@@ -179,7 +179,7 @@ def _delete(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]
 
 
 def _guarded(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
-    """Write a key if it is as we know it; read it otherwise."""
+    """Put a key if its mod revision is the last one read; otherwise read it."""
     key = client.rng.choice(KEYS)
     return lambda at: at.kv.Txn, pb.TxnRequest(
         compare=[
@@ -193,7 +193,7 @@ def _guarded(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any
 
 
 def _many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
-    """Write several keys, and read them back, in one revision."""
+    """Write several keys and read them back in one transaction."""
     one, two, three = client.rng.sample(KEYS, 3)
     everything = pb.RequestOp(request_range=pb.RangeRequest(key=b"key/", range_end=b"key0"))
     return lambda at: at.kv.Txn, pb.TxnRequest(
@@ -275,7 +275,9 @@ def _register_swap(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any
 
 
 async def lease(client: Client) -> None:
-    """Hang keys on leases that are renewed for a while, then revoked or left; until cancelled."""
+    """Attach keys to leases, renew them for a while, then revoke or abandon them; until
+    cancelled.
+    """
     rng, number = client.rng, 0
     while True:
         await asyncio.sleep(rng.uniform(0, 0.5))
@@ -301,7 +303,7 @@ async def lease(client: Client) -> None:
 
 
 def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
-    """Make a unary call of the stream of renewals."""
+    """Adapt the LeaseKeepAlive stream to a unary call."""
 
     async def once(request: pb.LeaseKeepAliveRequest, timeout: float) -> Any:
         async def requests() -> AsyncIterator[pb.LeaseKeepAliveRequest]:
@@ -315,7 +317,7 @@ def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
 
 
 async def compact(client: Client, complete_to: Callable[[], int]) -> None:
-    """Compact now and then what the recorders have seen, until cancelled."""
+    """Periodically compact up to a revision that the recorders have received, until cancelled."""
     rng = client.rng
     while True:
         await asyncio.sleep(rng.uniform(0.5, 3))

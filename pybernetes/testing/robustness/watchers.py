@@ -13,34 +13,34 @@ from .traffic import KEYS, LEASED, REGISTER_KEYS, Client
 from .watches import Record
 
 IDLE_S = 2.5
-"""Under load a watch of everything that hears nothing for so long is asked for its progress."""
+"""A full-range watch that receives nothing for this long under load is reopened."""
 
 AFTER_ERROR_S = 0.05
 PROGRESS_SHARE = 0.05
-"""Of responses after which the watcher asks how far it is."""
+"""The share of responses after which the watcher requests a progress notification."""
 
 CANCEL_SHARE = 0.02
 ALL_WATCHES = -1
-"""Instead of a watch's number: an answer to who asked how far all of them are."""
+"""The watch ID of a progress notification for all watches of a stream."""
 
 Filter = pb.WatchCreateRequest.FilterType
 EVERYTHING = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
 
 
 class Watcher:
-    """Follows a range of keys from stream to stream."""
+    """Watches a key range, resuming on a new stream after each failure."""
 
     def __init__(self, client: Client, history: History, record: Record | None = None) -> None:
         self._client = client
         self._history = history
         self._record = record
         self.next_revision = 0
-        """What it has not seen yet."""
+        """The first revision that has not been received."""
 
     async def follow(self, request: pb.WatchCreateRequest, *, bookmarks: bool) -> None:
-        """Watch until cancelled; after a broken stream go on where it broke.
+        """Watch until cancelled, resuming from the next revision after a stream fails.
 
-        With `bookmarks`, what a progress notification says counts as seen.
+        With `bookmarks`, progress notifications also advance that revision.
         """
         self.next_revision = request.start_revision
         while True:
@@ -95,7 +95,7 @@ class Watcher:
 
 
 async def glance(client: Client, history: History, complete_to: Callable[[], int]) -> None:
-    """Watch a few things on one stream for a while, again and again, until cancelled."""
+    """Repeatedly run a few short-lived watches on one stream, until cancelled."""
     rng = client.rng
     while True:
         requests = [_drawn(client, complete_to()) for _ in range(rng.choice((1, 1, 2, 4)))]
@@ -108,7 +108,7 @@ async def glance(client: Client, history: History, complete_to: Callable[[], int
 
 
 def _drawn(client: Client, complete_to: int) -> pb.WatchCreateRequest:
-    """Draw what to watch: a key or a range, from now on or from some time ago."""
+    """Return a random watch request: a key or a range, from now or from a past revision."""
     rng = client.rng
     request = pb.WatchCreateRequest(prev_kv=rng.random() < 0.5)
     request.progress_notify = rng.random() < 0.5
@@ -129,7 +129,7 @@ def _drawn(client: Client, complete_to: int) -> pb.WatchCreateRequest:
 async def _watch_together(
     client: Client, history: History, requests: Sequence[pb.WatchCreateRequest]
 ) -> None:
-    """Open watches on one stream, and write down what each is told; cancel one now and then."""
+    """Open watches on one stream and record their responses, occasionally cancelling one."""
     rng, endpoint = client.rng, client.endpoint
     watches: dict[int, Watched] = {}
     call = endpoint.watch.Watch()

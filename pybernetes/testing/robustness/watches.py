@@ -1,7 +1,6 @@
 """Checks the watch guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable.
 
-Watches of all keys also tell what happened at all: their events, put together, are the world that
-everything else is judged by.
+Full-range watches also provide the reference history: all other checks use their combined events.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,17 +18,17 @@ Filter = pb.WatchCreateRequest.FilterType
 
 @dataclass(slots=True)
 class Record:
-    """All events that watchers of all keys saw, by revision; grows while they watch."""
+    """The events received by full-range watches, by revision; it grows during the run."""
 
     events: dict[int, tuple[Event, ...]] = field(default_factory=dict)
     first_seen_s: dict[int, float] = field(default_factory=dict)
     complete_to: int = 1
-    """Up to here nothing is missing."""
+    """The highest revision up to which no revision is missing."""
 
     violations: list[str] = field(default_factory=list)
 
     def add(self, at_s: float, response: pb.WatchResponse, who: str) -> None:
-        """Take in what a watcher of all keys was told."""
+        """Add a response of a full-range watch."""
         for revision, events in by_revision(response.events):
             bare = tuple(_without_previous(event) for event in events)
             known = self.events.setdefault(revision, bare)
@@ -44,12 +43,12 @@ class Record:
 
 
 def is_of_everything(request: pb.WatchCreateRequest) -> bool:
-    """Say whether a watch shows every event."""
+    """Return whether a watch matches every event."""
     return request.key == b"\0" and request.range_end == b"\0" and not request.filters
 
 
 def record(watches: Iterable[Watched]) -> Record:
-    """Put together what watchers of all keys saw."""
+    """Combine the events of all full-range watches."""
     found = Record()
     for watch in watches:
         if is_of_everything(watch.request):
@@ -59,7 +58,7 @@ def record(watches: Iterable[Watched]) -> Record:
 
 
 def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
-    """Group events that follow each other and have the same revision."""
+    """Group consecutive events by revision."""
     groups: list[tuple[int, list[Event]]] = []
     for event in events:
         if not groups or groups[-1][0] != event.kv.mod_revision:
@@ -69,7 +68,7 @@ def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
 
 
 def check_watch(watch: Watched, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
-    """Yield what is wrong with a watch. Without `bookmarks`, progress is not believed."""
+    """Yield the violations of a watch. Without `bookmarks`, progress notifications are ignored."""
     world, request = ordered.world, watch.request
     next_revision = request.start_revision
     for at_s, response in watch.responses:
@@ -97,7 +96,7 @@ def check_watch(watch: Watched, ordered: Ordered, *, bookmarks: bool = True) -> 
 
 
 def _missed(watch: Watched, world: World, first: int, last: int) -> Iterator[str]:
-    """Yield the first revision that was left out."""
+    """Yield a violation for the first skipped revision."""
     for revision in range(max(first, 2), min(last, world.revision) + 1):
         if _shown(watch.request, world, revision):
             yield f"revision {revision} was left out (before {last}): {watch}"
@@ -126,7 +125,7 @@ def _check_revision(
 
 
 def _shown(request: pb.WatchCreateRequest, world: World, revision: int) -> list[Event]:
-    """Return the events of a revision that this watch is to see."""
+    """Return the events of a revision that a watch should receive."""
     unwanted = {
         {Filter.NOPUT: Event.PUT, Filter.NODELETE: Event.DELETE}[one] for one in request.filters
     }
