@@ -103,17 +103,19 @@ class World:
     def range(self, key: bytes, end: bytes, revision: int) -> list[KeyValue]:
         """Return the records of a key range at a revision, sorted by key."""
         if not end:
-            one = self.get(key, revision)
-            return [one] if one else []
-        inside = sorted(name for name in self._keys if covers(key, end, name))
-        return [state for name in inside if (state := self._keys[name].at(revision))]
+            record = self.get(key, revision)
+            return [record] if record else []
+        keys = sorted(name for name in self._keys if covers(key, end, name))
+        return [state for name in keys if (state := self._keys[name].at(revision))]
 
     def leased(self, lease: int, revision: int) -> set[bytes]:
         """Return the keys attached to a lease at a revision."""
-        return {one.key for one in self.range(b"\0", b"\0", revision) if one.lease == lease}
+        return {
+            record.key for record in self.range(b"\0", b"\0", revision) if record.lease == lease
+        }
 
 
-class Trial:
+class Evaluation:
     """Evaluates a request against one revision; its writes belong to the next revision."""
 
     def __init__(self, world: World, revision: int) -> None:
@@ -136,16 +138,18 @@ class Trial:
             return pb.RangeResponse(count=count)
         limit = request.limit or count
         kvs = []
-        for one in found[:limit]:
-            shown = KeyValue()
-            shown.CopyFrom(one)
+        for record in found[:limit]:
+            copy = KeyValue()
+            copy.CopyFrom(record)
             if request.keys_only:
-                shown.ClearField("value")
-            kvs.append(shown)
+                copy.ClearField("value")
+            kvs.append(copy)
         return pb.RangeResponse(kvs=kvs, count=count, more=count > limit)
 
     def _read(self, key: bytes, end: bytes, revision: int = 0) -> list[KeyValue]:
-        found = {one.key: one for one in self._world.range(key, end, revision or self._base)}
+        found = {
+            record.key: record for record in self._world.range(key, end, revision or self._base)
+        }
         if not revision:
             for name, state in self._written.items():
                 if covers(key, end, name):
@@ -172,33 +176,35 @@ class Trial:
 
     def delete(self, request: pb.DeleteRangeRequest) -> pb.DeleteRangeResponse:
         """Evaluate a DeleteRange request."""
-        gone = self._read(request.key, request.range_end)
-        for one in gone:
-            self._written[one.key] = None
-            tombstone = KeyValue(key=one.key, mod_revision=self._base + 1)
+        deleted = self._read(request.key, request.range_end)
+        for record in deleted:
+            self._written[record.key] = None
+            tombstone = KeyValue(key=record.key, mod_revision=self._base + 1)
             self.events.append(Event(type=Event.DELETE, kv=tombstone))
-        return pb.DeleteRangeResponse(deleted=len(gone), prev_kvs=gone if request.prev_kv else None)
+        return pb.DeleteRangeResponse(
+            deleted=len(deleted), prev_kvs=deleted if request.prev_kv else None
+        )
 
     def txn(self, request: pb.TxnRequest) -> pb.TxnResponse:
         """Evaluate a Txn request."""
         succeeded = all(self._holds(compare) for compare in request.compare)
-        answers = []
+        responses = []
         for operation in request.success if succeeded else request.failure:
             kind = operation.WhichOneof("request")
             assert kind is not None
-            answer = self.answer(getattr(operation, kind))
-            answers.append(pb.ResponseOp(**{kind.replace("request", "response"): answer}))
-        return pb.TxnResponse(succeeded=succeeded, responses=answers)
+            response = self.evaluate(getattr(operation, kind))
+            responses.append(pb.ResponseOp(**{kind.replace("request", "response"): response}))
+        return pb.TxnResponse(succeeded=succeeded, responses=responses)
 
-    def answer(self, request: Any) -> Any:
+    def evaluate(self, request: Any) -> Any:
         """Evaluate any read or write request of the KV service."""
-        answers: dict[type, Callable[[Any], Any]] = {
+        handlers: dict[type, Callable[[Any], Any]] = {
             pb.RangeRequest: self.range,
             pb.PutRequest: self.put,
             pb.DeleteRangeRequest: self.delete,
             pb.TxnRequest: self.txn,
         }
-        return answers[type(request)](request)
+        return handlers[type(request)](request)
 
     def _holds(self, compare: pb.Compare) -> bool:
         found = self._read(compare.key, compare.range_end)
@@ -206,9 +212,9 @@ class Trial:
             if compare.target == pb.Compare.VALUE:
                 return False
             found = [KeyValue()]
-        return all(self._compares(compare, one) for one in found)
+        return all(self._compares(compare, record) for record in found)
 
-    def _compares(self, compare: pb.Compare, one: KeyValue) -> bool:
+    def _compares(self, compare: pb.Compare, record: KeyValue) -> bool:
         field = {
             pb.Compare.VERSION: "version",
             pb.Compare.CREATE: "create_revision",
@@ -216,7 +222,7 @@ class Trial:
             pb.Compare.VALUE: "value",
             pb.Compare.LEASE: "lease",
         }[compare.target]
-        actual, wanted = getattr(one, field), getattr(compare, field)
+        actual, wanted = getattr(record, field), getattr(compare, field)
         if compare.result == pb.Compare.EQUAL:
             return bool(actual == wanted)
         if compare.result == pb.Compare.NOT_EQUAL:
@@ -235,22 +241,22 @@ def writes(request: Any) -> Iterator[Any]:
         yield request
 
 
-def without_headers(answer: Any) -> Any:
+def without_headers(response: Any) -> Any:
     """Return a copy of a response with all response headers removed."""
-    bare = type(answer)()
-    bare.CopyFrom(answer)
+    bare = type(response)()
+    bare.CopyFrom(response)
     _strip(bare)
     return bare
 
 
-def _strip(answer: Any) -> None:
-    answer.ClearField("header")
-    if isinstance(answer, pb.TxnResponse):
-        for operation in answer.responses:
+def _strip(response: Any) -> None:
+    response.ClearField("header")
+    if isinstance(response, pb.TxnResponse):
+        for operation in response.responses:
             kind = operation.WhichOneof("response")
             assert kind is not None
             _strip(getattr(operation, kind))
 
 
-def _text(one: KeyValue) -> str:
-    return " ".join(str(one).split())
+def _text(record: KeyValue) -> str:
+    return " ".join(str(record).split())

@@ -147,61 +147,61 @@ class _Search(Generic[S, Q, A]):
                 if order:
                     order.pop()
                 continue
-            at, state = frame.choices.pop()
-            base, mask = _with(frame.base, frame.mask, at)
+            index, state = frame.choices.pop()
+            base, mask = _mark_done(frame.base, frame.mask, index)
             if (base, mask, state) in seen:
                 continue
             seen.add((base, mask, state))
             self._steps += 1
             if self._steps > self._steps_max:
                 return self._result(Verdict.UNDECIDED, longest)
-            order.append(at)
+            order.append(index)
             stack.append(self._frame(base, mask, state))
             if len(order) > len(longest):
                 longest = order.copy()
         return self._result(Verdict.VIOLATION, longest)
 
     def _result(self, verdict: Verdict, order: list[int]) -> Result[Q, A]:
-        return Result(verdict, tuple(self._operations[at] for at in order), self._steps)
+        return Result(verdict, tuple(self._operations[index] for index in order), self._steps)
 
     def _is_complete(self, frame: _Frame[S]) -> bool:
         return all(
-            self._operations[at].returned == inf
-            for at in range(frame.base, len(self._operations))
-            if not frame.mask >> (at - frame.base) & 1
+            self._operations[index].returned == inf
+            for index in range(frame.base, len(self._operations))
+            if not frame.mask >> (index - frame.base) & 1
         )
 
     def _frame(self, base: int, mask: int, state: S) -> _Frame[S]:
         """Find the next choices: operations invoked before any pending operation returned."""
         enabled: list[int] = []
         first_return = inf
-        for at in range(base, len(self._operations)):
-            operation = self._operations[at]
+        for index in range(base, len(self._operations)):
+            operation = self._operations[index]
             if operation.invoked > first_return:
                 break
-            if not mask >> (at - base) & 1:
-                enabled.append(at)
+            if not mask >> (index - base) & 1:
+                enabled.append(index)
                 first_return = min(first_return, operation.returned)
-        enabled = [at for at in enabled if self._operations[at].invoked <= first_return]
-        enabled.sort(key=lambda at: self._operations[at].returned, reverse=True)
+        enabled = [index for index in enabled if self._operations[index].invoked <= first_return]
+        enabled.sort(key=lambda index: self._operations[index].returned, reverse=True)
         choices: list[tuple[int, S]] = []
         tried: list[Q] = []
-        for at in enabled:
-            operation = self._operations[at]
-            is_open = operation.answer is None and operation.returned == inf
-            if is_open and operation.request in tried:
+        for index in enabled:
+            operation = self._operations[index]
+            is_indeterminate = operation.answer is None and operation.returned == inf
+            if is_indeterminate and operation.request in tried:
                 continue  # equivalent to one already tried
             after = self._model.step(state, operation.request, operation.answer)
-            if is_open:
+            if is_indeterminate:
                 tried.append(operation.request)
                 # a no-op is equivalent to never happening
-                after = [it for it in after if it != state]
-            choices += [(at, it) for it in after]
+                after = [next_state for next_state in after if next_state != state]
+            choices += [(index, next_state) for next_state in after]
         return _Frame(base, mask, state, choices)
 
 
-def _with(base: int, mask: int, at: int) -> tuple[int, int]:
-    mask |= 1 << (at - base)
+def _mark_done(base: int, mask: int, index: int) -> tuple[int, int]:
+    mask |= 1 << (index - base)
     while mask & 1:
         mask >>= 1
         base += 1

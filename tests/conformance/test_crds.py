@@ -64,7 +64,7 @@ def test_strict_apply_reports_unknown_and_duplicate_fields(
     kind = name.title()[:-1]
     body = f"apiVersion: stable.example.com/v1\nkind: {kind}\nmetadata:\n  name: one\n{text}"
     options = "fieldManager=test&fieldValidation=Strict"
-    response = api.ask("PATCH", f"{path}/one?{options}", body.encode(), content_type=APPLY)
+    response = api.request("PATCH", f"{path}/one?{options}", body.encode(), content_type=APPLY)
     message = response.body.get("message", "")
     assert [fault for fault in faults if fault not in message] == []
     assert (response.status == 201) == (not faults), message

@@ -76,7 +76,7 @@ def test_core_group_reports_its_version_and_server_address(api: ApiSession) -> N
 def test_aggregated_discovery_uses_the_requested_version(
     api: ApiSession, path: str, accept: str, version: str
 ) -> None:
-    response = api.ask("GET", path, accept=accept)
+    response = api.request("GET", path, accept=accept)
     assert (response.status, response.content_type) == (200, accept)
     assert response.body["kind"] == "APIGroupDiscoveryList"
     assert response.body["apiVersion"] == f"apidiscovery.k8s.io/{version}"
@@ -97,13 +97,13 @@ def test_aggregated_discovery_uses_the_requested_version(
 def test_first_supported_discovery_media_type_is_chosen(
     api: ApiSession, path: str, accept: str, content_type: str
 ) -> None:
-    response = api.ask("GET", path, accept=accept)
+    response = api.request("GET", path, accept=accept)
     assert (response.status, response.content_type) == (200, content_type)
 
 
 def test_unknown_discovery_version_is_not_acceptable(api: ApiSession) -> None:
     for path in ("/api", "/apis"):
-        assert api.ask("GET", path, accept=V1).status == 406
+        assert api.request("GET", path, accept=V1).status == 406
 
 
 def test_aggregated_discovery_matches_unaggregated_discovery(api: ApiSession) -> None:
@@ -161,7 +161,7 @@ def test_health_endpoints_return_ok(api: ApiSession, path: str) -> None:
 
 def test_unserved_paths_are_not_found(api: ApiSession) -> None:
     for path in ("/apis/nobody.example.com", "/apis/apps/v9", "/api/v1/nothings"):
-        assert api.ask("GET", path).status == 404
+        assert api.request("GET", path).status == 404
 
 
 def test_health_check_names_match_kube_apiserver(api: ApiSession) -> None:
@@ -179,7 +179,7 @@ def test_statusz_and_flagz_negotiate_format_and_require_authorization(api: ApiSe
     ]
     assert api.get("/flagz", f"{structured}Flagz")["flags"]["enable-bootstrap-token-auth"] == "true"
     assert "\nmax-requests-inflight: 400\n" in api.get("/flagz", "application/json, */*")
-    api.refused(406, "GET", "/flagz")
+    api.expect_error(406, "GET", "/flagz")
     with closing(ApiSession(api.server, headers={"Impersonate-User": "nobody"})) as unauthorized:
         for path in ("/statusz", "/flagz"):
-            unauthorized.refused(403, "GET", path)
+            unauthorized.expect_error(403, "GET", path)

@@ -56,7 +56,7 @@ def test_csr_has_separate_approval_and_status_subresources(api: ApiSession) -> N
     assert condition_types(updated) == ["Looked", "Approved", "Told"]
     assert api.get(f"{path}/approval") == api.get(f"{path}/status") == updated
     updated["status"]["conditions"] = []
-    refused = api.refused(422, "PUT", f"{path}/status", updated)
+    refused = api.expect_error(422, "PUT", f"{path}/status", updated)
     assert (
         'may not remove a condition of type \\"Approved\\"'.replace("\\", "") in refused["message"]
     )
@@ -126,7 +126,7 @@ def test_immutable_fields_are_rejected_and_others_can_change(
     path = f"{collection}/{namespace}"
     api.post(collection, {"metadata": {"name": namespace}, **initial})
     if forbidden is not None:
-        api.refused(422, "PATCH", path, forbidden, content_type=MERGE)
+        api.expect_error(422, "PATCH", path, forbidden, content_type=MERGE)
     changed = api.patch(path, {"metadata": {"labels": {"changed": "true"}}, **allowed})
     assert changed["metadata"]["labels"]["changed"] == "true"
     api.delete(path)
@@ -177,14 +177,14 @@ def test_events_of_both_apis_are_selectable_by_reporting_controller(
     ):
         [found] = api.get(f"{path}?fieldSelector={field.replace('=', '%3D')}")["items"]
         assert found["metadata"]["name"] == "one"
-    api.refused(400, "GET", f"{new}?fieldSelector=involvedObject.name%3Dweb")
+    api.expect_error(400, "GET", f"{new}?fieldSelector=involvedObject.name%3Dweb")
 
 
 def test_strict_validation_reports_errors_in_order(api: ApiSession, namespace: str) -> None:
     text = b"""{"metadata": {"name": "web"}, "spec": {"unknownField": "a", "replicas": 2,
         "replicas": 3, "selector": {"matchLabels": {"app": "web"}}}}"""
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
-    refused = api.refused(400, "POST", f"{path}?fieldValidation=Strict", text)
+    refused = api.expect_error(400, "POST", f"{path}?fieldValidation=Strict", text)
     assert refused["message"].endswith(
         'strict decoding error: unknown field "spec.unknownField", duplicate field "spec.replicas"'
     )
@@ -220,7 +220,7 @@ def test_kubernetes_service_has_endpoints(api: ApiSession) -> None:
 @pytest.mark.parametrize("resource", ["configmaps", "secrets"])
 def test_empty_data_key_is_rejected(api: ApiSession, namespace: str, resource: str) -> None:
     body = {"metadata": {"name": "keyless"}, "data": {"": ""}}
-    refused = api.refused(422, "POST", f"/api/v1/namespaces/{namespace}/{resource}", body)
+    refused = api.expect_error(422, "POST", f"/api/v1/namespaces/{namespace}/{resource}", body)
     assert refused["details"]["causes"][0]["field"] == "data[]"
 
 
@@ -229,7 +229,7 @@ def test_malformed_sysctl_names_are_rejected(api: ApiSession, namespace: str) ->
     sysctls = [{"name": name, "value": "1"} for name in names]
     spec = {**POD, "securityContext": {"sysctls": sysctls}}
     body = {"metadata": {"name": "tuned"}, "spec": spec}
-    refused = api.refused(422, "POST", f"/api/v1/namespaces/{namespace}/pods", body)
+    refused = api.expect_error(422, "POST", f"/api/v1/namespaces/{namespace}/pods", body)
     invalid_fields = [each["field"] for each in refused["details"]["causes"]]
     assert invalid_fields == [f"spec.securityContext.sysctls[{place}].name" for place in (0, 3)]
 
@@ -258,7 +258,7 @@ def test_admission_policies_run_before_the_resource_version_check(
         ("bad", "denied request: no"),
         ("good", "resourceVersion should not be set"),
     ):
-        response = api.ask("POST", path, {"metadata": {"name": name, "resourceVersion": "1"}})
+        response = api.request("POST", path, {"metadata": {"name": name, "resourceVersion": "1"}})
         assert message in response.body["message"]
 
 
@@ -269,13 +269,13 @@ def test_rejected_write_returns_warnings_and_the_immutable_field_diff(
     container = {"name": "main", "image": "app", "workingDir": "/a"}
     spec = {"containers": [container], "nodeSelector": {"beta.kubernetes.io/os": "linux"}}
     pod = {"metadata": {"name": "web"}, "spec": spec, "colour": "red"}
-    created = api.ask("POST", pods, pod)
+    created = api.request("POST", pods, pod)
     assert (created.status, len(created.warnings)) == (201, 2)
     for _ in range(3):  # repeated pods take a faster path
-        again = api.ask("POST", pods, pod)
+        again = api.request("POST", pods, pod)
         assert (again.status, again.warnings) == (409, created.warnings)
     container["workingDir"] = "/b"
     for method, content_type in (("PUT", "application/json"), ("PATCH", STRATEGIC)):
-        changed = api.ask(method, f"{pods}/web", pod, content_type=content_type)
+        changed = api.request(method, f"{pods}/web", pod, content_type=content_type)
         assert (changed.status, changed.warnings) == (422, ('unknown field "colour"',))
         assert '\n-      "workingDir": "/a"\n' in changed.causes[0][2]

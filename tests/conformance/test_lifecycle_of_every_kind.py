@@ -19,13 +19,13 @@ every_kind = pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resour
 
 def remove_finalizers(api: ApiSession, kind: SampleKind, path: str) -> None:
     """Remove the finalizers, as their controllers would."""
-    api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=STRATEGIC)
+    api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=STRATEGIC)
 
 
 def remove(api: ApiSession, kind: SampleKind, path: str) -> None:
     api.delete(path)
     remove_finalizers(api, kind, path)
-    assert api.refused(404, "GET", path)["reason"] == "NotFound"
+    assert api.expect_error(404, "GET", path)["reason"] == "NotFound"
 
 
 @every_kind
@@ -70,8 +70,8 @@ def test_object_supports_every_verb_and_emits_watch_events(
     patched["metadata"]["annotations"] = {"updated": "true"}
     updated = api.put(path, patched)
     assert updated["metadata"]["annotations"]["updated"] == "true"
-    assert api.refused(409, "PUT", path, patched)["reason"] == "Conflict"
-    duplicate = api.refused(409, "POST", collection, kind.make(1, namespace))
+    assert api.expect_error(409, "PUT", path, patched)["reason"] == "Conflict"
+    duplicate = api.expect_error(409, "POST", collection, kind.make(1, namespace))
     assert duplicate["reason"] == "AlreadyExists"
 
     remove(api, kind, path)
@@ -117,7 +117,7 @@ def test_delete_collection_rejects_conflicting_propagation_options(
     maps = f"/api/v1/namespaces/{namespace}/configmaps"
     api.post(maps, {"metadata": {"name": "kept"}})
     options = {"orphanDependents": False, "propagationPolicy": "Background"}
-    assert api.refused(422, "DELETE", maps, options)["reason"] == "Invalid"
+    assert api.expect_error(422, "DELETE", maps, options)["reason"] == "Invalid"
     assert "kept" in names_of(api.get(maps))
 
 
@@ -128,7 +128,7 @@ def test_dry_run_stores_nothing(api: ApiSession, kind: SampleKind, namespace: st
     path = f"{collection}/{body['metadata']['name']}"
     dry = api.post(f"{collection}?dryRun=All", body)
     assert dry["metadata"]["name"] == body["metadata"]["name"]
-    api.refused(404, "GET", path)
+    api.expect_error(404, "GET", path)
     created = api.post(collection, body)
     changed = api.patch(f"{path}?dryRun=All", {"metadata": {"labels": {"dry": "run"}}})
     assert changed["metadata"]["labels"]["dry"] == "run"

@@ -74,7 +74,7 @@ def test_invalid_list_options_are_rejected(
     api: ApiSession, templates: str, query: str, status: int
 ) -> None:
     token = api.get(f"{templates}?limit=5")["metadata"]["continue"]
-    response = api.ask("GET", f"{templates}?{query.format(token=token)}")
+    response = api.request("GET", f"{templates}?{query.format(token=token)}")
     assert response.status == status, response.body
 
 
@@ -116,7 +116,7 @@ def test_tables_and_metadata_lists_include_all_metadata(api: ApiSession, templat
 
 def test_invalid_include_object_is_a_bad_request(api: ApiSession, templates: str) -> None:
     for query in ("includeObject=Everything", "watch=1&includeObject=Everything"):
-        response = api.ask("GET", f"{templates}?{query}", accept=TABLE)
+        response = api.request("GET", f"{templates}?{query}", accept=TABLE)
         assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
@@ -131,14 +131,14 @@ def test_invalid_include_object_is_a_bad_request(api: ApiSession, templates: str
 def test_unknown_list_media_type_is_not_acceptable(
     api: ApiSession, templates: str, accept: str
 ) -> None:
-    response = api.ask("GET", templates, accept=accept)
+    response = api.request("GET", templates, accept=accept)
     assert (response.status, response.body["reason"]) == (406, "NotAcceptable")
 
 
 def test_access_review_as_table_is_not_acceptable(api: ApiSession) -> None:
     path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
     body = {"spec": {"resourceAttributes": {"namespace": "", "verb": "list", "resource": "pods"}}}
-    status = api.refused(406, "POST", path, body, accept=TABLE)
+    status = api.expect_error(406, "POST", path, body, accept=TABLE)
     assert status["reason"] == "NotAcceptable"
     assert "only the following media types are accepted" in status["message"]
 

@@ -32,7 +32,7 @@ def test_kind_accepts_every_patch_type(api: ApiSession, kind: SampleKind, namesp
         patched = api.patch(f"{path}?{options}", body, patch_type)
         assert patched["metadata"]["labels"][f"form-{number}"] == "patched"
         another = {**type_meta, "metadata": {**identity, "uid": "another"}}
-        assert api.refused(422, "PATCH", f"{path}?{options}", another, content_type=patch_type)
+        assert api.expect_error(422, "PATCH", f"{path}?{options}", another, content_type=patch_type)
     steps = [
         {"op": "test", "path": "/metadata/uid", "value": metadata["uid"]},
         {"op": "add", "path": "/metadata/labels/form-4", "value": "patched"},
@@ -44,4 +44,4 @@ def test_kind_accepts_every_patch_type(api: ApiSession, kind: SampleKind, namesp
     assert "first" not in patched["metadata"]["labels"]
     assert patched.get("spec") == spec
     api.delete(path)
-    api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+    api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)

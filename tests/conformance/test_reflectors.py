@@ -25,12 +25,12 @@ def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
         metadata = {"name": name, "labels": {"team": random.choice(TEAMS)}}
         match random.randrange(4):
             case 0:
-                api.ask("DELETE", f"{maps}/{name}")
+                api.request("DELETE", f"{maps}/{name}")
             case 1:
-                api.ask("POST", maps, {"metadata": metadata})
+                api.request("POST", maps, {"metadata": metadata})
             case _:
                 body = {"metadata": metadata, "data": {"turn": f"{seed}-{turn}"}}
-                api.ask(
+                api.request(
                     "PATCH", f"{maps}/{name}", body, content_type="application/merge-patch+json"
                 )
     api.close()

@@ -102,8 +102,8 @@ def test_list_continues_after_compaction_with_the_new_token(
         request = etcd_pb.CompactionRequest(revision=version_of(api.get(maps)))
         etcd_grpc.KVStub(channel).Compact(request)
     exact = f"{maps}?resourceVersion={version_of(first)}&resourceVersionMatch=Exact"
-    assert api.refused(410, "GET", exact)["reason"] == "Expired"
-    expired = api.refused(410, "GET", f"{maps}?limit=2&continue={token}")
+    assert api.expect_error(410, "GET", exact)["reason"] == "Expired"
+    expired = api.expect_error(410, "GET", f"{maps}?limit=2&continue={token}")
     assert expired["reason"] == "Expired"
     second = api.get(f"{maps}?limit=2&continue={expired['metadata']['continue']}")
     assert names_of(second) == ["map-2", "map-4"]
@@ -114,7 +114,7 @@ def test_list_continues_after_compaction_with_the_new_token(
 
 
 def test_continue_token_expires_after_compaction(kube: ApiServerProcess, maps: str) -> None:
-    other = kube.beside()
+    other = kube.new_replica()
     other.flags = ("--compaction-interval-s=0.2",)
     other.start_apiserver()
     try:
@@ -123,7 +123,7 @@ def test_continue_token_expires_after_compaction(kube: ApiServerProcess, maps: s
         response = None
         for turn in range(1_000):  # compaction cannot be observed directly, so poll
             session.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
-            response = session.ask("GET", f"{maps}?limit=2&continue={token}")
+            response = session.request("GET", f"{maps}?limit=2&continue={token}")
             if response.status != 200:
                 break
         assert response is not None
@@ -139,6 +139,6 @@ def test_continue_token_expires_after_compaction(kube: ApiServerProcess, maps: s
 def test_timeout_parameter_must_be_a_duration(api: ApiSession, path: str) -> None:
     for limit in ("3m", "0s", "1h30m"):
         api.get(f"{path}timeout={limit}")
-    refused = api.refused(400, "GET", f"{path}timeout=soon")
+    refused = api.expect_error(400, "GET", f"{path}timeout=soon")
     cause = 'time: invalid duration "soon"'
     assert refused["message"] == f"invalid timeout specified in the request URL - {cause}"

@@ -166,7 +166,7 @@ def create_sample(api: ApiSession, resource: str, namespace: str) -> tuple[str, 
 
 def remove(api: ApiSession, path: str) -> None:
     api.delete(path)
-    api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+    api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
 
 
 @every_status

@@ -49,4 +49,4 @@ def test_kind_round_trips_through_protobuf(
     status, deleted = protobuf_request(kube, "DELETE", path, ORPHAN)
     assert status == 200
     assert deleted.get("status") == "Success" or "deletionTimestamp" in deleted["metadata"]
-    api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+    api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)

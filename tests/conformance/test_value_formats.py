@@ -79,11 +79,11 @@ def test_lease_times_require_microsecond_precision(
 ) -> None:
     collection = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
     lease: Any = {"metadata": {"name": "captain"}, "spec": {"renewTime": "2031-02-03T04:05:06.7Z"}}
-    status = api.refused(400, "POST", collection, lease, content_type=media_type)
+    status = api.expect_error(400, "POST", collection, lease, content_type=media_type)
     assert status["message"] == (
         'Lease in version "v1" cannot be handled as a Lease: parsing time "2031-02-03T04:05:06.7Z" '
         'as "2006-01-02T15:04:05.000000Z07:00": cannot parse ".7Z" as ".000000"'
     )
     lease["spec"]["renewTime"] = "2031-02-03T06:05:06.700000+02:00"
-    created = api.ask("POST", collection, lease, content_type=media_type)
+    created = api.request("POST", collection, lease, content_type=media_type)
     assert created.body["spec"]["renewTime"] == "2031-02-03T04:05:06.700000Z"

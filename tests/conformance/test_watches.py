@@ -160,4 +160,4 @@ def test_initial_events_depend_on_the_resource_version(
     ["resourceVersion=new", "timeoutSeconds=soon", "fieldSelector=data%3Dx", "labelSelector=%21"],
 )
 def test_watch_with_invalid_parameters_is_rejected(api: ApiSession, maps: str, query: str) -> None:
-    assert api.refused(400, "GET", f"{maps}?watch=1&{query}")["reason"] == "BadRequest"
+    assert api.expect_error(400, "GET", f"{maps}?watch=1&{query}")["reason"] == "BadRequest"

@@ -51,7 +51,7 @@ def bind_and_run(world: World) -> int:
             world.edit(Pod, pod.metadata.name, {"spec": {"nodeName": name}})
             changed += 1
         elif pod.spec.node_name and node is None:
-            changed += world.end(pod)
+            changed += world.finish_termination(pod)
     return changed + ready_nodes(world)
 
 

@@ -53,13 +53,13 @@ def change(world: World, number: int, event: str) -> None:
     ips = {"podIP": f"10.0.0.{number}", "podIPs": [{"ip": f"10.0.0.{number}"}]}
     match event:
         case "ready" | "unready":
-            world.tell(pod, phase="Running", ready=event == "ready", **ips)
+            world.set_pod_status(pod, phase="Running", ready=event == "ready", **ips)
         case "delete":
             world.delete(Pod, pod.metadata.name)
         case "gone":
             world.delete(Pod, pod.metadata.name)
             if (left := world.get(Pod, pod.metadata.name)) is not None:
-                world.end(left)
+                world.finish_termination(left)
         case port:
             world.edit(Service, "web", {"spec": {"ports": [{"port": int(port)}]}})
 

@@ -33,15 +33,15 @@ class FakeNodes:
         changed = 0
         for pod in world.all(Pod):
             if pod.metadata.deletion_timestamp is not None:
-                changed += world.end(pod)
+                changed += world.finish_termination(pod)
             elif pod.status.phase in ("", "Pending"):
-                world.tell(pod, phase="Running", ready=True)
+                world.set_pod_status(pod, phase="Running", ready=True)
                 changed += 1
             elif pod.status.phase == "Running":
                 if next(self.deletions, 1) == 0:
                     world.delete(Pod, pod.metadata.name)
                 else:
-                    world.tell(pod, phase=self.outcome(pod), ready=False)
+                    world.set_pod_status(pod, phase=self.outcome(pod), ready=False)
                 changed += 1
         for pod in world.all(Pod):
             if pods.is_terminal(pod) and is_tracked(pod):

@@ -46,7 +46,7 @@ class Cluster:
         self.world.edit(Node, "n", {"status": {"conditions": [ready]}}, status=True)
         for pod in self.world.all(Pod):
             if not pods.is_ready(pod):
-                self.world.tell(pod, phase="Running", ready=True)
+                self.world.set_pod_status(pod, phase="Running", ready=True)
 
 
 def stamp(moment: datetime) -> str:

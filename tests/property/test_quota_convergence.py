@@ -34,8 +34,8 @@ class QuotaController:
         self.world.settle()
 
     def count(self, view: View, found: ResourceQuota) -> Iterator[Action]:
-        if self._listed_revision != self.world.listed:
-            self._listed_revision, self._cached = self.world.listed, None
+        if self._listed_revision != self.world.relisted_at:
+            self._listed_revision, self._cached = self.world.relisted_at, None
             self._charges = resourcequota.Charges()
         self._replay(found)
         if view.revision_of(Pod) < self._charges.last(found, quota.PODS):

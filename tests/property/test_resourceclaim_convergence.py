@@ -39,14 +39,14 @@ def schedule_and_run(world: World) -> int:
     changed = 0
     for pod in world.all(Pod):
         if pod.metadata.deletion_timestamp is not None:
-            changed += world.end(pod)
+            changed += world.finish_termination(pod)
         elif not pod.spec.node_name and "unplaced" not in pod.metadata.labels:
             changed += place(world, pod)
         elif pod.spec.node_name and not pod.status.phase:
-            world.tell(pod, phase="Running", ready=True)
+            world.set_pod_status(pod, phase="Running", ready=True)
             changed += 1
         elif pod.status.phase == "Running" and "ends" in pod.metadata.labels:
-            world.tell(pod, phase="Succeeded", ready=False)
+            world.set_pod_status(pod, phase="Succeeded", ready=False)
             changed += 1
     return changed
 

@@ -164,9 +164,11 @@ def disrupt(world: World, disruption: str, ordinal: int) -> None:
         case "delete":
             world.delete(Pod, pod.metadata.name)
         case "evict":
-            world.tell(pod, phase="Failed", ready=False, containerStatuses=[{"name": "c"}])
+            world.set_pod_status(
+                pod, phase="Failed", ready=False, containerStatuses=[{"name": "c"}]
+            )
         case "unready" if pods.is_active(pod):
-            world.tell(pod, phase="Running", ready=False)
+            world.set_pod_status(pod, phase="Running", ready=False)
 
 
 @settings(max_examples=120, deadline=None)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.robustness.__main__ import PROMISES
+from pybernetes.testing.robustness.__main__ import GUARANTEES
 from pybernetes.testing.robustness.faults import CLOCK, DISK, FAULTS, NETWORK
 from pybernetes.testing.robustness.members import Kind
 from pybernetes.testing.robustness.run import Plan, Report, run
@@ -68,6 +68,6 @@ async def test_etcd_upholds_the_expected_guarantees(
     tmp_path: Path, available_faults: tuple[str, ...]
 ) -> None:
     plan = Plan(
-        kind=Kind.ETCD, seconds=SECONDS, faults=available_faults, promises=PROMISES[Kind.ETCD]
+        kind=Kind.ETCD, seconds=SECONDS, faults=available_faults, promises=GUARANTEES[Kind.ETCD]
     )
     await run_and_check(plan, tmp_path)

@@ -47,7 +47,7 @@ class ApiSession:
     headers: dict[str, str] = field(default_factory=dict)
     _connection: HTTPConnection | None = None
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
@@ -109,9 +109,11 @@ class ApiSession:
         """DELETE and assert success."""
         return self._request_ok("DELETE", path, body)
 
-    def refused(self, status: int, method: str, path: str, body: Any = None, **media: str) -> Any:
+    def expect_error(
+        self, status: int, method: str, path: str, body: Any = None, **media: str
+    ) -> Any:
         """Send a request that must fail with `status`; return the Status object."""
-        response = self.ask(method, path, body, **media)
+        response = self.request(method, path, body, **media)
         assert response.status == status, (method, path, response)
         return response.body
 
@@ -121,7 +123,7 @@ class ApiSession:
             self._connection = None
 
     def _request_ok(self, method: str, path: str, body: Any = None, **media: str) -> Any:
-        response = self.ask(method, path, body, **media)
+        response = self.request(method, path, body, **media)
         assert response.status in (200, 201, 202), (method, path, response)
         return response.body
 

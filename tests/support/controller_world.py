@@ -97,7 +97,7 @@ class Caches(View):
             lagging = latest - next(self._lags, 0)
             reached = self._world.cache_revisions
             minimum = max(
-                reached.get(plural, 0), self._min_revisions.get(plural, 0), self._world.listed
+                reached.get(plural, 0), self._min_revisions.get(plural, 0), self._world.relisted_at
             )
             self._at[plural] = reached[plural] = max(lagging, minimum)
             self.is_stale |= self._at[plural] < latest
@@ -133,9 +133,9 @@ def ready_nodes(world: "World") -> int:
     changed = 0
     for pod in world.all(Pod):
         if pod.metadata.deletion_timestamp is not None:
-            changed += world.end(pod)
+            changed += world.finish_termination(pod)
         elif not pods.is_ready(pod) and pod.spec.containers[0].image != "broken":
-            world.tell(pod, phase="Running", ready=True)
+            world.set_pod_status(pod, phase="Running", ready=True)
             changed += 1
     return changed
 
@@ -153,7 +153,7 @@ class World(View):
     created_count: int = 0
     snapshots: list[dict[ObjectKey, Json]] = field(default_factory=lambda: [{}])
     """The objects at each revision."""
-    listed: int = 0
+    relisted_at: int = 0
     """The revision at which the controllers last restarted and relisted."""
     cache_revisions: dict[str, int] = field(default_factory=dict)
     """The revision of each kind's cache, which may stall but never goes back."""
@@ -208,19 +208,19 @@ class World(View):
             stamp = timestamps.format(self.now)
             self._put(key, {**tree, "metadata": {**meta, "deletionTimestamp": stamp}})
 
-    def end(self, pod: Pod) -> int:
+    def finish_termination(self, pod: Pod) -> int:
         """Remove a terminating pod, or fail it if it has finalizers; return the number of
         changes.
         """
         if pod.metadata.finalizers:
             if pods.is_terminal(pod):
                 return 0
-            self.tell(pod, phase="Failed", ready=False)
+            self.set_pod_status(pod, phase="Failed", ready=False)
         else:
             self._put((Pod.resource.plural, pod.metadata.name), None)
         return 1
 
-    def tell(self, pod: Pod, *, phase: str, ready: bool, **more: Any) -> None:
+    def set_pod_status(self, pod: Pod, *, phase: str, ready: bool, **more: Any) -> None:
         """Write a pod's status, as its node does."""
         condition = {"type": "Ready", "status": str(ready)}
         condition["lastTransitionTime"] = timestamps.format(self.now)
@@ -281,7 +281,7 @@ class World(View):
         try:
             for action in _flatten(loop.reconcile(caches, obj)):
                 if writes_left == 0:
-                    self.listed = self.revision
+                    self.relisted_at = self.revision
                     return 1
                 before = self.revision
                 found += self.perform(action)

@@ -135,7 +135,7 @@ class Transcript:
         self.note(f"\n$ {' '.join(arguments)}{typed}\n{result.stdout}{result.stderr}{code}")
         return result.stdout
 
-    def ask(self, *arguments: str) -> Any:
+    def run_json(self, *arguments: str) -> Any:
         """Return etcdctl's parsed JSON output without recording it."""
         result = self._run(*arguments, "-w", "json")
         assert result.returncode == 0, result.stderr

@@ -48,7 +48,7 @@ class IdentityProvider:
         payload = {"iss": self.issuer or self.url, "aud": "kubernetes", "exp": now_s + 60, **claims}
         return jwt.encode(payload, self._key, algorithm="RS256", headers={"kid": self._name})
 
-    def answer(self, path: str) -> Json | None:
+    def handle_get(self, path: str) -> Json | None:
         """Return the response to a GET, or None for 404."""
         if path == "/.well-known/openid-configuration":
             return {"issuer": self.issuer or self.url, "jwks_uri": f"{self.url}/keys"}
@@ -76,7 +76,7 @@ def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
         def do_GET(self) -> None:
             bearer = self.headers.get("Authorization", "").removeprefix("Bearer ")
             is_claim = self.path == "/claims"
-            self._reply(provider.claims.get(bearer) if is_claim else provider.answer(self.path))
+            self._reply(provider.claims.get(bearer) if is_claim else provider.handle_get(self.path))
 
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))

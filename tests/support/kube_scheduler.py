@@ -53,7 +53,7 @@ class KubeScheduler:
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
-    def answer(self, pod: str) -> Decision:
+    def decision(self, pod: str) -> Decision:
         """Wait for the decision on a pod, given as namespace/name. Raises AssertionError."""
         found = Decision()
         while True:

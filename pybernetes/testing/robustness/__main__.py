@@ -10,15 +10,15 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from .check import Promises, judge
+from .check import Guarantees, check_history
 from .faults import FAULTS
 from .history import load
 from .members import Kind
 from .run import Plan, Report, run
 
-PROMISES = {
-    Kind.OURS: Promises(),
-    Kind.ETCD: Promises(bookmarks=False, leases=False),
+GUARANTEES = {
+    Kind.OURS: Guarantees(),
+    Kind.ETCD: Guarantees(bookmarks=False, leases=False),
 }
 """etcd 3.4 sends a lagging watcher progress notifications ahead of their events (issue 15220), and
 a paused leader expires leases that its successor renewed (issue 15247).
@@ -28,8 +28,8 @@ a paused leader expires leases that its successor renewed (issue 15247).
 def main() -> int:
     arguments = _parser().parse_args()
     if arguments.check:
-        violations = judge(load(arguments.check)).violations
-        _say("\n".join(violations) or "no violation")
+        violations = check_history(load(arguments.check)).violations
+        _print("\n".join(violations) or "no violation")
         return bool(violations)
     kind = Kind(arguments.store)
     totals: Counter[str] = Counter()
@@ -42,22 +42,22 @@ def main() -> int:
             faults=tuple(FAULTS)
             if arguments.faults == "all"
             else tuple(arguments.faults.split(",")),
-            promises=PROMISES[kind],
+            promises=GUARANTEES[kind],
         )
         directory = Path(tempfile.mkdtemp(prefix=f"robustness-{kind.value}-{seed}-"))
         report = asyncio.run(run(plan, directory))
         _count(totals, report)
-        _say(_line(report))
+        _print(_summary(report))
         if not report.violations and not arguments.keep:
             shutil.rmtree(directory)
             continue
         report.history.save(directory / "history.jsonl")
         for violation in report.violations[:10]:
-            _say(f"    {violation[:3000]}")
+            _print(f"    {violation[:3000]}")
         command = f"--store {kind.value} --members {plan.members} --seeds {seed}"
         command += f" --seconds {plan.seconds:g} --faults {arguments.faults}"
-        _say(f"    kept in {directory}; again: {sys.executable} -m {__package__} {command}")
-    _say("total: " + " ".join(f"{name}={number}" for name, number in sorted(totals.items())))
+        _print(f"    kept in {directory}; again: {sys.executable} -m {__package__} {command}")
+    _print("total: " + " ".join(f"{name}={number}" for name, number in sorted(totals.items())))
     return bool(totals["failed_runs"])
 
 
@@ -91,17 +91,17 @@ def _count(totals: Counter[str], report: Report) -> None:
     totals["undecided"] += report.judgement.undecided
 
 
-def _line(report: Report) -> str:
+def _summary(report: Report) -> str:
     calls = " ".join(f"{name} {number}" for name, number in report.history.outcomes().items())
-    broken = " ".join(f"{name} {number}" for name, number in report.injected.items())
+    faults = " ".join(f"{name} {number}" for name, number in report.injected.items())
     return (
         f"seed {report.plan.seed}: {'VIOLATION' if report.violations else 'ok'} in"
         f" {report.seconds:.1f} s; calls: {calls}; revisions {report.judgement.revisions};"
-        f" events {report.history.events()}; faults: {broken}"
+        f" events {report.history.events()}; faults: {faults}"
     )
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 

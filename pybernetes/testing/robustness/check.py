@@ -32,7 +32,7 @@ SEARCH_STEPS_MAX = 30_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Promises:
+class Guarantees:
     """The optional guarantees, which not every store provides in every run."""
 
     bookmarks: bool = True
@@ -45,11 +45,11 @@ class Promises:
     """The maximum rate of a member's clock relative to the clients' clock."""
 
 
-ALL = Promises()
+ALL = Guarantees()
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class CheckResult:
     """The violations found, and how much was checked."""
 
     violations: tuple[str, ...]
@@ -61,29 +61,36 @@ class Judgement:
     """The number of registers whose search hit the step limit."""
 
 
-def judge(history: History, promises: Promises = ALL) -> Judgement:
+def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
     """Run all checks on a history."""
-    seen = record(history.watches)
-    violations = list(seen.violations)
-    complete = {at: events for at, events in seen.events.items() if at <= seen.complete_to}
-    if len(complete) < len(seen.events):
+    recorded = record(history.watches)
+    violations = list(recorded.violations)
+    complete = {
+        revision: events
+        for revision, events in recorded.events.items()
+        if revision <= recorded.complete_to
+    }
+    if len(complete) < len(recorded.events):
         violations.append(
-            f"revision {seen.complete_to + 1} is missing, but {max(seen.events)} was seen"
+            f"revision {recorded.complete_to + 1} is missing, but {max(recorded.events)} was seen"
         )
     try:
         world = World.of(complete)
     except Inconsistent as error:
-        return Judgement((*violations, f"impossible: {error}"), len(complete), 0, 0)
+        return CheckResult((*violations, f"impossible: {error}"), len(complete), 0, 0)
     ordered = order(history.calls, world)
     violations += ordered.violations
     for watch in history.watches:
         violations += check_watch(watch, ordered, bookmarks=promises.bookmarks)
     if promises.leases:
-        violations += check_leases(history.calls, ordered, seen, rate_max=promises.clock_rate_max)
+        violations += check_leases(
+            history.calls, ordered, recorded, rate_max=promises.clock_rate_max
+        )
     searched = undecided = 0
     for operations in partition(_registers(history.calls), _key):
         values: list[Operation[RegisterRequest, RegisterAnswer]] = [
-            Operation(one.request[1], one.answer, one.invoked, one.returned) for one in operations
+            Operation(each.request[1], each.answer, each.invoked, each.returned)
+            for each in operations
         ]
         result: Result[RegisterRequest, RegisterAnswer]
         result = check(values, Register(), steps_max=SEARCH_STEPS_MAX)
@@ -94,7 +101,7 @@ def judge(history: History, promises: Promises = ALL) -> Judgement:
                 f"no order explains {_key(operations[0].request)}; the longest ends with"
                 f" {result.order[-5:]}, {len(result.order)} of {len(operations)}"
             )
-    return Judgement(tuple(violations), world.revision, searched, undecided)
+    return CheckResult(tuple(violations), world.revision, searched, undecided)
 
 
 def _key(request: tuple[bytes, RegisterRequest]) -> tuple[bytes]:
@@ -109,28 +116,28 @@ def _registers(
         register = _register(call)
         if register is None or call.outcome is Outcome.FAILED:
             continue
-        key, request, answer = register
+        key, request, response = register
         if call.outcome is Outcome.OK:
-            yield Operation((key, request), answer, call.invoked_s, call.returned_s)
+            yield Operation((key, request), response, call.invoked_s, call.returned_s)
         elif not isinstance(request, Read):
             yield Operation((key, request), None, call.invoked_s)
 
 
 def _register(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
-    request, answer = call.request, call.answer
+    request, response = call.request, call.answer
     match request:
         case pb.PutRequest() if request.key.startswith(REGISTERS):
             return request.key, Write(request.value), True
         case pb.DeleteRangeRequest() if request.key.startswith(REGISTERS):
             return request.key, Write(None), True
         case pb.RangeRequest() if request.key.startswith(REGISTERS) and not request.serializable:
-            value = answer.kvs[0].value if answer and answer.kvs else None
+            value = response.kvs[0].value if response and response.kvs else None
             return request.key, Read(), (value,)
         case pb.TxnRequest() if _is_compare_and_set(request):
             (compare,), (write,) = request.compare, request.success
             expected = compare.value if compare.target == pb.Compare.VALUE else None
             swap = CompareAndSet(expected, write.request_put.value)
-            return compare.key, swap, bool(answer and answer.succeeded)
+            return compare.key, swap, bool(response and response.succeeded)
     return None
 
 

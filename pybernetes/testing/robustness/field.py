@@ -17,7 +17,7 @@ from .wires import Wires
 
 
 @dataclass(slots=True)
-class Field:
+class FaultTarget:
     """The cluster under test, and the record of the injected faults."""
 
     members: Sequence[Member]
@@ -39,7 +39,7 @@ class Field:
 
     _cuts: int = 0
 
-    async def one(self) -> Member:
+    async def pick_member(self) -> Member:
         """Pick a member, choosing the leader half of the time."""
         if self.rng.random() < 0.5:
             name = await self.leader()
@@ -48,11 +48,11 @@ class Field:
                     return member
         return self.rng.choice(self.members)
 
-    async def some(self) -> list[Member]:
+    async def pick_members(self) -> list[Member]:
         """Pick one member, a majority, or all."""
         count = len(self.members)
         number = self.rng.choice((1, 1, 1, count // 2 + 1, count))
-        first = await self.one()
+        first = await self.pick_member()
         others = [member for member in self.members if member is not first]
         return [first, *self.rng.sample(others, number - 1)]
 
@@ -61,20 +61,20 @@ class Field:
         self.history.notes.append((time.monotonic(), text))
 
     @asynccontextmanager
-    async def broken(self, what: str) -> AsyncIterator[None]:
+    async def injecting(self, description: str) -> AsyncIterator[None]:
         """Count a fault, and note its start and end."""
-        self.injected[what.split()[0]] += 1
-        self.note(f"break: {what}")
+        self.injected[description.split()[0]] += 1
+        self.note(f"break: {description}")
         try:
             yield
         finally:
-            self.note(f"mend: {what}")
+            self.note(f"mend: {description}")
 
     @asynccontextmanager
-    async def network(self, what: str) -> AsyncIterator[Wires]:
+    async def network(self, description: str) -> AsyncIterator[Wires]:
         """Wrap a network fault; the network is repaired when the last such fault ends."""
         assert self.wires is not None
-        async with self.broken(what):
+        async with self.injecting(description):
             self._cuts += 1
             try:
                 yield self.wires

@@ -45,16 +45,16 @@ class Call:
 
     def __str__(self) -> str:
         """Format the call on one line."""
-        answer = self.error if self.answer is None else _one_line(self.answer)
+        response = self.error if self.answer is None else _one_line(self.answer)
         return (
             f"[{self.invoked_s:.4f}, {self.returned_s:.4f}] {self.client}@{self.member}"
             f" {type(self.request).__name__}({_one_line(self.request)})"
-            f" -> {self.outcome.value} {answer}"
+            f" -> {self.outcome.value} {response}"
         )
 
 
 @dataclass(slots=True)
-class Watched:
+class WatchLog:
     """One watch on one stream, from its creation to its end."""
 
     client: str
@@ -74,7 +74,7 @@ class History:
     """Everything that was observed in one run."""
 
     calls: list[Call] = field(default_factory=list)
-    watches: list[Watched] = field(default_factory=list)
+    watches: list[WatchLog] = field(default_factory=list)
     notes: list[tuple[float, str]] = field(default_factory=list)
     """Timestamped notes on injected and repaired faults."""
 
@@ -84,7 +84,9 @@ class History:
 
     def events(self) -> int:
         """Count the events received by all watches."""
-        return sum(len(one.events) for watch in self.watches for _, one in watch.responses)
+        return sum(
+            len(response.events) for watch in self.watches for _, response in watch.responses
+        )
 
     def save(self, path: Path) -> None:
         """Write the history to a file."""
@@ -114,7 +116,7 @@ class History:
                 "client": watch.client,
                 "member": watch.member,
                 "opened_s": watch.opened_s,
-                "responses": [(at_s, _one_line(one)) for at_s, one in watch.responses],
+                "responses": [(at_s, _one_line(response)) for at_s, response in watch.responses],
                 "error": watch.error,
             }
 
@@ -130,14 +132,14 @@ def load(path: Path) -> History:
             elif "call" in line:
                 history.calls.append(_call(line))
             else:
-                history.watches.append(_watched(line))
+                history.watches.append(_watch_log(line))
     return history
 
 
 def _call(line: dict[str, Any]) -> Call:
-    answer = None
+    response = None
     if line["answer"] is not None:
-        answer = text_format.Parse(line["answer"], getattr(pb, line["answer_type"])())
+        response = text_format.Parse(line["answer"], getattr(pb, line["answer_type"])())
     return Call(
         line["client"],
         line["member"],
@@ -145,13 +147,13 @@ def _call(line: dict[str, Any]) -> Call:
         line["invoked_s"],
         inf if line["returned_s"] is None else line["returned_s"],
         Outcome(line["outcome"]),
-        answer,
+        response,
         line["error"],
     )
 
 
-def _watched(line: dict[str, Any]) -> Watched:
-    return Watched(
+def _watch_log(line: dict[str, Any]) -> WatchLog:
+    return WatchLog(
         line["client"],
         line["member"],
         text_format.Parse(line["watch"], pb.WatchCreateRequest()),

@@ -13,7 +13,7 @@ from .watches import Record
 
 
 @dataclass(slots=True)
-class _Life:
+class _LeaseHistory:
     """The client-visible history of a lease."""
 
     confirmed: list[Call] = field(default_factory=list)
@@ -27,20 +27,20 @@ class _Life:
 
 
 def check_leases(
-    calls: Iterable[Call], ordered: Ordered, seen: Record, *, rate_max: float = 1.0
+    calls: Iterable[Call], ordered: Ordered, recorded: Record, *, rate_max: float = 1.0
 ) -> Iterator[str]:
     """Yield lease violations. `rate_max` is the maximum relative rate of a member's clock."""
-    lives = _lives(calls)
+    leases = _lease_histories(calls)
     for revision, ids in ordered.lease_ends.items():
-        at_s = seen.first_seen_s[revision]
+        at_s = recorded.first_seen_s[revision]
         for id in ids:
-            life = lives.get(id)
-            if life is None:
+            lease_history = leases.get(id)
+            if lease_history is None:
                 yield f"revision {revision} ended lease {id}, which nobody was granted"
                 continue
-            if life.revoked_s <= at_s:
+            if lease_history.revoked_s <= at_s:
                 continue
-            for call in life.confirmed:
+            for call in lease_history.confirmed:
                 due_s = call.invoked_s + call.answer.TTL / rate_max
                 if at_s < due_s:
                     yield (
@@ -49,24 +49,24 @@ def check_leases(
                     )
     for revision, call in ordered.writers.items():
         for lease in {event.kv.lease for event in ordered.world.events[revision]} - {0}:
-            life = lives.get(lease)
-            if life is not None and life.ended_s < call.invoked_s:
+            lease_history = leases.get(lease)
+            if lease_history is not None and lease_history.ended_s < call.invoked_s:
                 yield f"a key was hung on lease {lease}, which had ended: {call}"
 
 
-def _lives(calls: Iterable[Call]) -> dict[int, _Life]:
-    lives: dict[int, _Life] = {}
+def _lease_histories(calls: Iterable[Call]) -> dict[int, _LeaseHistory]:
+    leases: dict[int, _LeaseHistory] = {}
     for call in calls:
         request, is_ok = call.request, call.outcome is Outcome.OK
         if isinstance(request, pb.LeaseGrantRequest):
             if is_ok:
-                lives.setdefault(call.answer.ID, _Life()).confirmed.append(call)
+                leases.setdefault(call.answer.ID, _LeaseHistory()).confirmed.append(call)
         elif isinstance(request, pb.LeaseKeepAliveRequest):
             if is_ok and call.answer.TTL > 0:
-                lives.setdefault(request.ID, _Life()).confirmed.append(call)
+                leases.setdefault(request.ID, _LeaseHistory()).confirmed.append(call)
         elif isinstance(request, pb.LeaseRevokeRequest):
-            life = lives.setdefault(request.ID, _Life())
-            life.revoked_s = min(life.revoked_s, call.invoked_s)
+            lease_history = leases.setdefault(request.ID, _LeaseHistory())
+            lease_history.revoked_s = min(lease_history.revoked_s, call.invoked_s)
             if is_ok:
-                life.ended_s = min(life.ended_s, call.returned_s)
-    return lives
+                lease_history.ended_s = min(lease_history.ended_s, call.returned_s)
+    return leases

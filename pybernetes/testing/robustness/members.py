@@ -60,7 +60,7 @@ class Member:
     is_small: bool = False
     """Whether to use small limits, for frequent snapshots and short logs."""
 
-    lies: bool = False
+    has_fake_clock: bool = False
     """Whether the wall clock is faked, as set by `set_clock`."""
 
     sabotage: str = ""
@@ -75,10 +75,10 @@ class Member:
     joins: bool = False
     """Whether it joins an existing cluster."""
 
-    fillings: int = 0
+    disk_full_faults: int = 0
     """The number of active faults that keep its disk full."""
 
-    excuses: int = 0
+    expected_exit_faults: int = 0
     """The number of active faults that may make it exit: full disks and its removal."""
 
     exits: list[str] = field(default_factory=list)
@@ -185,7 +185,7 @@ class Member:
 
     def _environment(self) -> dict[str, str]:
         environment = {**os.environ, "GRPC_VERBOSITY": "NONE"}
-        if self.lies:
+        if self.has_fake_clock:
             if not self._clock.exists():
                 self.set_clock("+0")
             environment |= {
@@ -230,7 +230,7 @@ def make_members(
     wires: Wires | None,
     *,
     is_small: bool,
-    lies: bool,
+    has_fake_clock: bool,
     sabotage: str = "",
 ) -> list[Member]:
     """Return the members of a new cluster, without starting them."""
@@ -250,7 +250,7 @@ def make_members(
             cluster,
             wires.inside(name) if wires else (),
             is_small,
-            lies,
+            has_fake_clock,
             sabotage,
         )
         for name in names

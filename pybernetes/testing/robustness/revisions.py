@@ -14,11 +14,11 @@ from typing import Any
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from ..etcd_model import Event, Trial, World, without_headers, writes
+from ..etcd_model import Evaluation, Event, World, without_headers, writes
 from .history import Call, Outcome
 
 KV = (pb.RangeRequest, pb.PutRequest, pb.DeleteRangeRequest, pb.TxnRequest)
-ANSWERS_SHOWN = 3
+EVENTS_SHOWN = 3
 
 
 @dataclass(slots=True)
@@ -35,9 +35,9 @@ class Ordered:
     violations: list[str] = field(default_factory=list)
     _reads: list[Call] = field(default_factory=list)
 
-    def complain(self, what: str) -> None:
+    def add_violation(self, message: str) -> None:
         """Record a violation."""
-        self.violations.append(what)
+        self.violations.append(message)
 
 
 def order(calls: Iterable[Call], world: World) -> Ordered:
@@ -46,7 +46,7 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
     calls = [call for call in calls if isinstance(call.request, KV)]
     for call in calls:
         if call.outcome is Outcome.OK:
-            _place(ordered, call)
+            _check_response(ordered, call)
     by_value = {
         event.kv.value: revision
         for revision, events in world.events.items()
@@ -65,54 +65,56 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
     return ordered
 
 
-def wrote(request: Any, answer: Any) -> bool:
+def wrote(request: Any, response: Any) -> bool:
     """Return whether a successful request created a revision."""
     if isinstance(request, pb.PutRequest):
         return True
     if isinstance(request, pb.DeleteRangeRequest):
-        return bool(answer.deleted)
+        return bool(response.deleted)
     if isinstance(request, pb.TxnRequest):
-        branch = request.success if answer.succeeded else request.failure
+        branch = request.success if response.succeeded else request.failure
         return any(
-            wrote(_of(operation, "request"), _of(result, "response"))
-            for operation, result in zip(branch, answer.responses, strict=False)
+            wrote(_oneof(operation, "request"), _oneof(result, "response"))
+            for operation, result in zip(branch, response.responses, strict=False)
         )
     return False
 
 
-def _of(union: Any, name: str) -> Any:
+def _oneof(union: Any, name: str) -> Any:
     kind = union.WhichOneof(name)
     return getattr(union, kind) if kind else None
 
 
-def _place(ordered: Ordered, call: Call) -> None:
+def _check_response(ordered: Ordered, call: Call) -> None:
     """Check a response at the revision in its header."""
     revision, is_write = call.answer.header.revision, wrote(call.request, call.answer)
     if not 0 < revision <= ordered.world.revision:
-        ordered.complain(
+        ordered.add_violation(
             f"answered at revision {revision}, but the store ended at {ordered.world.revision}:"
             f" {call}"
         )
         return
-    trial = Trial(ordered.world, revision - is_write)
-    expected = trial.answer(call.request)
+    evaluation = Evaluation(ordered.world, revision - is_write)
+    expected = evaluation.evaluate(call.request)
     if without_headers(call.answer) != expected:
-        ordered.complain(f"wrong answer: {call}; right: {' '.join(str(expected).split())}")
+        ordered.add_violation(f"wrong answer: {call}; right: {' '.join(str(expected).split())}")
     elif is_write:
-        _claim(ordered, revision, call, trial)
+        _attribute_revision(ordered, revision, call, evaluation)
     else:
         ordered._reads.append(call)
 
 
-def _claim(ordered: Ordered, revision: int, call: Call, trial: Trial) -> None:
+def _attribute_revision(
+    ordered: Ordered, revision: int, call: Call, evaluation: Evaluation
+) -> None:
     """Attribute a revision to a call."""
-    if tuple(trial.events) != ordered.world.events[revision]:
-        ordered.complain(
+    if tuple(evaluation.events) != ordered.world.events[revision]:
+        ordered.add_violation(
             f"revision {revision} is not what was asked for: {call};"
             f" it holds {_brief(ordered.world.events[revision])}"
         )
     elif revision in ordered.writers:
-        ordered.complain(
+        ordered.add_violation(
             f"revision {revision} was given twice: {call}; {ordered.writers[revision]}"
         )
     else:
@@ -128,7 +130,7 @@ def _check_values(ordered: Ordered) -> None:
                 continue
             before = seen.setdefault(event.kv.value, revision)
             if before != revision:
-                ordered.complain(
+                ordered.add_violation(
                     f"{event.kv.value!r} was written twice, at {before} and at {revision}"
                 )
 
@@ -136,20 +138,20 @@ def _check_values(ordered: Ordered) -> None:
 def _check_refused(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> None:
     for write in writes(call.request):
         if isinstance(write, pb.PutRequest) and write.value in by_value:
-            ordered.complain(f"refused, but done at {by_value[write.value]}: {call}")
+            ordered.add_violation(f"refused, but done at {by_value[write.value]}: {call}")
 
 
 def _attribute(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> bool:
     """Attribute an indeterminate request by its values; return False if they are inconclusive."""
     if isinstance(call.request, pb.RangeRequest):
         return True
-    puts = [one for one in writes(call.request) if isinstance(one, pb.PutRequest)]
-    done = {by_value[put.value] for put in puts if put.value in by_value}
-    for revision in sorted(done)[:1]:
-        trial = Trial(ordered.world, revision - 1)
-        trial.answer(call.request)
-        _claim(ordered, revision, call, trial)
-    return bool(done)
+    puts = [each for each in writes(call.request) if isinstance(each, pb.PutRequest)]
+    revisions = {by_value[put.value] for put in puts if put.value in by_value}
+    for revision in sorted(revisions)[:1]:
+        evaluation = Evaluation(ordered.world, revision - 1)
+        evaluation.evaluate(call.request)
+        _attribute_revision(ordered, revision, call, evaluation)
+    return bool(revisions)
 
 
 def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
@@ -161,27 +163,27 @@ def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
     for revision, events in ordered.world.events.items():
         if revision in ordered.writers:
             continue
-        leases = _ended(ordered.world, revision, events)
+        leases = _expired_leases(ordered.world, revision, events)
         if leases:
             ordered.lease_ends[revision] = leases
             continue
         for call in deletions:
-            trial = Trial(ordered.world, revision - 1)
-            trial.answer(call.request)
-            if tuple(trial.events) == events:
+            evaluation = Evaluation(ordered.world, revision - 1)
+            evaluation.evaluate(call.request)
+            if tuple(evaluation.events) == events:
                 ordered.writers[revision] = call
                 deletions.remove(call)
                 break
         else:
-            ordered.complain(f"nobody asked for revision {revision}: {_brief(events)}")
+            ordered.add_violation(f"nobody asked for revision {revision}: {_brief(events)}")
 
 
-def _ended(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int, ...]:
+def _expired_leases(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int, ...]:
     """Return the leases whose expiry fully explains a revision, or none."""
     before = [world.get(event.kv.key, revision - 1) for event in events]
     if any(event.type != Event.DELETE for event in events):
         return ()
-    leases = tuple(dict.fromkeys(one.lease for one in before if one))
+    leases = tuple(dict.fromkeys(each.lease for each in before if each))
     keys = {event.kv.key for event in events}
     if 0 in leases or any(not world.leased(lease, revision - 1) <= keys for lease in leases):
         return ()
@@ -190,18 +192,18 @@ def _ended(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int,
 
 def _check_real_time(ordered: Ordered) -> None:
     """Check that no call is ordered before one that returned before it was invoked."""
-    places = [((revision, 0, 0.0), call) for revision, call in ordered.writers.items()]
+    positions = [((revision, 0, 0.0), call) for revision, call in ordered.writers.items()]
     for call in ordered._reads:
         revision = call.answer.header.revision
         if not getattr(call.request, "serializable", False):
-            places.append(((revision, 1, call.invoked_s), call))
+            positions.append(((revision, 1, call.invoked_s), call))
         elif revision in ordered.writers and call.returned_s < ordered.writers[revision].invoked_s:
-            ordered.complain(f"read what was not written yet: {call}")
-    places.sort(key=lambda place: place[0])
+            ordered.add_violation(f"read what was not written yet: {call}")
+    positions.sort(key=lambda place: place[0])
     latest: Call | None = None
-    for _, call in places:
+    for _, call in positions:
         if latest is not None and _returned_s(call) < latest.invoked_s:
-            ordered.complain(f"out of order: {call} stands after {latest}")
+            ordered.add_violation(f"out of order: {call} stands after {latest}")
         if latest is None or call.invoked_s > latest.invoked_s:
             latest = call
 
@@ -211,5 +213,5 @@ def _returned_s(call: Call) -> float:
 
 
 def _brief(events: tuple[Event, ...]) -> str:
-    shown = " ".join(" ".join(str(event).split()) for event in events[:ANSWERS_SHOWN])
-    return shown + (" …" if len(events) > ANSWERS_SHOWN else "")
+    shown = " ".join(" ".join(str(event).split()) for event in events[:EVENTS_SHOWN])
+    return shown + (" …" if len(events) > EVENTS_SHOWN else "")

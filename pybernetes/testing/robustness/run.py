@@ -17,14 +17,14 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from . import faults
-from .check import Judgement, Promises, judge
+from .check import CheckResult, Guarantees, check_history
 from .faults import CLOCK, DISK, NEED_OTHERS, NETWORK
-from .field import Field
+from .field import FaultTarget
 from .history import History, Outcome
 from .members import FAKETIME, Kind, Member, make_members
 from .membership import NotReplaced
-from .traffic import Client, Endpoint, Load, ask, compact, lease
-from .watchers import EVERYTHING, Watcher, glance
+from .traffic import Client, Endpoint, Load, compact, lease, run_kv_load
+from .watchers import EVERYTHING, Watcher, run_short_watches
 from .watches import Record
 from .wires import Wires
 
@@ -34,7 +34,7 @@ RECOVER_S = 40.0
 backoff.
 """
 
-LONE_BURST_S = 1.0
+SINGLE_MEMBER_BURST_S = 1.0
 """A single member is allowed to recover after each burst of this length, or on a slow machine it
 would never serve.
 """
@@ -48,7 +48,7 @@ LINGER_S = 11.0
 case the leader changes.
 """
 
-COMPLAINTS = ("AssertionError", "KeyError", "TypeError", "AttributeError", "IndexError")
+BUG_MARKERS = ("AssertionError", "KeyError", "TypeError", "AttributeError", "IndexError")
 """Exception names that indicate a bug when they appear in a member's log."""
 
 
@@ -61,7 +61,7 @@ class Plan:
     seed: int = 1
     seconds: float = 10.0
     faults: tuple[str, ...] = tuple(faults.FAULTS)
-    promises: Promises = Promises()
+    promises: Guarantees = Guarantees()
     sabotage: str = ""
     """Python code that injects a bug into the store, to test that the suite detects it."""
 
@@ -72,7 +72,7 @@ class Report:
 
     plan: Plan
     history: History
-    judgement: Judgement
+    judgement: CheckResult
     injected: Counter[str]
     violations: tuple[str, ...]
     seconds: float
@@ -86,25 +86,25 @@ async def run(plan: Plan, directory: Path) -> Report:
     """Execute a plan in an empty directory, cleaning up everything outside that directory."""
     started_s = time.monotonic()
     rng = random.Random(plan.seed)
-    history, seen = History(), Record()
+    history, recorded = History(), Record()
     violations: list[str] = []
     async with AsyncExitStack() as resources:
-        field, endpoints = await _set_up(plan, directory, rng, history, resources)
-        for member in field.members:
+        target, endpoints = await _set_up(plan, directory, rng, history, resources)
+        for member in target.members:
             member.start()
         try:
-            await _until_served(field.members, endpoints, START_S)
-            await _stress(plan, field, endpoints, seen)
+            await _until_served(target.members, endpoints, START_S)
+            await _stress(plan, target, endpoints, recorded)
         except* (Violation, NotReplaced) as errors:
             violations += _texts(errors)
-        for member in field.members:
+        for member in target.members:
             violations += member.exits
-            violations += _complaints(member)
-    promises = plan.promises
-    judgement = await asyncio.to_thread(judge, history, promises)
+            violations += _logged_bugs(member)
+    guarantees = plan.promises
+    judgement = await asyncio.to_thread(check_history, history, guarantees)
     violations += judgement.violations
     elapsed_s = time.monotonic() - started_s
-    return Report(plan, history, judgement, field.injected, tuple(violations), elapsed_s)
+    return Report(plan, history, judgement, target.injected, tuple(violations), elapsed_s)
 
 
 async def _set_up(
@@ -113,9 +113,9 @@ async def _set_up(
     rng: random.Random,
     history: History,
     resources: AsyncExitStack,
-) -> tuple[Field, list[Endpoint]]:
+) -> tuple[FaultTarget, list[Endpoint]]:
     """Create the network, the disks and the members, without starting them."""
-    kinds = drawn(plan, rng)
+    kinds = pick_fault_kinds(plan, rng)
     names = [f"s{number}" for number in range(1, plan.members + 1)]
     wires = None
     if NETWORK & set(kinds):
@@ -127,7 +127,7 @@ async def _set_up(
         plan.members,
         wires,
         is_small=rng.random() < 0.5 or "behind" in kinds,
-        lies=bool(CLOCK & set(kinds)),
+        has_fake_clock=bool(CLOCK & set(kinds)),
         sabotage=plan.sabotage,
     )
     for member in members:
@@ -145,72 +145,78 @@ async def _set_up(
         return await _leader(endpoints)
 
     has_disks, has_clocks = bool(DISK & set(kinds)), bool(CLOCK & set(kinds))
-    field = Field(members, wires, leader, endpoints, history, rng, kinds, has_disks, has_clocks)
-    field.note(f"faults: {' '.join(kinds)}; {'small' if members[0].is_small else 'usual'} limits")
-    return field, endpoints
+    target = FaultTarget(
+        members, wires, leader, endpoints, history, rng, kinds, has_disks, has_clocks
+    )
+    target.note(f"faults: {' '.join(kinds)}; {'small' if members[0].is_small else 'usual'} limits")
+    return target, endpoints
 
 
-def drawn(plan: Plan, rng: random.Random) -> list[str]:
+def pick_fault_kinds(plan: Plan, rng: random.Random) -> list[str]:
     """Pick a few of the fault kinds that apply to this plan."""
     kinds = [kind for kind in plan.faults if plan.members > 1 or kind not in NEED_OTHERS]
-    kinds = [kind for kind in kinds if kind not in CLOCK or _can_lie(plan)]
+    kinds = [kind for kind in kinds if kind not in CLOCK or _can_fake_clock(plan)]
     if len(kinds) > 2:
         kinds = rng.sample(kinds, rng.randint(2, min(4, len(kinds))))
     return kinds
 
 
-def _can_lie(plan: Plan) -> bool:
+def _can_fake_clock(plan: Plan) -> bool:
     """Return whether clocks can be faked; etcd bypasses libc, and thus libfaketime."""
     return plan.kind is Kind.OURS and FAKETIME.exists()
 
 
-async def _stress(plan: Plan, field: Field, endpoints: Sequence[Endpoint], seen: Record) -> None:
+async def _stress(
+    plan: Plan, target: FaultTarget, endpoints: Sequence[Endpoint], recorded: Record
+) -> None:
     """Run load and faults, repair the cluster, and compare the members' final states."""
-    rng, history, bookmarks = field.rng, field.history, plan.promises.bookmarks
+    rng, history, bookmarks = target.rng, target.history, plan.promises.bookmarks
 
     def client(name: str) -> Client:
         return Client(name, endpoints, history, random.Random(rng.getrandbits(64)))
 
     def complete_to() -> int:
-        return seen.complete_to
+        return recorded.complete_to
 
     load = Load(value_bytes=rng.choice((0, 0, 500, 4000)))
     lingers = rng.random() < LINGER_SHARE
-    recorders = [Watcher(client(f"recorder{at}"), history, seen) for at in range(len(endpoints))]
-    watching = [recorder.follow(EVERYTHING, bookmarks=bookmarks) for recorder in recorders]
-    asking = [
-        faults.keep_alive(field),
-        *(ask(client(f"c{at}"), load) for at in range(load.clients)),
-        *(lease(client(f"l{at}")) for at in range(2)),
-        *(glance(client(f"g{at}"), history, complete_to) for at in range(2)),
+    recorders = [
+        Watcher(client(f"recorder{index}"), history, recorded) for index in range(len(endpoints))
+    ]
+    watch_tasks = [recorder.follow(EVERYTHING, bookmarks=bookmarks) for recorder in recorders]
+    load_tasks = [
+        faults.keep_alive(target),
+        *(run_kv_load(client(f"c{index}"), load) for index in range(load.clients)),
+        *(lease(client(f"l{index}")) for index in range(2)),
+        *(run_short_watches(client(f"g{index}"), history, complete_to) for index in range(2)),
         compact(client("compactor"), complete_to),
     ]
-    async with _meanwhile(watching):
-        async with _meanwhile(asking):
+    async with _in_background(watch_tasks):
+        async with _in_background(load_tasks):
             until_s = time.monotonic() + plan.seconds
-            burst_s = LONE_BURST_S if plan.members == 1 else plan.seconds
+            burst_s = SINGLE_MEMBER_BURST_S if plan.members == 1 else plan.seconds
             while (now_s := time.monotonic()) < until_s:
-                await faults.break_things(field, min(now_s + burst_s, until_s))
-                await faults.mend(field)
-                field.note("all is mended")
-                await _until_served(field.members, endpoints, RECOVER_S)
-        await faults.mend(field)  # restart a member that exited meanwhile
-        await _until_served(field.members, endpoints, RECOVER_S)
+                await faults.inject_faults(target, min(now_s + burst_s, until_s))
+                await faults.repair_all(target)
+                target.note("all is mended")
+                await _until_served(target.members, endpoints, RECOVER_S)
+        await faults.repair_all(target)  # restart a member that exited meanwhile
+        await _until_served(target.members, endpoints, RECOVER_S)
         if lingers:
-            field.note("all leases must end")
+            target.note("all leases must end")
             await asyncio.sleep(LINGER_S)
         revision = await _last_write(client("last"))
         await _until_seen(recorders, revision)
         if lingers:
-            _expect_no_leases(seen)
+            _expect_no_leases(recorded)
         await _compare(client("judge"), endpoints, revision)
 
 
 @asynccontextmanager
-async def _meanwhile(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
+async def _in_background(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
     """Run coroutines in the background for the duration of the context."""
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(one) for one in work]
+        tasks = [group.create_task(each) for each in work]
         yield
         for task in tasks:
             task.cancel()
@@ -242,8 +248,8 @@ async def _until_served(
             try:
                 await endpoint.kv.Range(pb.RangeRequest(key=b"ready"), timeout=2)
                 break
-            except grpc.aio.AioRpcError as refusal:
-                error = f"{refusal.code().name}: {refusal.details()}"
+            except grpc.aio.AioRpcError as rpc_error:
+                error = f"{rpc_error.code().name}: {rpc_error.details()}"
                 await asyncio.sleep(POLL_S)
 
 
@@ -251,7 +257,7 @@ async def _last_write(client: Client) -> int:
     """Make a final write and return its revision."""
     for _ in range(20):
         request = pb.PutRequest(key=b"last", value=client.next_value())
-        call = await client.call(lambda at: at.kv.Put, request, 6)
+        call = await client.call(lambda index: index.kv.Put, request, 6)
         if call.outcome is Outcome.OK:
             return int(call.answer.header.revision)
     raise Violation(f"nothing can be written any more: {call.error}")
@@ -260,23 +266,23 @@ async def _last_write(client: Client) -> int:
 async def _until_seen(recorders: Sequence[Watcher], revision: int) -> None:
     """Wait until all full-range watchers have received a revision."""
     deadline_s = time.monotonic() + AGREE_S
-    while late := [one for one in recorders if one.next_revision <= revision]:
+    while late := [each for each in recorders if each.next_revision <= revision]:
         if time.monotonic() > deadline_s:
-            told = [one.next_revision - 1 for one in late]
-            raise Violation(f"watchers stopped at {told}; the store is at {revision}")
+            positions = [each.next_revision - 1 for each in late]
+            raise Violation(f"watchers stopped at {positions}; the store is at {revision}")
         await asyncio.sleep(POLL_S)
 
 
-def _expect_no_leases(seen: Record) -> None:
+def _expect_no_leases(recorded: Record) -> None:
     """Check that no key is still attached to a lease, after all TTLs have passed."""
-    left: dict[bytes, int] = {}
-    for revision in sorted(seen.events):
-        for event in seen.events[revision]:
-            left.pop(event.kv.key, None)
+    leased_keys: dict[bytes, int] = {}
+    for revision in sorted(recorded.events):
+        for event in recorded.events[revision]:
+            leased_keys.pop(event.kv.key, None)
             if event.kv.lease:
-                left[event.kv.key] = event.kv.lease
-    if left:
-        raise Violation(f"leases do not end: {left}")
+                leased_keys[event.kv.key] = event.kv.lease
+    if leased_keys:
+        raise Violation(f"leases do not end: {leased_keys}")
 
 
 async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int) -> None:
@@ -285,7 +291,7 @@ async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int)
     for _ in endpoints:
         for serializable in (False, True):
             await client.call(
-                lambda at: at.kv.Range,
+                lambda index: index.kv.Range,
                 pb.RangeRequest(
                     key=b"\0", range_end=b"\0", revision=revision, serializable=serializable
                 ),
@@ -303,19 +309,24 @@ async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int)
 
 async def _hash(endpoint: Endpoint, revision: int) -> tuple[int, int] | None:
     try:
-        answer = await endpoint.maintenance.HashKV(pb.HashKVRequest(revision=revision), timeout=5)
+        response = await endpoint.maintenance.HashKV(pb.HashKVRequest(revision=revision), timeout=5)
     except grpc.aio.AioRpcError:
         return None
-    return answer.hash, answer.compact_revision
+    return response.hash, response.compact_revision
 
 
-def _complaints(member: Member) -> list[str]:
+def _logged_bugs(member: Member) -> list[str]:
     """Return the first sign of a bug in a member's log."""
     if not member.log.exists():
         return []
     lines = member.log.read_text(errors="replace").splitlines()
-    shown = [at for at, line in enumerate(lines) if any(one in line for one in COMPLAINTS)]
-    return [f"{member.name} said: {' / '.join(lines[at : at + 30])[-2500:]}" for at in shown[:1]]
+    matches = [
+        index for index, line in enumerate(lines) if any(each in line for each in BUG_MARKERS)
+    ]
+    return [
+        f"{member.name} said: {' / '.join(lines[index : index + 30])[-2500:]}"
+        for index in matches[:1]
+    ]
 
 
 def _tail(member: Member) -> str:

@@ -124,18 +124,18 @@ class Client:
         return call
 
 
-async def ask(client: Client, load: Load) -> None:
+async def run_kv_load(client: Client, load: Load) -> None:
     """Send random key-value requests until cancelled."""
     rng = client.rng
     kinds: list[Callable[[Client, Load], tuple[Callable[[Endpoint], Any], Any]]] = []
     for kind, weight in (
         (_put, 5),
         (_delete, 2),
-        (_guarded, 4),
-        (_many, 4),
+        (_compare_and_put, 4),
+        (_write_many, 4),
         (_read_many, 2),
         (_range, 5),
-        (_past, 1),
+        (_historical_range, 1),
         (_register_read, 4),
         (_register_write, 2),
         (_register_swap, 4),
@@ -144,11 +144,11 @@ async def ask(client: Client, load: Load) -> None:
     while True:
         pick, request = rng.choice(kinds)(client, load)
         call = await client.call(pick, request)
-        _learn(client, call)
+        _remember_reads(client, call)
         await asyncio.sleep(rng.uniform(0, load.pause_max_s))
 
 
-def _learn(client: Client, call: Call) -> None:
+def _remember_reads(client: Client, call: Call) -> None:
     """Remember the values and revisions read, for later comparisons."""
     if isinstance(call.answer, pb.RangeResponse) and not call.request.count_only:
         for one in call.answer.kvs:
@@ -161,7 +161,7 @@ def _learn(client: Client, call: Call) -> None:
 
 def _put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     rng = client.rng
-    return lambda at: at.kv.Put, pb.PutRequest(
+    return lambda member: member.kv.Put, pb.PutRequest(
         key=rng.choice(KEYS),
         value=client.next_value(load.value_bytes),
         prev_kv=rng.random() < 0.3,
@@ -171,17 +171,17 @@ def _put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
 def _delete(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     rng = client.rng
     first, second = sorted(rng.sample(KEYS, 2))
-    return lambda at: at.kv.DeleteRange, pb.DeleteRangeRequest(
+    return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(
         key=first,
         range_end=second if rng.random() < 0.3 else b"",
         prev_kv=rng.random() < 0.3,
     )
 
 
-def _guarded(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _compare_and_put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     """Put a key if its mod revision is the last one read; otherwise read it."""
     key = client.rng.choice(KEYS)
-    return lambda at: at.kv.Txn, pb.TxnRequest(
+    return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[
             pb.Compare(
                 target=pb.Compare.MOD, key=key, mod_revision=client.mod_revisions.get(key, 0)
@@ -192,11 +192,11 @@ def _guarded(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any
     )
 
 
-def _many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _write_many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     """Write several keys and read them back in one transaction."""
     one, two, three = client.rng.sample(KEYS, 3)
     everything = pb.RequestOp(request_range=pb.RangeRequest(key=b"key/", range_end=b"key0"))
-    return lambda at: at.kv.Txn, pb.TxnRequest(
+    return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[
             pb.Compare(target=pb.Compare.VERSION, result=pb.Compare.GREATER, key=one, version=0),
             pb.Compare(target=pb.Compare.CREATE, result=pb.Compare.NOT_EQUAL, key=two),
@@ -220,7 +220,7 @@ def _put_request(client: Client, load: Load, key: bytes) -> pb.PutRequest:
 
 def _read_many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     first, second = client.rng.sample(KEYS, 2)
-    return lambda at: at.kv.Txn, pb.TxnRequest(
+    return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[pb.Compare(target=pb.Compare.VERSION, key=first, version=0)],
         success=[pb.RequestOp(request_range=pb.RangeRequest(key=second))],
         failure=[
@@ -240,26 +240,26 @@ def _range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
         request.limit = rng.choice((0, 0, 2))
         request.keys_only = rng.random() < 0.2
         request.count_only = rng.random() < 0.1
-    return lambda at: at.kv.Range, request
+    return lambda member: member.kv.Range, request
 
 
-def _past(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _historical_range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     latest = max(client.mod_revisions.values(), default=1)
     revision = max(1, latest - client.rng.randrange(40))
-    return lambda at: at.kv.Range, pb.RangeRequest(
+    return lambda member: member.kv.Range, pb.RangeRequest(
         key=b"key/", range_end=b"key0", revision=revision
     )
 
 
 def _register_read(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
-    return lambda at: at.kv.Range, pb.RangeRequest(key=client.rng.choice(REGISTER_KEYS))
+    return lambda member: member.kv.Range, pb.RangeRequest(key=client.rng.choice(REGISTER_KEYS))
 
 
 def _register_write(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     key = client.rng.choice(REGISTER_KEYS)
     if client.rng.random() < 0.3:
-        return lambda at: at.kv.DeleteRange, pb.DeleteRangeRequest(key=key)
-    return lambda at: at.kv.Put, pb.PutRequest(key=key, value=client.next_value())
+        return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(key=key)
+    return lambda member: member.kv.Put, pb.PutRequest(key=key, value=client.next_value())
 
 
 def _register_swap(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
@@ -269,7 +269,7 @@ def _register_swap(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any
     if expected is not None:
         compare = pb.Compare(target=pb.Compare.VALUE, key=key, value=expected)
     write = pb.PutRequest(key=key, value=client.next_value())
-    return lambda at: at.kv.Txn, pb.TxnRequest(
+    return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[compare], success=[pb.RequestOp(request_put=write)]
     )
 
@@ -282,7 +282,9 @@ async def lease(client: Client) -> None:
     while True:
         await asyncio.sleep(rng.uniform(0, 0.5))
         ttl_s = rng.choice((2, 3, 4))
-        granted = await client.call(lambda at: at.lease.LeaseGrant, pb.LeaseGrantRequest(TTL=ttl_s))
+        granted = await client.call(
+            lambda member: member.lease.LeaseGrant, pb.LeaseGrantRequest(TTL=ttl_s)
+        )
         if granted.outcome is not Outcome.OK:
             continue
         id = granted.answer.ID
@@ -290,16 +292,16 @@ async def lease(client: Client) -> None:
             number += 1
             key = LEASED + b"%s/%d" % (client.name.encode(), number)
             put = pb.PutRequest(key=key, value=client.next_value(), lease=id)
-            await client.call(lambda at: at.kv.Put, put)
+            await client.call(lambda member: member.kv.Put, put)
         for _ in range(rng.randrange(6)):
             await asyncio.sleep(ttl_s / 3)
             renewed = await client.call(
-                lambda at: _keep_alive(at), pb.LeaseKeepAliveRequest(ID=id), 1.5
+                lambda member: _keep_alive(member), pb.LeaseKeepAliveRequest(ID=id), 1.5
             )
             if renewed.outcome is Outcome.OK and renewed.answer.TTL <= 0:
                 break
         if rng.random() < 0.4:
-            await client.call(lambda at: at.lease.LeaseRevoke, pb.LeaseRevokeRequest(ID=id))
+            await client.call(lambda member: member.lease.LeaseRevoke, pb.LeaseRevokeRequest(ID=id))
 
 
 def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
@@ -309,8 +311,8 @@ def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
         async def requests() -> AsyncIterator[pb.LeaseKeepAliveRequest]:
             yield request
 
-        async for answer in endpoint.lease.LeaseKeepAlive(requests(), timeout=timeout):
-            return answer
+        async for response in endpoint.lease.LeaseKeepAlive(requests(), timeout=timeout):
+            return response
         raise ConnectionError("the stream of renewals ended without an answer")
 
     return once
@@ -324,6 +326,6 @@ async def compact(client: Client, complete_to: Callable[[], int]) -> None:
         revision = complete_to() - rng.randrange(100)
         if revision > 1:
             await client.call(
-                lambda at: at.kv.Compact,
+                lambda member: member.kv.Compact,
                 pb.CompactionRequest(revision=revision, physical=rng.random() < 0.3),
             )

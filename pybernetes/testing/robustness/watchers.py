@@ -8,7 +8,7 @@ import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from .history import History, Watched
+from .history import History, WatchLog
 from .traffic import KEYS, LEASED, REGISTER_KEYS, Client
 from .watches import Record
 
@@ -44,11 +44,11 @@ class Watcher:
         """
         self.next_revision = request.start_revision
         while True:
-            again = pb.WatchCreateRequest()
-            again.CopyFrom(request)
-            again.start_revision = self.next_revision
-            watched = Watched(
-                self._client.name, self._client.endpoint.name, again, time.monotonic()
+            resumed = pb.WatchCreateRequest()
+            resumed.CopyFrom(request)
+            resumed.start_revision = self.next_revision
+            watched = WatchLog(
+                self._client.name, self._client.endpoint.name, resumed, time.monotonic()
             )
             self._history.watches.append(watched)
             try:
@@ -60,7 +60,7 @@ class Watcher:
             await asyncio.sleep(AFTER_ERROR_S)
             self._client.move()
 
-    async def _stream(self, watched: Watched, *, bookmarks: bool) -> None:
+    async def _stream(self, watched: WatchLog, *, bookmarks: bool) -> None:
         call = self._client.endpoint.watch.Watch()
         try:
             async with asyncio.timeout(IDLE_S):
@@ -94,11 +94,13 @@ class Watcher:
             self.next_revision = max(self.next_revision, response.header.revision + 1)
 
 
-async def glance(client: Client, history: History, complete_to: Callable[[], int]) -> None:
+async def run_short_watches(
+    client: Client, history: History, complete_to: Callable[[], int]
+) -> None:
     """Repeatedly run a few short-lived watches on one stream, until cancelled."""
     rng = client.rng
     while True:
-        requests = [_drawn(client, complete_to()) for _ in range(rng.choice((1, 1, 2, 4)))]
+        requests = [_random_watch(client, complete_to()) for _ in range(rng.choice((1, 1, 2, 4)))]
         try:
             async with asyncio.timeout(rng.uniform(0.5, 4)):
                 await _watch_together(client, history, requests)
@@ -107,7 +109,7 @@ async def glance(client: Client, history: History, complete_to: Callable[[], int
             client.move()
 
 
-def _drawn(client: Client, complete_to: int) -> pb.WatchCreateRequest:
+def _random_watch(client: Client, complete_to: int) -> pb.WatchCreateRequest:
     """Return a random watch request: a key or a range, from now or from a past revision."""
     rng = client.rng
     request = pb.WatchCreateRequest(prev_kv=rng.random() < 0.5)
@@ -131,12 +133,12 @@ async def _watch_together(
 ) -> None:
     """Open watches on one stream and record their responses, occasionally cancelling one."""
     rng, endpoint = client.rng, client.endpoint
-    watches: dict[int, Watched] = {}
+    watches: dict[int, WatchLog] = {}
     call = endpoint.watch.Watch()
     try:
         for id, request in enumerate(requests, 1):
             request.watch_id = id
-            watches[id] = Watched(client.name, endpoint.name, request, time.monotonic())
+            watches[id] = WatchLog(client.name, endpoint.name, request, time.monotonic())
             history.watches.append(watches[id])
             await call.write(pb.WatchRequest(create_request=request))
         while watches:

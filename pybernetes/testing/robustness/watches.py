@@ -10,7 +10,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from ..etcd_model import Event, World, covers
-from .history import Watched
+from .history import WatchLog
 from .revisions import Ordered
 
 Filter = pb.WatchCreateRequest.FilterType
@@ -27,31 +27,31 @@ class Record:
 
     violations: list[str] = field(default_factory=list)
 
-    def add(self, at_s: float, response: pb.WatchResponse, who: str) -> None:
+    def add(self, at_s: float, response: pb.WatchResponse, watcher: str) -> None:
         """Add a response of a full-range watch."""
         for revision, events in by_revision(response.events):
             bare = tuple(_without_previous(event) for event in events)
-            known = self.events.setdefault(revision, bare)
+            existing = self.events.setdefault(revision, bare)
             self.first_seen_s.setdefault(revision, at_s)
-            if known != bare:
+            if existing != bare:
                 self.violations.append(
-                    f"watches disagree about revision {revision}: {who} saw"
-                    f" {_brief(bare)}, another {_brief(known)}"
+                    f"watches disagree about revision {revision}: {watcher} saw"
+                    f" {_brief(bare)}, another {_brief(existing)}"
                 )
         while self.complete_to + 1 in self.events:
             self.complete_to += 1
 
 
-def is_of_everything(request: pb.WatchCreateRequest) -> bool:
+def is_full_range(request: pb.WatchCreateRequest) -> bool:
     """Return whether a watch matches every event."""
     return request.key == b"\0" and request.range_end == b"\0" and not request.filters
 
 
-def record(watches: Iterable[Watched]) -> Record:
+def record(watches: Iterable[WatchLog]) -> Record:
     """Combine the events of all full-range watches."""
     found = Record()
     for watch in watches:
-        if is_of_everything(watch.request):
+        if is_full_range(watch.request):
             for at_s, response in watch.responses:
                 found.add(at_s, response, str(watch))
     return found
@@ -67,7 +67,7 @@ def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
     return groups
 
 
-def check_watch(watch: Watched, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
+def check_watch(watch: WatchLog, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
     """Yield the violations of a watch. Without `bookmarks`, progress notifications are ignored."""
     world, request = ordered.world, watch.request
     next_revision = request.start_revision
@@ -80,9 +80,9 @@ def check_watch(watch: Watched, ordered: Ordered, *, bookmarks: bool = True) -> 
             return
         if not response.events:
             if bookmarks:
-                told = response.header.revision
-                yield from _missed(watch, world, next_revision, told)
-                next_revision = max(next_revision, told + 1)
+                progress_revision = response.header.revision
+                yield from _missed(watch, world, next_revision, progress_revision)
+                next_revision = max(next_revision, progress_revision + 1)
             continue
         for revision, events in by_revision(response.events):
             if revision < next_revision:
@@ -95,22 +95,24 @@ def check_watch(watch: Watched, ordered: Ordered, *, bookmarks: bool = True) -> 
             yield f"a header older than its events, {response.header.revision}: {watch}"
 
 
-def _missed(watch: Watched, world: World, first: int, last: int) -> Iterator[str]:
+def _missed(watch: WatchLog, world: World, first: int, last: int) -> Iterator[str]:
     """Yield a violation for the first skipped revision."""
     for revision in range(max(first, 2), min(last, world.revision) + 1):
-        if _shown(watch.request, world, revision):
+        if _expected_events(watch.request, world, revision):
             yield f"revision {revision} was left out (before {last}): {watch}"
             return
 
 
 def _check_revision(
-    watch: Watched, ordered: Ordered, at_s: float, revision: int, events: list[Event]
+    watch: WatchLog, ordered: Ordered, at_s: float, revision: int, events: list[Event]
 ) -> Iterator[str]:
     world = ordered.world
     if revision > world.revision:
         yield f"revision {revision} never happened: {watch}"
         return
-    if [_without_previous(event) for event in events] != _shown(watch.request, world, revision):
+    if [_without_previous(event) for event in events] != _expected_events(
+        watch.request, world, revision
+    ):
         yield f"revision {revision} came as {_brief(events)}: {watch}"
     writer = ordered.writers.get(revision)
     if writer is not None and at_s < writer.invoked_s:
@@ -124,10 +126,10 @@ def _check_revision(
             yield f"a wrong previous value at {revision}: {_brief([event])}: {watch}"
 
 
-def _shown(request: pb.WatchCreateRequest, world: World, revision: int) -> list[Event]:
+def _expected_events(request: pb.WatchCreateRequest, world: World, revision: int) -> list[Event]:
     """Return the events of a revision that a watch should receive."""
     unwanted = {
-        {Filter.NOPUT: Event.PUT, Filter.NODELETE: Event.DELETE}[one] for one in request.filters
+        {Filter.NOPUT: Event.PUT, Filter.NODELETE: Event.DELETE}[each] for each in request.filters
     }
     return [
         event

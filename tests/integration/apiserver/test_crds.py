@@ -111,9 +111,9 @@ def test_it_is_served_at_once_and_gone_at_once(api: ApiSession) -> None:
         assert "comets" in {each["name"] for each in listed}
         api.delete(f"{DEFINITIONS}/comets.{GROUP}")
         deadline = time.monotonic() + WAIT_S
-        while api.ask("GET", f"{DEFINITIONS}/comets.{GROUP}").status != 404:
+        while api.request("GET", f"{DEFINITIONS}/comets.{GROUP}").status != 404:
             assert time.monotonic() < deadline
-        api.refused(404, "GET", path)
+        api.expect_error(404, "GET", path)
 
 
 def test_objects_with_finalizers_hold_their_definition(api: ApiSession) -> None:
@@ -129,7 +129,7 @@ def test_objects_with_finalizers_hold_their_definition(api: ApiSession) -> None:
         assert time.monotonic() < deadline
     said = condition(api.server, f"moons.{GROUP}", "Terminating")
     assert (said["status"], said["reason"]) == ("True", "InstanceDeletionInProgress")
-    refusal = api.refused(403, "POST", path, resource("Moon", "late"))
+    refusal = api.expect_error(403, "POST", path, resource("Moon", "late"))
     assert refusal["message"] == (
         f'moons.{GROUP} "late" is forbidden: '
         "create not allowed while custom resource definition is terminating"
@@ -139,7 +139,7 @@ def test_objects_with_finalizers_hold_their_definition(api: ApiSession) -> None:
     )
     assert "create" not in offered["verbs"]
     api.patch(f"{path}/held", {"metadata": {"finalizers": None}})
-    while api.ask("GET", f"{DEFINITIONS}/moons.{GROUP}").status != 404:
+    while api.request("GET", f"{DEFINITIONS}/moons.{GROUP}").status != 404:
         assert time.monotonic() < deadline
 
 
@@ -149,10 +149,10 @@ def test_names_belong_to_who_was_first(api: ApiSession) -> None:
     said = condition(api.server, f"plates.{GROUP}", "NamesAccepted")
     assert (said["status"], said["reason"]) == ("False", "ShortNamesConflict")
     assert said["message"] == '"pl" is already in use'
-    api.refused(404, "GET", f"/apis/{GROUP}/v1/plates")
+    api.expect_error(404, "GET", f"/apis/{GROUP}/v1/plates")
     api.delete(f"{DEFINITIONS}/planets.{GROUP}")
     deadline = time.monotonic() + WAIT_S
-    while api.ask("GET", f"/apis/{GROUP}/v1/plates").status != 200:
+    while api.request("GET", f"/apis/{GROUP}/v1/plates").status != 200:
         assert time.monotonic() < deadline
 
 
@@ -192,7 +192,7 @@ def test_versions_come_and_go(api: ApiSession) -> None:
     older = path.replace("/v1/", "/v1beta1/")
     api.post(older, resource("Sun", "one", "v1beta1", image="a"))
     assert api.get(f"{path}/one")["apiVersion"] == f"{GROUP}/v1"
-    answer = api.ask("GET", older)
+    answer = api.request("GET", older)
     assert answer.warnings == (f"{GROUP}/v1beta1 Sun is deprecated; use {GROUP}/v1 Sun",)
     assert [item["apiVersion"] for item in answer.body["items"]] == [f"{GROUP}/v1beta1"]
     found = api.get(f"{DEFINITIONS}/suns.{GROUP}")
@@ -201,7 +201,7 @@ def test_versions_come_and_go(api: ApiSession) -> None:
     found = api.put(f"{DEFINITIONS}/suns.{GROUP}", found)
     assert found["status"]["storedVersions"] == ["v1", "v2"]
     assert api.get(f"{path.replace('/v1/', '/v2/')}/one")["spec"] == {"image": "a"}
-    api.refused(404, "GET", older)
+    api.expect_error(404, "GET", older)
 
 
 def test_media_types_are_those_of_kinds_without_messages(
@@ -209,7 +209,7 @@ def test_media_types_are_those_of_kinds_without_messages(
 ) -> None:
     path = define(api.server, "dwarfs")
     made = api.post(path, resource("Dwarf", "one", image="a"))
-    answer = api.ask("GET", f"{path}/one", accept=f"{PROTOBUF},application/json")
+    answer = api.request("GET", f"{path}/one", accept=f"{PROTOBUF},application/json")
     assert (answer.content_type, answer.body) == ("application/json", made)
     connection = kube.connect()
     connection.request("GET", f"{path}/one", headers={"Accept": PROTOBUF})
@@ -220,10 +220,10 @@ def test_media_types_are_those_of_kinds_without_messages(
     connection.request("GET", f"{path}/one", headers={"Accept": partial})
     assert connection.getresponse().read().startswith(b"k8s\x00")
     connection.close()
-    assert "kind: Dwarf" in api.ask("GET", f"{path}/one", accept="application/yaml").body
+    assert "kind: Dwarf" in api.request("GET", f"{path}/one", accept="application/yaml").body
     body = b"k8s\x00\n\x00"
-    api.refused(400, "POST", path, body, content_type=PROTOBUF)
-    listed = api.refused(415, "PATCH", f"{path}/one", {}, content_type=STRATEGIC)
+    api.expect_error(400, "POST", path, body, content_type=PROTOBUF)
+    listed = api.expect_error(415, "PATCH", f"{path}/one", {}, content_type=STRATEGIC)
     assert listed["message"].endswith(f"application/json-patch+json, {MERGE}, {APPLY}")
     table = api.get(path, accept=TABLE)
     assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Age"]
@@ -231,15 +231,15 @@ def test_media_types_are_those_of_kinds_without_messages(
 
 def test_objects_must_say_what_they_are(api: ApiSession) -> None:
     path = define(api.server, "rings")
-    api.refused(400, "POST", path, {"metadata": {"name": "one"}})
+    api.expect_error(400, "POST", path, {"metadata": {"name": "one"}})
     text = f"the API version in the data (v1) does not match the expected API version ({GROUP}/v1)"
     wrong = {**resource("Ring", "one"), "apiVersion": "v1"}
-    assert api.refused(400, "POST", path, wrong)["message"] == text
-    refusal = api.refused(422, "POST", path, resource("Rung", "one"))
+    assert api.expect_error(400, "POST", path, wrong)["message"] == text
+    refusal = api.expect_error(422, "POST", path, resource("Rung", "one"))
     assert 'kind: Invalid value: "Rung": must be Ring' in refusal["message"]
     made = api.post(path, resource("Ring", "one"))
     del made["metadata"]["resourceVersion"]
-    refusal = api.refused(422, "PUT", f"{path}/one", made)
+    refusal = api.expect_error(422, "PUT", f"{path}/one", made)
     assert "metadata.resourceVersion" in refusal["message"]
 
 

@@ -91,12 +91,12 @@ class World:
                 connection.close()
                 return response.status
         if method == "GET":
-            return session.ask(method, path).status
+            return session.request(method, path).status
         body = None if method == "DELETE" else call.body
         content_type = call.patch_type if method == "PATCH" else JSON
         query = f"&fieldSelector={BY_NAME}" if call.verb == "deletecollection" else ""
         path += f"?dryRun=All{query}"
-        return session.ask(method, path, body, content_type=content_type).status
+        return session.request(method, path, body, content_type=content_type).status
 
     def grpc(self, call: Call, audit_id: str) -> int:
         """Return the HTTP code of the error, or 200."""
@@ -199,7 +199,7 @@ def allow(_path: str, review: Any) -> Any:
 
 def configure(world: World) -> None:
     def create(path: str, name: str, **fields: Any) -> None:
-        answer = world.admin.ask("POST", path, {"metadata": {"name": name}, **fields})
+        answer = world.admin.request("POST", path, {"metadata": {"name": name}, **fields})
         assert answer.status == 201, answer.body
 
     def bind(place: str, user: str, role: str) -> None:
@@ -262,10 +262,10 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 def discovered(world: World) -> Iterator[tuple[str, Any, list[str]]]:
     """Yield each resource of each group version, with the names of its subresources."""
-    groups = world.admin.ask("GET", "/apis").body["groups"]
+    groups = world.admin.request("GET", "/apis").body["groups"]
     for version in ["v1", *(v["groupVersion"] for group in groups for v in group["versions"])]:
         root = "apis" if "/" in version else "api"
-        listed = world.admin.ask("GET", f"/{root}/{version}").body["resources"]
+        listed = world.admin.request("GET", f"/{root}/{version}").body["resources"]
         names = [each["name"].partition("/") for each in listed]
         for resource in listed:
             if "/" not in resource["name"]:

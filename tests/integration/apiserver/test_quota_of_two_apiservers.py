@@ -17,7 +17,7 @@ WRITERS = 8
 @pytest.fixture
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServerProcess, ...]]:
     with running_apiserver(tmp_path_factory.mktemp("pair"), "pybernetes") as one:
-        other = one.beside()
+        other = one.new_replica()
         try:
             other.start_apiserver()
             yield one, other

@@ -31,7 +31,7 @@ def pair(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Pair]:
     with running_apiserver(tmp_path_factory.mktemp("pair"), request.param) as one:
-        other = one.beside()
+        other = one.new_replica()
         try:
             other.start_apiserver()
             yield one, other

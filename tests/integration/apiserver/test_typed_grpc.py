@@ -295,7 +295,7 @@ def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World
     ):
         body = {"metadata": metadata, "spec": spec}
         url = f"/api/v1/namespaces/{HERE['namespace']}/{plural.lower()}?dryRun=All"
-        assert world.rest.ask("POST", url, body).warnings == (f"{path}: {text}",)
+        assert world.rest.request("POST", url, body).warnings == (f"{path}: {text}",)
         world.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
         assert ("warning", f"{path}: {text}") in world.admin.headers
     dual = {"ports": [{"port": 80}], "ipFamilyPolicy": "RequireDualStack"}
@@ -366,7 +366,7 @@ def only_seat_taken(world: World, token: str) -> Iterator[None]:
     held = []
     probe = ApiSession(world.server, None, {"Authorization": f"Bearer {token}"})
     try:
-        while probe.ask("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
+        while probe.request("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
             assert len(held) < 100
             held.append(connection := world.server.connect(None))
             connection.putrequest("POST", "/api/v1/namespaces/default/configmaps")
@@ -387,7 +387,7 @@ def over_rest(world: World, verb: str, plural: str, body: Any, headers: dict[str
     if verb == "Create":
         body = {"metadata": {"namespace": "parity", **body}}
     with closing(ApiSession(world.server, None, headers)) as session:
-        answer = session.ask(method, path, body, **media)
+        answer = session.request(method, path, body, **media)
     if answer.status < 300:
         return 200, list(answer.warnings), []
     retry = answer.body.get("details", {}).get("retryAfterSeconds")
@@ -422,7 +422,7 @@ def test_a_network_policy_that_no_node_enforces_gets_a_warning(world: World) -> 
     world.admin("networking.v1.NetworkPolicies/Create", policy)
     assert [value for key, value in world.admin.headers if key == "warning"] == [warning]
     path = f"/apis/networking.k8s.io/v1/namespaces/{HERE['namespace']}/networkpolicies"
-    assert world.rest.ask("POST", path, policy).warnings == (warning,)
+    assert world.rest.request("POST", path, policy).warnings == (warning,)
 
 
 def audited(world: World, ids: list[str]) -> list[Any]:

@@ -39,7 +39,7 @@ def settle(ctl: Transcript) -> None:
     while not (said := ctl.run_unrecorded(*add)):
         assert time.monotonic() < deadline
         time.sleep(POLL_S)
-    ctl.ask("member", "remove", f"{json.loads(said)['member']['ID']:x}")
+    ctl.run_json("member", "remove", f"{json.loads(said)['member']['ID']:x}")
 
 
 def test_members_and_their_state_are_shown(compare: Compare) -> None:
@@ -62,7 +62,7 @@ def test_members_and_their_state_are_shown(compare: Compare) -> None:
 
 def test_wrong_changes_of_members_are_refused(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
-        members = ctl.ask("member", "list")["members"]
+        members = ctl.run_json("member", "list")["members"]
         first = f"{members[0]['ID']:x}"
         settle(ctl)
         url = members[0]["peerURLs"][0]
@@ -86,9 +86,9 @@ def test_a_learner_comes_and_goes(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
         settle(ctl)
         peer = "--peer-urls=http://127.0.0.1:1"
-        said = ctl.ask("member", "add", "late", peer, "--learner")
+        said = ctl.run_json("member", "add", "late", peer, "--learner")
         ctl.name_id(said["member"]["ID"], "id of late")
-        assert len(ctl.ask("member", "list")["members"]) == 4
+        assert len(ctl.run_json("member", "list")["members"]) == 4
         ctl.run("member", "add", "later", "--peer-urls=http://127.0.0.1:2", "--learner")
         ctl.run("member", "promote", f"{said['member']['ID']:x}")
         ctl.run("member", "remove", f"{said['member']['ID']:x}")
@@ -100,17 +100,17 @@ def test_a_learner_comes_and_goes(compare: Compare) -> None:
 
 def test_leadership_is_moved(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
-        status = ctl.ask("endpoint", "status", ctl.all_endpoints)
+        status = ctl.run_json("endpoint", "status", ctl.all_endpoints)
         leader = status[0]["Status"]["leader"]
         heir = min(
             member["ID"]
-            for member in ctl.ask("member", "list")["members"]
+            for member in ctl.run_json("member", "list")["members"]
             if member["ID"] != leader
         )
         ctl.name_id(leader, "the leader")
         ctl.name_id(heir, "its heir")
         ctl.run("move-leader", f"{heir:x}", ctl.all_endpoints)
-        assert ctl.ask("endpoint", "status", ctl.all_endpoints)[0]["Status"]["leader"] == heir
+        assert ctl.run_json("endpoint", "status", ctl.all_endpoints)[0]["Status"]["leader"] == heir
         ctl.run("put", "moved", "yes")
 
     compare(story)

@@ -40,7 +40,7 @@ def test_keys_are_read(compare: Compare) -> None:
         ctl.run(*read, "--consistency=s", "--limit=1")
         ctl.run("get", "get/c", "--from-key", "--limit=2")
         ctl.run("--hex", "get", "get/c")
-        now = ctl.ask("get", "get/b")["header"]["revision"]
+        now = ctl.run_json("get", "get/b")["header"]["revision"]
         for back in range(6):
             ctl.run(*read, f"--rev={now - back}", "-w", "fields")
         ctl.run("get", "get/a", f"--rev={now + 1_000}")
@@ -119,7 +119,7 @@ def test_transactions_are_run(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
         ctl.run("put", "txn/a", "1")
         ctl.run("put", "txn/a", "2")
-        made = ctl.ask("get", "txn/a")["kvs"][0]["create_revision"]
+        made = ctl.run_json("get", "txn/a")["kvs"][0]["create_revision"]
         put, get = "put txn/b yes", "get txn/a\nget txn/ --prefix --limit=1"
         tests = {"val": 2, "value": 2, "ver": 2, "version": 2, "c": made, "create": made}
         for target, value in (tests | {"m": made + 1, "mod": made + 1}).items():
@@ -160,7 +160,7 @@ def test_history_is_forgotten(compare: Compare) -> None:
             ctl.run("put", "past/a", str(number))
         ctl.run("put", "past/b", "gone")
         ctl.run("del", "past/b")
-        now = ctl.ask("get", "past/a")["header"]["revision"]
+        now = ctl.run_json("get", "past/a")["header"]["revision"]
         ctl.run("compaction", str(now - 4))
         ctl.run("get", "past/a", f"--rev={now - 5}")
         ctl.run("get", "past/a", f"--rev={now - 4}")
@@ -223,7 +223,7 @@ def test_leases_are_granted_kept_and_revoked(compare: Compare) -> None:
 def test_changes_are_watched(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
         ctl.run("put", "watch/a", "before")
-        first = ctl.ask("get", "watch/a")["kvs"][0]["mod_revision"]
+        first = ctl.run_json("get", "watch/a")["kvs"][0]["mod_revision"]
         with (
             ctl.background("watch", "watch/a", f"--rev={first}") as key,
             ctl.background("watch", "watch/", "--prefix", f"--rev={first}", "--prev-kv") as prefix,
@@ -255,7 +255,7 @@ def test_changes_are_watched(compare: Compare) -> None:
 
 def test_watches_are_typed_and_run_commands(compare: Compare) -> None:
     def story(ctl: Transcript) -> None:
-        now = ctl.ask("get", "x")["header"]["revision"]
+        now = ctl.run_json("get", "x")["header"]["revision"]
         with ctl.background("watch", "--interactive") as typed:
             typed.write_stdin("watch typed/a\n")
             typed.write_stdin("nonsense\n")
@@ -266,7 +266,7 @@ def test_watches_are_typed_and_run_commands(compare: Compare) -> None:
             ctl.run("put", "typed/z", "1")
             typed.lines(3)
         variables = 'env | grep ^ETCD_WATCH | sort; printf "end\\n"'
-        first = ctl.ask("get", "x")["header"]["revision"] + 1
+        first = ctl.run_json("get", "x")["header"]["revision"] + 1
         ctl.run("put", "exec/a", "1")
         ctl.run("del", "exec/a")
         watch = ("watch", "exec/", "--prefix", f"--rev={first}", "--", "sh", "-c", variables)

@@ -165,7 +165,7 @@ def test_the_same_nodes_can_run_a_pod_and_have_the_same_scores(world: World) -> 
     for number in range(PODS):
         pod = world.add_pod(generated.pod(world.rng, f"pod-{number}"))
         info = PodInfo.of(pod)
-        theirs = world.kube_scheduler.answer(f"{pod.metadata.namespace}/{pod.metadata.name}")
+        theirs = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
         ours = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
         if isinstance(ours, Unschedulable):
             assert theirs.message.startswith(ours.message), pod.spec
@@ -185,7 +185,7 @@ def test_many_nodes_have_the_same_scores_by_arithmetic(world: World) -> None:
     nominations = Nominations(world.cluster)
     for number in range(PODS):
         pod = world.add_pod(generated.pod(world.rng, f"pod-{number}"))
-        theirs = world.kube_scheduler.answer(f"{pod.metadata.namespace}/{pod.metadata.name}")
+        theirs = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
         ours = decide(PodInfo.of(pod), world.profile, world.cluster, nominations, world.rng)
         if isinstance(ours, Unschedulable):
             assert theirs.message.startswith(ours.message), pod.spec
@@ -222,7 +222,7 @@ def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
         tree = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
         pod = world.add_pod(tree)
         info, name = PodInfo.of(pod), f"default/{pod.metadata.name}"
-        theirs = world.kube_scheduler.answer(name)
+        theirs = world.kube_scheduler.decision(name)
         why = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
         if isinstance(why, Assigned):
             assert theirs.node in why.totals
@@ -236,7 +236,7 @@ def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
             continue
         preemptions += 1
         while not theirs.node:  # it is tried again with each of its victims that is gone
-            theirs = world.kube_scheduler.answer(name)
+            theirs = world.kube_scheduler.decision(name)
         left = {each["metadata"]["uid"] for each in world.ask("GET", "/api/v1/pods")["items"]}
         gone = {uid for uid in placed if uid not in left}
         same = next(each for each in ours if each.node == theirs.node)

@@ -59,13 +59,13 @@ class EngineHarness:
         """Record the peer that needs a snapshot."""
         self.snapshots_needed.append(peer)
 
-    def hears(self, peer: str, message: Message) -> list[Message]:
+    def receive(self, peer: str, message: Message) -> list[Message]:
         """Deliver a message from a peer; return the replies to that peer."""
         self.sent.clear()
         self.engine.on_message(peer, message)
         return [reply for to, reply in self.sent if to == peer]
 
-    def have(self, *terms: int) -> None:
+    def fill_log(self, *terms: int) -> None:
         """Append durable entries with these terms, starting at index 2."""
         for term in terms:
             self.journal.add(b"\0x", self.journal.last_index + 1, term)
@@ -90,7 +90,7 @@ class EngineHarness:
         for voter in voters:
             self.engine.on_message(voter, Vote(self.engine.term + 1, is_pre_vote=True))
 
-    def lead(self, *voters: str) -> None:
+    def become_leader(self, *voters: str) -> None:
         """Become leader with votes from these voters."""
         self.become_candidate(*voters)
         for voter in voters:
@@ -103,7 +103,9 @@ class EngineHarness:
         self.journal.sync(1_000)
         self.engine.on_synced()
 
-    def acked(self, peer: str, index: int, *, term: int | None = None, round: int = 0) -> None:
+    def receive_ack(
+        self, peer: str, index: int, *, term: int | None = None, round: int = 0
+    ) -> None:
         """Deliver a follower's acknowledgement of all entries up to `index`."""
         ack_term = self.engine.term if term is None else term
         self.engine.on_message(peer, Ack(ack_term, index + 1, True, round))
@@ -112,6 +114,6 @@ class EngineHarness:
 def follower(*terms: int, term: int) -> EngineHarness:
     """Return a follower of `b` in `term`, whose log entries have the given terms."""
     one = EngineHarness("b", "c")
-    one.have(*terms)
-    one.hears("b", Append(term, 1, 0, [], 1, 0))
+    one.fill_log(*terms)
+    one.receive("b", Append(term, 1, 0, [], 1, 0))
     return one

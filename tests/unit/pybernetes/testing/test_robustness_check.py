@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.testing.etcd_model import Event, Trial, World
-from pybernetes.testing.robustness.check import Promises, judge
-from pybernetes.testing.robustness.history import Call, History, Outcome, Watched, load
+from pybernetes.testing.etcd_model import Evaluation, Event, World
+from pybernetes.testing.robustness.check import Guarantees, check_history
+from pybernetes.testing.robustness.history import Call, History, Outcome, WatchLog, load
 
 EVERYTHING = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
 
@@ -23,14 +23,14 @@ class Perfect:
     def __init__(self) -> None:
         self.world = World()
         self.history = History()
-        self.watch = Watched("recorder", "s1", EVERYTHING, 0.0)
+        self.watch = WatchLog("recorder", "s1", EVERYTHING, 0.0)
         self.history.watches.append(self.watch)
         self.watch.responses.append((0.0, pb.WatchResponse(created=True)))
 
     def happen(self, request: Any, at_s: float) -> Any:
         """Do a request; return its answer, and let the watcher see what it did."""
-        trial = Trial(self.world, self.world.revision)
-        answer = trial.answer(request)
+        trial = Evaluation(self.world, self.world.revision)
+        answer = trial.evaluate(request)
         self.add(trial.events, at_s)
         answer.header.revision = self.world.revision
         return answer
@@ -60,7 +60,7 @@ class Perfect:
         return call
 
     def violations(self, **promises: Any) -> tuple[str, ...]:
-        return judge(self.history, Promises(**promises)).violations
+        return check_history(self.history, Guarantees(**promises)).violations
 
     def finds(self, what: str) -> bool:
         found = self.violations()
@@ -180,12 +180,12 @@ def test_a_transaction_that_took_the_wrong_branch_is_found(store: Perfect) -> No
 # Watches.
 
 
-def another_watch(store: Perfect, **request: Any) -> Watched:
+def another_watch(store: Perfect, **request: Any) -> WatchLog:
     """Open a watch that has seen all that the recorder saw."""
     one = pb.WatchCreateRequest()
     one.CopyFrom(EVERYTHING)
     one.MergeFrom(pb.WatchCreateRequest(**request))
-    watch = Watched("g", "s2", one, 0.0, list(store.watch.responses))
+    watch = WatchLog("g", "s2", one, 0.0, list(store.watch.responses))
     store.history.watches.append(watch)
     return watch
 
@@ -414,5 +414,5 @@ def test_a_saved_history_is_judged_the_same(store: Perfect, tmp_path: Path) -> N
     store.history.notes.append((1.0, "break: nothing"))
     store.history.save(tmp_path / "history.jsonl")
     again = load(tmp_path / "history.jsonl")
-    assert judge(again).violations == store.violations()
+    assert check_history(again).violations == store.violations()
     assert (again.notes, len(again.calls)) == (store.history.notes, len(store.history.calls))

@@ -49,13 +49,13 @@ class Stock:
         for voter in voters:
             self.transport._onNodeConnected(Node(voter))
         self.log = self.raft._SyncObj__raftLog
-        self.have(*log)
+        self.fill_log(*log)
 
     def _enter(self) -> None:
         syncobj.monotonicTime, syncobj.random = lambda: self.now_s, random.Random(1)
         self.sent.clear()
 
-    def have(self, *terms: int, command: bytes = NOOP) -> None:
+    def fill_log(self, *terms: int, command: bytes = NOOP) -> None:
         for term in terms:
             self.log.add(command, self.log[-1][1] + 1, term)
 
@@ -64,7 +64,7 @@ class Stock:
         self.now_s += after_s
         self.raft.doTick()
 
-    def hears(self, peer: str, type: str, **fields: Any) -> list[Fields]:
+    def receive(self, peer: str, type: str, **fields: Any) -> list[Fields]:
         self._enter()
         self.transport._onMessageReceived(Node(peer), {"type": type, **fields})
         return self.sent_to(peer)
@@ -75,16 +75,16 @@ class Stock:
     def appends(self, it: Append) -> list[Fields]:
         previous = {"prevLogIdx": it.previous_index, "prevLogTerm": it.previous_term}
         fields = {"term": it.term, "entries": it.entries, "commit_index": it.commit_index}
-        return self.hears("b", "append_entries", **previous, **fields)
+        return self.receive("b", "append_entries", **previous, **fields)
 
-    def lead(self, *voters: str) -> None:
+    def become_leader(self, *voters: str) -> None:
         self.tick(ELECTION_MAX_S)
         for voter in voters:
-            self.hears(voter, "response_vote", term=self.raft.raftCurrentTerm)
+            self.receive(voter, "response_vote", term=self.raft.raftCurrentTerm)
         assert self.raft._isLeader()
 
-    def acked(self, peer: str, index: int, **more: Any) -> None:
-        self.hears(
+    def receive_ack(self, peer: str, index: int, **more: Any) -> None:
+        self.receive(
             peer, "next_node_idx", next_node_idx=index + 1, success=True, reset=False, **more
         )
 
@@ -154,14 +154,14 @@ def test_an_acknowledgement_waits_for_fsync() -> None:
     append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
     assert [it["success"] for it in Stock("b", "c").appends(append)] == [True]
     one = EngineHarness("b", "c")
-    assert one.hears("b", append) == [HeartbeatAck(1, 0)]
+    assert one.receive("b", append) == [HeartbeatAck(1, 0)]
     one.sync()
     assert one.sent[-1] == ("b", Ack(1, 3, True, 0))
 
 
 def test_a_leader_commits_only_what_it_has_synced() -> None:
     stock = Stock()
-    stock.lead()
+    stock.become_leader()
     assert stock.raft.raftCommitIndex == 2  # in the tick that wrote it
     one = EngineHarness()
     one.expire_election_timeout()
@@ -179,7 +179,7 @@ def test_a_repeated_append_deletes_no_acknowledged_entry() -> None:
     stock.appends(append)
     assert stock.log[-1][1] == 2
     one = follower(1, 1, 1, term=1)
-    assert one.hears("b", append) == [Ack(1, 3, True, 0)]
+    assert one.receive("b", append) == [Ack(1, 3, True, 0)]
     assert one.journal.last_index == 4
 
 
@@ -187,7 +187,7 @@ def test_a_conflict_skips_a_whole_term() -> None:
     append = Append(3, 9, 2, [], 1, 0)
     (answer,) = Stock("b", "c", log=(1,) * 8).appends(append)
     assert answer["next_node_idx"] == 9
-    assert follower(*(1,) * 8, term=3).hears("b", append) == [Ack(3, 2, False, 0)]
+    assert follower(*(1,) * 8, term=3).receive("b", append) == [Ack(3, 2, False, 0)]
 
 
 # Answers.
@@ -195,13 +195,13 @@ def test_a_conflict_skips_a_whole_term() -> None:
 
 def test_an_acknowledgement_of_an_earlier_term_commits_nothing() -> None:
     stock = Stock("b", "c")
-    stock.lead("b")
-    stock.acked("b", 2, term=0)
+    stock.become_leader("b")
+    stock.receive_ack("b", 2, term=0)
     stock.tick()
     assert stock.raft.raftCommitIndex == 2
     one = EngineHarness("b", "c")
-    one.lead("b")
-    one.acked("b", 2, term=0)
+    one.become_leader("b")
+    one.receive_ack("b", 2, term=0)
     assert one.engine.commit_index == 1
 
 
@@ -209,37 +209,37 @@ def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(5, 1, 0, [], 1, 0))
     assert stock.appends(Append(1, 1, 0, [], 1, 0)) == []
-    (answer,) = follower(term=5).hears("c", Append(1, 1, 0, [], 1, 0))
+    (answer,) = follower(term=5).receive("c", Append(1, 1, 0, [], 1, 0))
     one = EngineHarness("b", "c")
-    one.lead("b")
-    one.hears("b", answer)
+    one.become_leader("b")
+    one.receive("b", answer)
     assert (one.engine.is_leader, one.engine.term) == (False, 5)
 
 
 def test_a_vote_counts_once_and_only_from_a_voter() -> None:
-    Stock("b", "c", "d", "e").lead("b", "b")
-    Stock("b", "c", "d", "e").lead("b", "f")
+    Stock("b", "c", "d", "e").become_leader("b", "b")
+    Stock("b", "c", "d", "e").become_leader("b", "f")
     one = EngineHarness("b", "c", "d", "e", learners=("f",))
     one.become_candidate("b", "c")
     for peer in ("b", "b", "f"):
-        one.hears(peer, Vote(1, is_pre_vote=False))
+        one.receive(peer, Vote(1, is_pre_vote=False))
     assert not one.engine.is_leader
-    one.hears("c", Vote(1, is_pre_vote=False))
+    one.receive("c", Vote(1, is_pre_vote=False))
     assert one.engine.is_leader
 
 
 def test_an_election_ends_when_the_voters_change() -> None:
     stock = Stock("b", "c", "d", "e")
     stock.tick(ELECTION_MAX_S)
-    stock.hears("b", "response_vote", term=1)
+    stock.receive("b", "response_vote", term=1)
     stock.raft._SyncObj__doChangeCluster(["rem", "b", Node("b")])
-    stock.hears("c", "response_vote", term=1)
+    stock.receive("c", "response_vote", term=1)
     assert stock.raft._isLeader()  # with two votes of four
     one = EngineHarness("b", "c", "d", "e")
     one.become_candidate("b", "c")
-    one.hears("b", Vote(1, is_pre_vote=False))
+    one.receive("b", Vote(1, is_pre_vote=False))
     one.engine.configure(("a", "c", "d", "e"), ())
-    one.hears("c", Vote(1, is_pre_vote=False))
+    one.receive("c", Vote(1, is_pre_vote=False))
     assert not one.engine.is_leader
 
 
@@ -257,15 +257,15 @@ def test_pre_vote_keeps_the_term_of_a_member_that_cannot_win() -> None:
 def test_a_follower_of_a_live_leader_ignores_candidates() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(1, 1, 0, [], 1, 0))
-    assert stock.hears("c", "request_vote", term=2, last_log_index=1, last_log_term=0)
-    assert follower(term=1).hears("c", RequestVote(2, 1, 0, False)) == []
+    assert stock.receive("c", "request_vote", term=2, last_log_index=1, last_log_term=0)
+    assert follower(term=1).receive("c", RequestVote(2, 1, 0, False)) == []
 
 
 def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
-    assert Stock("b", "c").hears("b", "request_vote", term=5, last_log_index=9, last_log_term=4)
+    assert Stock("b", "c").receive("b", "request_vote", term=5, last_log_index=9, last_log_term=4)
     one = EngineHarness("b", "c")
     one.engine.may_have_lost_data = True
-    assert one.hears("b", RequestVote(5, 9, 4, False)) == []
+    assert one.receive("b", RequestVote(5, 9, 4, False)) == []
 
 
 # The leader's sending.
@@ -274,13 +274,13 @@ def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
 def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
     count = 2 * LOG_LIMITS.window_entries
     stock = Stock("b", "c")
-    stock.lead("b")
-    stock.have(*(1,) * count)
+    stock.become_leader("b")
+    stock.fill_log(*(1,) * count)
     stock.tick(0.2)
     assert sum(len(it["entries"]) for it in stock.sent_to("b")) == count
     one = EngineHarness("b", "c")
-    one.lead("b")
-    one.acked("b", 2)
+    one.become_leader("b")
+    one.receive_ack("b", 2)
     one.sent.clear()
     for _ in range(count):
         one.engine.append(NOOP)
@@ -289,19 +289,19 @@ def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
 
 def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     stock = Stock("b", "c")
-    stock.lead("b")
-    stock.have(1, 1)
+    stock.become_leader("b")
+    stock.fill_log(1, 1)
     stock.tick(0.2)
-    stock.acked("b", 3)
+    stock.receive_ack("b", 3)
     stock.tick(0.2)
     assert [indexes(it["entries"]) for it in stock.sent_to("b")] == [[4]]
     one = EngineHarness("b", "c")
-    one.lead("b")
-    one.acked("b", 2)
+    one.become_leader("b")
+    one.receive_ack("b", 2)
     one.engine.append(NOOP)
     one.engine.append(NOOP)
     one.sent.clear()
-    one.acked("b", 3)
+    one.receive_ack("b", 3)
     one.now_s += 0.2
     one.engine.tick()
     assert one.taken("b") == [[]]
@@ -309,29 +309,29 @@ def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
 
 def test_a_follower_that_lost_its_log_no_longer_counts() -> None:
     stock = Stock("b", "c", "d", "e")
-    stock.lead("b", "c")
-    stock.acked("b", 2)
-    stock.hears("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
-    stock.acked("c", 2)
+    stock.become_leader("b", "c")
+    stock.receive_ack("b", 2)
+    stock.receive("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
+    stock.receive_ack("c", 2)
     stock.tick()
     assert stock.raft.raftCommitIndex == 2  # on two members of five
     one = EngineHarness("b", "c", "d", "e")
-    one.lead("b", "c")
-    one.acked("b", 2)
-    one.hears("b", Ack(1, 2, False, 0))
-    one.acked("c", 2)
+    one.become_leader("b", "c")
+    one.receive_ack("b", 2)
+    one.receive("b", Ack(1, 2, False, 0))
+    one.receive_ack("c", 2)
     assert one.engine.commit_index == 1
 
 
 def test_a_new_leader_does_not_scan_earlier_terms_in_every_tick() -> None:
     stock = Stock("b", "c", log=(0,) * 500)
-    stock.lead("b")
-    stock.acked("b", 501)
+    stock.become_leader("b")
+    stock.receive_ack("b", 501)
     assert library_calls(stock.tick)["_onTick", "__getEntries"] == 500
     one = EngineHarness("b", "c")
-    one.have(*(0,) * 500)
-    one.lead("b")
-    one.acked("b", 501)
+    one.fill_log(*(0,) * 500)
+    one.become_leader("b")
+    one.receive_ack("b", 501)
     assert library_calls(one.engine.tick)["_onTick", "__getEntries"] == 0
     assert one.engine.commit_index == 1
 
@@ -346,7 +346,7 @@ def test_a_committed_command_is_not_unpickled() -> None:
     with pytest.raises(ModuleNotFoundError, match="no_such_module"):
         stock.tick()
     one = EngineHarness("b", "c")
-    one.hears("b", append)
+    one.receive("b", append)
     one.engine.tick()
     assert one.engine.take_committed() == append.entries[0]
 
@@ -354,32 +354,32 @@ def test_a_committed_command_is_not_unpickled() -> None:
 def test_a_large_entry_is_not_pickled() -> None:
     command = NOOP * (2 << 20)
     stock = Stock("b", "c")
-    stock.lead("b")
-    stock.have(1, command=command)
+    stock.become_leader("b")
+    stock.fill_log(1, command=command)
     stock.tick(0.2)
     assert pickle.loads(b"".join(it["data"] for it in stock.sent_to("b"))) == (command, 3, 1)
     one = EngineHarness("b", "c")
-    one.lead("b")
-    one.acked("b", 2)
+    one.become_leader("b")
+    one.receive_ack("b", 2)
     one.engine.append(command)
     assert one.sent[-1] == ("b", Append(1, 2, 1, [(command, 3, 1)], 2, 0))
 
 
 def test_a_follower_behind_the_log_is_sent_our_snapshot() -> None:
     stock = Stock("b", "c", log=(0, 0))
-    stock.lead("b")
-    stock.acked("c", 4)
+    stock.become_leader("b")
+    stock.receive_ack("c", 4)
     stock.raft.forceLogCompaction()
     stock.tick()
     stock.tick()
-    stock.hears("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
+    stock.receive("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
     stock.tick(0.2)
     assert pickle.loads(gzip.decompress(stock.sent_to("b")[0]["serialized"][0]))[1] == (NOOP, 4, 1)
     one = EngineHarness("b", "c")
-    one.have(0, 0)
-    one.lead("b")
+    one.fill_log(0, 0)
+    one.become_leader("b")
     one.journal._entries[:3] = [(b"", 3, 0)]
-    assert one.hears("b", Ack(1, 2, False, 0)) == [Append(1, 0, 0, [], 1, 0)]
+    assert one.receive("b", Ack(1, 2, False, 0)) == [Append(1, 0, 0, [], 1, 0)]
     assert one.snapshots_needed == ["b"]
 
 

@@ -12,9 +12,9 @@ from tests.support.simulated_store.one_engine import EngineHarness, follower
 def leader() -> EngineHarness:
     """Its log ends at entry 4. b has all of it; c has not answered."""
     one = EngineHarness("b", "c")
-    one.have(0, 0)
-    one.lead("b")
-    one.acked("b", 4)
+    one.fill_log(0, 0)
+    one.become_leader("b")
+    one.receive_ack("b", 4)
     one.sent.clear()
     return one
 
@@ -70,7 +70,7 @@ def test_the_window_limits_unacknowledged_entries(leader: EngineHarness) -> None
     assert sum(map(len, sent)) == LOG_LIMITS.window_entries
     heartbeat(leader)
     assert leader.taken("b") == [[]]
-    leader.acked("b", 104)
+    leader.receive_ack("b", 104)
     assert sum(map(len, leader.taken("b"))) == 100
 
 
@@ -78,7 +78,7 @@ def test_the_window_limits_unacknowledged_bytes(leader: EngineHarness) -> None:
     grow(leader, 100, bytes(1 << 20))
     heartbeat(leader)
     assert leader.taken("b") == [[index] for index in range(5, 21)]
-    leader.acked("b", 7)
+    leader.receive_ack("b", 7)
     assert leader.taken("b") == [[21], [22], [23]]
 
 
@@ -94,7 +94,7 @@ def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: EngineHarnes
     assert leader.taken("c") == [[3, 4]]
     leader.engine.append(b"\0x")
     assert leader.taken("c") == []
-    leader.acked("c", 4)
+    leader.receive_ack("c", 4)
     assert leader.taken("c") == [[5]]
 
 
@@ -110,8 +110,8 @@ def test_a_late_rejection_does_not_disturb_a_probe(leader: EngineHarness) -> Non
 
 def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: EngineHarness) -> None:
     grow(leader, 3)
-    leader.acked("b", 6)
-    leader.acked("b", 5)
+    leader.receive_ack("b", 6)
+    leader.receive_ack("b", 5)
     assert leader.engine.lag_of("b") == 1
 
 
@@ -133,15 +133,15 @@ def test_entries_lost_with_a_connection_are_sent_again(leader: EngineHarness) ->
 
 def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: EngineHarness) -> None:
     leader.engine.configure(("a", "b", "d"), ())
-    leader.acked("c", 4)
+    leader.receive_ack("c", 4)
     assert [leader.engine.lag_of(peer) for peer in ("b", "c", "d")] == [0, 4, 4]
     heartbeat(leader)
     assert [peer for peer, _ in leader.sent] == ["b", "d"]
 
 
 def test_a_new_term_forgets_the_progress_of_followers(leader: EngineHarness) -> None:
-    leader.hears("b", Ack(2, 0, False, 0))
-    leader.lead("c")
+    leader.receive("b", Ack(2, 0, False, 0))
+    leader.become_leader("c")
     assert leader.engine.lag_of("b") == leader.journal.last_index
     leader.sent.clear()
     leader.engine.append(b"\0x")
@@ -152,18 +152,18 @@ def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(
     leader: EngineHarness,
 ) -> None:
     leader.now_s += 0.25
-    leader.hears("c", HeartbeatAck(1, 0))
+    leader.receive("c", HeartbeatAck(1, 0))
     leader.now_s += ELECTION_MAX_S - 0.125
     assert [leader.engine.reaches(peer) for peer in ("b", "c")] == [False, True]
 
 
 def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: EngineHarness) -> None:
-    leader.acked("c", 4)
+    leader.receive_ack("c", 4)
     leader.engine.send_commit("c")
     leader.engine.send_commit()
     leader.engine.send_commit()
     assert leader.sent == [(peer, Append(1, 4, 1, [], 4, 0)) for peer in ("c", "b")]
-    leader.acked("b", leader.engine.append(b"\0x"))
+    leader.receive_ack("b", leader.engine.append(b"\0x"))
     leader.sync()
     leader.engine.append(b"\0x")  # carries commit index 5
     leader.sent.clear()
@@ -173,29 +173,29 @@ def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: EngineHar
 
 def test_a_follower_answers_a_heartbeat_but_not_a_mere_commit_index() -> None:
     one = follower(1, term=1)
-    assert one.hears("b", Append(1, 2, 1, [], 1, 0)) == [Ack(1, 3, True, 0)]
-    assert one.hears("b", Append(1, 2, 1, [], 2, 0)) == []
+    assert one.receive("b", Append(1, 2, 1, [], 1, 0)) == [Ack(1, 3, True, 0)]
+    assert one.receive("b", Append(1, 2, 1, [], 2, 0)) == []
     assert one.engine.commit_index == 2
-    assert one.hears("b", Append(1, 2, 1, [], 2, 0)) == [Ack(1, 3, True, 0)]
+    assert one.receive("b", Append(1, 2, 1, [], 2, 0)) == [Ack(1, 3, True, 0)]
 
 
 def test_a_commit_index_with_a_new_read_round_is_answered() -> None:
     one = follower(1, term=1)
-    one.hears("b", Append(1, 2, 1, [], 1, 0))
-    assert one.hears("b", Append(1, 2, 1, [], 2, 1)) == [Ack(1, 3, True, 1)]
+    one.receive("b", Append(1, 2, 1, [], 1, 0))
+    assert one.receive("b", Append(1, 2, 1, [], 2, 1)) == [Ack(1, 3, True, 1)]
 
 
 def test_an_append_that_begins_before_the_snapshot_adds_what_is_new() -> None:
     one = follower(1, 1, 1, term=1)
-    one.hears("b", Append(1, 4, 1, [], 4, 0))
+    one.receive("b", Append(1, 4, 1, [], 4, 0))
     one.journal._entries[:3] = [(b"", 3, 1)]
-    one.hears("b", Append(1, 1, 0, [(b"\0x", index, 1) for index in range(2, 7)], 5, 0))
+    one.receive("b", Append(1, 1, 0, [(b"\0x", index, 1) for index in range(2, 7)], 5, 0))
     assert (one.journal.last_index, one.engine.commit_index) == (6, 5)
 
 
 def test_a_read_round_is_not_echoed_in_a_later_term() -> None:
     one = follower(term=1)
-    assert one.hears("b", Append(1, 1, 0, [], 1, 7)) == [Ack(1, 2, True, 7)]
-    one.hears("c", Ack(2, 0, False, 0))
+    assert one.receive("b", Append(1, 1, 0, [], 1, 7)) == [Ack(1, 2, True, 7)]
+    one.receive("c", Ack(2, 0, False, 0))
     one.engine.acknowledge_committed("b")
     assert one.sent == [("b", Ack(2, 2, True, 0))]

@@ -16,29 +16,29 @@ from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     member = EngineHarness("b", "c", term=1)
-    member.have(1, 1)
-    member.lead("b")  # its own entry is 4
-    member.acked("b", 3)
+    member.fill_log(1, 1)
+    member.become_leader("b")  # its own entry is 4
+    member.receive_ack("b", 3)
     assert member.engine.commit_index == 1
-    member.acked("b", 4)
+    member.receive_ack("b", 4)
     assert member.engine.commit_index == 4
 
 
 def test_entry_commits_exactly_when_a_quorum_has_it() -> None:
     member = EngineHarness("b", "c", "d", "e")
-    member.lead("b", "c")
-    member.acked("b", 2)
+    member.become_leader("b", "c")
+    member.receive_ack("b", 2)
     assert member.engine.commit_index == 1
-    member.acked("c", 2)
+    member.receive_ack("c", 2)
     assert member.engine.commit_index == 2
 
 
 def test_leader_counts_itself_only_after_sync() -> None:
     member = EngineHarness("b", "c", "d", "e")
-    member.lead("b", "c")
+    member.become_leader("b", "c")
     index = member.engine.append(b"\0x")
-    member.acked("b", index)
-    member.acked("c", index)
+    member.receive_ack("b", index)
+    member.receive_ack("c", index)
     assert member.engine.commit_index < index
     member.sync()
     assert member.engine.commit_index == index
@@ -46,46 +46,48 @@ def test_leader_counts_itself_only_after_sync() -> None:
 
 def test_quorum_of_followers_commits_before_the_leader_syncs() -> None:
     member = EngineHarness("b", "c", "d", "e", learners=("f",))
-    member.lead("b", "c")
+    member.become_leader("b", "c")
     index = member.engine.append(b"\0x")
     for peer in ("b", "c", "f"):
-        member.acked(peer, index)
+        member.receive_ack(peer, index)
     assert member.engine.commit_index < index
-    member.acked("d", index)
+    member.receive_ack("d", index)
     assert (member.engine.commit_index, member.journal.synced_index) == (index, index - 1)
 
 
 def test_follower_commits_only_entries_known_to_match() -> None:
     member = follower(1, 1, 1, term=2)
-    member.hears("b", Append(2, 2, 1, [], 4, 0))  # the leader has committed 4, but our 3 may differ
+    member.receive(
+        "b", Append(2, 2, 1, [], 4, 0)
+    )  # the leader has committed 4, but our 3 may differ
     assert member.engine.commit_index == 2
-    member.hears("b", Append(2, 2, 1, [(b"\0x", 3, 1)], 4, 0))
+    member.receive("b", Append(2, 2, 1, [(b"\0x", 3, 1)], 4, 0))
     assert member.engine.commit_index == 3
 
 
 def test_ack_from_an_earlier_term_is_ignored() -> None:
     member = EngineHarness("b", "c", term=4)
-    member.lead("b")
+    member.become_leader("b")
     index = member.engine.append(b"\0x")
     member.sync()
-    member.acked("b", index, term=member.engine.term - 1)
+    member.receive_ack("b", index, term=member.engine.term - 1)
     assert member.engine.commit_index == 1
 
 
 def test_learner_acks_do_not_count_towards_commit() -> None:
     member = EngineHarness("b", "c", learners=("d", "e"))
-    member.lead("b")
-    member.acked("d", 2)
-    member.acked("e", 2)
+    member.become_leader("b")
+    member.receive_ack("d", 2)
+    member.receive_ack("e", 2)
     assert member.engine.commit_index == 1
-    member.acked("c", 2)
+    member.receive_ack("c", 2)
     assert member.engine.commit_index == 2
 
 
 def test_removing_a_voter_can_commit_with_the_smaller_quorum() -> None:
     member = EngineHarness("b", "c", "d")
-    member.lead("b", "c")
-    member.acked("b", 2)
+    member.become_leader("b", "c")
+    member.receive_ack("b", 2)
     assert member.engine.commit_index == 1
     member.engine.configure(("a", "b", "c"), ())
     assert member.engine.commit_index == 2
@@ -96,26 +98,26 @@ def test_removing_a_voter_can_commit_with_the_smaller_quorum() -> None:
 
 def test_delayed_append_does_not_truncate_matching_entries() -> None:
     member = follower(1, 1, 1, term=1)
-    member.hears("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
+    member.receive("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
     assert member.journal.last_index == 4
 
 
 def test_conflicting_append_truncates_the_log() -> None:
     member = follower(1, 1, 1, term=2)
-    member.hears("b", Append(2, 2, 1, [(b"\0y", 3, 2)], 1, 0))
+    member.receive("b", Append(2, 2, 1, [(b"\0y", 3, 2)], 1, 0))
     assert [term for _, _, term in member.journal.entries(2, 10)] == [1, 2]
 
 
 def test_append_with_a_mismatched_previous_entry_is_rejected() -> None:
     member = follower(1, 1, term=3)
-    (response,) = member.hears("b", Append(3, 3, 2, [(b"\0y", 4, 3)], 4, 0))
+    (response,) = member.receive("b", Append(3, 3, 2, [(b"\0y", 4, 3)], 4, 0))
     assert response == Ack(3, 2, False, 0)
     assert (member.journal.last_index, member.engine.commit_index) == (3, 1)
 
 
 def test_nothing_is_acknowledged_before_it_is_durable() -> None:
     member = follower(term=1)
-    responses = member.hears("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
+    responses = member.receive("b", Append(1, 1, 0, [(b"\0x", 2, 1)], 1, 0))
     assert not any(isinstance(response, Ack) for response in responses)
     member.sent.clear()
     member.sync()
@@ -125,7 +127,7 @@ def test_nothing_is_acknowledged_before_it_is_durable() -> None:
 def test_stale_leader_is_rejected_with_the_current_term() -> None:
     member = follower(term=5)
     before = member.journal.last_index
-    (response,) = member.hears("c", Append(4, 1, 0, [(b"\0x", 2, 4)], 2, 0))
+    (response,) = member.receive("c", Append(4, 1, 0, [(b"\0x", 2, 4)], 2, 0))
     assert response == Ack(5, 0, False, 0)
     assert (member.journal.last_index, member.engine.leader) == (before, "b")
 
@@ -135,46 +137,46 @@ def test_stale_leader_is_rejected_with_the_current_term() -> None:
 
 def test_member_votes_once_per_term() -> None:
     member = EngineHarness("b", "c")
-    assert member.hears("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
-    assert member.hears("c", RequestVote(3, 1, 0, False)) == []
+    assert member.receive("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
+    assert member.receive("c", RequestVote(3, 1, 0, False)) == []
     assert member.journal.getVotedForNodeId() == "b"
 
 
 def test_vote_survives_a_restart() -> None:
     member = EngineHarness("b", "c")
-    member.hears("b", RequestVote(3, 1, 0, False))
+    member.receive("b", RequestVote(3, 1, 0, False))
     member.journal.crash(0)
     member.start()
-    assert member.hears("c", RequestVote(3, 1, 0, False)) == []
+    assert member.receive("c", RequestVote(3, 1, 0, False)) == []
     assert member.journal.getVotedForNodeId() == "b"
 
 
 def test_candidate_does_not_vote_for_another_candidate() -> None:
     member = EngineHarness("b", "c")
     member.expire_election_timeout()
-    member.hears("b", Vote(1, is_pre_vote=True))
+    member.receive("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 1
-    assert member.hears("c", RequestVote(1, 1, 0, False)) == []
+    assert member.receive("c", RequestVote(1, 1, 0, False)) == []
 
 
 def test_vote_is_denied_to_a_candidate_with_an_outdated_log() -> None:
     member = EngineHarness("b", "c")
-    member.have(1, 2)
-    assert Vote(5, False) not in member.hears("b", RequestVote(5, 9, 1, False))
-    assert Vote(6, False) not in member.hears("b", RequestVote(6, 2, 2, False))
-    assert member.hears("b", RequestVote(7, 3, 2, False)) == [Vote(7, False)]
+    member.fill_log(1, 2)
+    assert Vote(5, False) not in member.receive("b", RequestVote(5, 9, 1, False))
+    assert Vote(6, False) not in member.receive("b", RequestVote(6, 2, 2, False))
+    assert member.receive("b", RequestVote(7, 3, 2, False)) == [Vote(7, False)]
 
 
 def test_member_with_an_empty_log_votes_unless_it_may_have_lost_data() -> None:
     member = EngineHarness("b", "c")
-    assert member.hears("b", RequestVote(5, 9, 4, False)) == [Vote(5, False)]
+    assert member.receive("b", RequestVote(5, 9, 4, False)) == [Vote(5, False)]
     member = EngineHarness("b", "c")
     member.engine.may_have_lost_data = True
-    assert Vote(5, False) not in member.hears("b", RequestVote(5, 9, 4, False))
-    member.hears("b", Append(5, 1, 0, [(b"\0x", 2, 5)], 1, 0))
+    assert Vote(5, False) not in member.receive("b", RequestVote(5, 9, 4, False))
+    member.receive("b", Append(5, 1, 0, [(b"\0x", 2, 5)], 1, 0))
     member.sync()
     member.now_s += ELECTION_MAX_S
-    assert member.hears("c", RequestVote(6, 9, 5, False)) == [Vote(6, False)]
+    assert member.receive("c", RequestVote(6, 9, 5, False)) == [Vote(6, False)]
 
 
 def test_pre_vote_does_not_change_the_term() -> None:
@@ -184,61 +186,61 @@ def test_pre_vote_does_not_change_the_term() -> None:
     assert all(
         isinstance(message, RequestVote) and message.is_pre_vote for _, message in member.sent
     )
-    assert member.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
-    assert member.hears("c", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
+    assert member.receive("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
+    assert member.receive("c", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
     assert member.engine.term == 0
 
 
 def test_election_requires_a_pre_vote_quorum() -> None:
     member = EngineHarness("b", "c", "d", "e")
     member.expire_election_timeout()
-    member.hears("b", Vote(1, is_pre_vote=True))
-    member.hears("b", Vote(1, is_pre_vote=True))
+    member.receive("b", Vote(1, is_pre_vote=True))
+    member.receive("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
-    member.hears("c", Vote(1, is_pre_vote=True))
+    member.receive("c", Vote(1, is_pre_vote=True))
     assert member.engine.term == 1
 
 
 def test_follower_with_a_live_leader_ignores_vote_requests() -> None:
     member = follower(term=1)
-    assert member.hears("c", RequestVote(2, 1, 0, True)) == []
-    assert member.hears("c", RequestVote(2, 1, 0, False)) == []
+    assert member.receive("c", RequestVote(2, 1, 0, True)) == []
+    assert member.receive("c", RequestVote(2, 1, 0, False)) == []
     assert (member.engine.term, member.engine.leader) == (1, "b")
     member.now_s += ELECTION_MIN_S + 0.01
-    assert member.hears("c", RequestVote(2, 1, 0, True)) == [Vote(2, True)]
+    assert member.receive("c", RequestVote(2, 1, 0, True)) == [Vote(2, True)]
 
 
 def test_leader_ignores_vote_requests() -> None:
     member = EngineHarness("b", "c")
-    member.lead("b")
-    assert member.hears("c", RequestVote(9, 9, 9, False)) == []
+    member.become_leader("b")
+    assert member.receive("c", RequestVote(9, 9, 9, False)) == []
     assert member.engine.is_leader
 
 
 def test_transfer_vote_is_granted_despite_a_live_leader() -> None:
     member = follower(term=1)
-    assert member.hears("c", RequestVote(2, 1, 0, False, True)) == [Vote(2, False)]
+    assert member.receive("c", RequestVote(2, 1, 0, False, True)) == [Vote(2, False)]
 
 
 def test_learner_neither_campaigns_nor_counts_as_a_vote() -> None:
     member = EngineHarness("b", "c", learners=("d",))
     member.expire_election_timeout()
-    member.hears("d", Vote(1, is_pre_vote=True))
+    member.receive("d", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
     member.engine.configure(("b", "c", "d"), ("a",))
     member.expire_election_timeout()
-    member.hears("b", TimeoutNow(0))
+    member.receive("b", TimeoutNow(0))
     assert member.engine.term == 0
 
 
 def test_votes_of_removed_members_do_not_count() -> None:
     member = EngineHarness("b", "c", "d", "e")
     member.expire_election_timeout()
-    member.hears("b", Vote(1, is_pre_vote=True))
+    member.receive("b", Vote(1, is_pre_vote=True))
     member.engine.configure(("a", "c", "d", "e"), ())
-    member.hears("c", Vote(1, is_pre_vote=True))
+    member.receive("c", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
-    member.hears("d", Vote(1, is_pre_vote=True))
+    member.receive("d", Vote(1, is_pre_vote=True))
     assert member.engine.term == 1
 
 
@@ -247,7 +249,7 @@ def test_votes_of_removed_members_do_not_count() -> None:
 
 def test_read_index_round_needs_a_quorum_of_voters() -> None:
     member = EngineHarness("b", "c", "d", "e", learners=("f",))
-    member.lead("b", "c")
+    member.become_leader("b", "c")
     round = member.engine.start_round()
     member.engine.on_message("b", HeartbeatAck(member.engine.term, round))
     member.engine.on_message("b", HeartbeatAck(member.engine.term, round))
@@ -261,37 +263,37 @@ def test_read_index_round_needs_a_quorum_of_voters() -> None:
 
 def test_read_index_round_is_confirmed_once_by_its_own_or_later_acks() -> None:
     member = EngineHarness("b", "c")
-    member.lead("b")
+    member.become_leader("b")
     first, _, third = (member.engine.start_round() for _ in range(3))
     for peer, round in (("b", first), ("b", first), ("c", third), ("b", third)):
-        member.hears(peer, HeartbeatAck(1, round))
+        member.receive(peer, HeartbeatAck(1, round))
     assert member.rounds == [first, third]
 
 
 def test_read_index_round_of_an_earlier_term_is_never_confirmed() -> None:
     member = EngineHarness("b", "c")
-    member.lead("b")
+    member.become_leader("b")
     round = member.engine.start_round()
-    member.hears("b", Ack(2, 0, False, 0))
-    member.lead("b")
-    member.hears("b", HeartbeatAck(3, round))
+    member.receive("b", Ack(2, 0, False, 0))
+    member.become_leader("b")
+    member.receive("b", HeartbeatAck(3, round))
     assert member.rounds == []
     assert member.engine.start_round() == round + 1
 
 
 def test_leader_serves_reads_only_after_committing_in_its_term() -> None:
     member = EngineHarness("b", "c", term=1)
-    member.have(1)
-    member.lead("b")
-    member.acked("b", 2)
+    member.fill_log(1)
+    member.become_leader("b")
+    member.receive_ack("b", 2)
     assert not member.engine.may_read
-    member.acked("b", 3)
+    member.receive_ack("b", 3)
     assert member.engine.may_read
 
 
 def test_learners_do_not_count_in_the_quorum_check() -> None:
     member = EngineHarness("b", "c", learners=("d", "e"))
-    member.lead("b")
+    member.become_leader("b")
     for _ in range(8):
         member.now_s += 0.1
         for learner in ("d", "e"):
@@ -302,8 +304,8 @@ def test_learners_do_not_count_in_the_quorum_check() -> None:
 
 def test_removed_leader_sends_its_commit_index_before_stepping_down() -> None:
     member = EngineHarness("b")
-    member.lead("b")
-    member.acked("b", 2)
+    member.become_leader("b")
+    member.receive_ack("b", 2)
     member.sent.clear()
     member.engine.configure(("b",), ())
     assert not member.engine.is_leader
@@ -317,14 +319,14 @@ def test_removed_leader_sends_its_commit_index_before_stepping_down() -> None:
 
 def test_transfer_waits_for_catch_up_and_times_out() -> None:
     member = EngineHarness("b", "c")
-    member.lead("b")
+    member.become_leader("b")
     member.engine.transfer("c")
     assert ("c", TimeoutNow(1)) not in member.sent
-    member.acked("c", 2)
+    member.receive_ack("c", 2)
     assert ("c", TimeoutNow(1)) in member.sent
     for _ in range(12):
         member.now_s += 0.1
-        member.acked("b", 2)
+        member.receive_ack("b", 2)
         member.engine.tick()
     assert member.engine.is_leader
     assert member.engine.transferee is None
@@ -332,12 +334,12 @@ def test_transfer_waits_for_catch_up_and_times_out() -> None:
 
 def test_successor_is_the_reachable_voter_with_the_longest_log() -> None:
     member = EngineHarness("b", "c", "d", learners=("e",))
-    member.lead("b", "c")
+    member.become_leader("b", "c")
     member.engine.append(b"\0x")
     member.now_s += 0.2
-    member.acked("b", 2)
-    member.acked("c", 3)
-    member.acked("e", 3)
+    member.receive_ack("b", 2)
+    member.receive_ack("c", 3)
+    member.receive_ack("e", 3)
     assert member.engine.successor() == "c"
     member.now_s += ELECTION_MAX_S + 0.1
     assert member.engine.successor() is None
@@ -346,8 +348,8 @@ def test_successor_is_the_reachable_voter_with_the_longest_log() -> None:
 def test_higher_id_wins_simultaneous_pre_votes() -> None:
     member = EngineHarness("b", "c")
     member.expire_election_timeout()
-    assert member.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
-    member.hears("b", Vote(1, is_pre_vote=True))
+    assert member.receive("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
+    member.receive("b", Vote(1, is_pre_vote=True))
     assert member.engine.term == 0
     member.become_candidate("b")
     assert member.engine.term == 1
