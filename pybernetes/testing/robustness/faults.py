@@ -5,9 +5,9 @@ import signal
 import time
 from collections.abc import Callable, Coroutine, Sequence
 
-from .field import FaultTarget
 from .members import Member
 from .membership import move, replace
+from .target import FaultTarget
 
 WATCH_S = 0.02
 """The polling interval for unexpected member exits."""

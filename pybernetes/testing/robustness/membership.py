@@ -11,8 +11,8 @@ import grpc
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
-from .field import FaultTarget
 from .members import Member
+from .target import FaultTarget
 from .traffic import Endpoint
 
 CALL_S = 3.0

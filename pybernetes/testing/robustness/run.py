@@ -19,10 +19,10 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from . import faults
 from .check import CheckResult, Guarantees, check_history
 from .faults import CLOCK, DISK, NEED_OTHERS, NETWORK
-from .field import FaultTarget
 from .history import History, Outcome
 from .members import FAKETIME, Kind, Member, make_members
 from .membership import NotReplaced
+from .target import FaultTarget
 from .traffic import Client, Endpoint, Load, compact, lease, run_kv_load
 from .watchers import EVERYTHING, Watcher, run_short_watches
 from .watches import Record
