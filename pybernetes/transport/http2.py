@@ -1,7 +1,7 @@
 """The HTTP/2 server connection: streams, flow control in both directions, and draining.
 
-Whoever serves something on HTTP/2, gRPC or plain HTTP, gives `ServerConnection` a function that
-accepts a stream and returns its handler. Nothing here knows what the bytes mean.
+A gRPC or plain HTTP server gives `ServerConnection` a function that accepts a stream and returns
+its handler. This module does not interpret the payload.
 """
 
 import asyncio
@@ -31,39 +31,41 @@ log = get_logger("http2")
 
 DRAIN: Final = b"draining"
 DRAIN_TIMEOUT_S: Final = 1.0
-"""How long we wait for a peer to see our notice before we refuse its new streams."""
+"""How long to wait for the peer to acknowledge the shutdown notice before refusing new streams."""
 
 
 class StreamHandler(Protocol):
-    """What a stream calls. Nothing but `closed` is called after `closed`."""
+    """The callbacks of a stream. Nothing but `closed` is called after `closed`."""
 
     def data_received(self, data: bytes) -> None:
-        """Take a piece of the body; report it with `stream.consumed` when it is dealt with."""
+        """Handle a body chunk; call `stream.consumed` once it is processed."""
 
     def end_received(self) -> None:
-        """Know that the request is complete."""
+        """Handle the end of the request."""
 
     def writable(self) -> None:
-        """Go on sending: what was queued has drained."""
+        """Resume sending: the send queue has drained."""
 
     def closed(self, error_code: int | None) -> None:
-        """Know that the stream is over: 0 well, else HTTP/2's code; None: the connection broke."""
+        """Handle the stream's end: 0 is success, else an HTTP/2 error code; None is a lost
+        connection.
+        """
 
 
 class _Gone:
-    """The handler of a stream that is over."""
+    """The no-op handler of a closed stream."""
 
     def data_received(self, data: bytes) -> None:
-        """Drop what comes late."""
+        """Discard late data."""
 
     def end_received(self) -> None:
-        """Know already."""
+        """Do nothing."""
 
     def writable(self) -> None:
-        """Write nothing."""
+        """Do nothing."""
 
     def closed(self, error_code: int | None) -> None:
-        """Know already."""
+        """Do nothing."""
 
 
 GONE: Final = _Gone()
@@ -74,9 +76,9 @@ class ServerStream(Stream):
 
     handler: StreamHandler = GONE
     is_complete = False
-    """Whether the whole request is here."""
+    """Whether the whole request has been received."""
     reset_delay_s = 0.0
-    """After a whole answer to half a request: how long the peer may take to end it itself."""
+    """Delay before resetting a stream whose response ended before its request did."""
     checked_peer: Peer | None = None
     """The peer with the user of this request's token, once that is authenticated."""
 
@@ -93,7 +95,7 @@ class ServerStream(Stream):
 
     @property
     def peer(self) -> Peer:
-        """Who asks."""
+        """The client of this request."""
         return self.checked_peer or self._connection.peer
 
     @property
@@ -102,7 +104,10 @@ class ServerStream(Stream):
         return self._connection
 
     def respond(self, headers: Headers, *, end: bool = False) -> None:
-        """Send the status and headers. This and `answer` do nothing on a closed stream."""
+        """Send the status and headers.
+
+        This and `respond_complete` do nothing on a closed stream.
+        """
         if self.is_open and not self.is_ended:
             try:
                 self.engine.send_response(self.stream_id, headers, end_stream=end)
@@ -124,7 +129,7 @@ class ServerStream(Stream):
             self.sent(end=True)
 
     def sent(self, *, end: bool) -> None:
-        """Have it written; see to the stream's end once all has gone out."""
+        """Schedule a flush; after an early response, reset the stream once it is written."""
         connection = self._connection
         connection.schedule_data_flush()
         if end:
@@ -133,14 +138,14 @@ class ServerStream(Stream):
                 connection.ended(self)
 
     def drained(self) -> None:
-        """Let the handler go on sending."""
+        """Notify the handler that the stream is writable."""
         self.handler.writable()
 
     def close(self, code: int | None) -> None:
-        """Tell the handler, and give back the connection's window."""
+        """Notify the handler, and release the stream's share of the connection window."""
         self.release(code)
         handler = self.handler
-        self.handler = GONE  # or the two would keep each other until the collector comes
+        self.handler = GONE  # break the reference cycle
         handler.closed(code)
 
 
@@ -148,7 +153,7 @@ Accept = Callable[[ServerStream], StreamHandler]
 
 
 class ServerConnection(Carrier):
-    """The server's end of one connection."""
+    """The server side of an HTTP/2 connection."""
 
     role = Role.SERVER
 
@@ -166,7 +171,7 @@ class ServerConnection(Carrier):
         self._receive = self._receive_repaired
         self._anonymous = anonymous or AnonymousConnections()
         self._key = object()
-        """Stands for us among them, so that `peer` makes no reference cycle."""
+        """This connection's key in `_anonymous`; avoids a reference cycle through `peer`."""
         self._on_opened = on_opened
         self._accept = accept
         self._on_closed = on_closed
@@ -178,28 +183,28 @@ class ServerConnection(Carrier):
         self._refuses = False
         self._idle_s = 0.0
         self.unfinished_bytes = 0
-        """Pieces of messages that the server above keeps; it counts, and judges by the limits."""
+        """Buffered bytes of incomplete messages; the gRPC server counts and limits them."""
 
     @property
     def peer(self) -> Peer:
-        """Who is at the other end."""
+        """The client of this connection."""
         if self._peer is None:
             self._peer = peer_of(self._transport, partial(self._anonymous.discard, self._key))
         return self._peer
 
     @property
     def streams(self) -> tuple[ServerStream, ...]:
-        """Requests that are not answered completely."""
+        """The open streams."""
         return tuple(self._streams.values())
 
     def _receive_repaired(self, data: bytes) -> None:
-        """Read requests of clients that are known to name us wrongly; see `authority`."""
+        """Receive through the filter that repairs a URL in `:authority`; see `authority`."""
         self.engine.receive_data(self._repair.feed(data))
         if self._repair.is_over:
             self._receive = self.engine.receive_data
 
     def handle(self, events: list[Event]) -> None:
-        """Hand every event to its stream."""
+        """Dispatch each event to its stream."""
         streams = self._streams
         for event in events:
             kind = type(event)
@@ -250,7 +255,7 @@ class ServerConnection(Carrier):
             self._broken(stream)
 
     def _broken(self, stream: ServerStream) -> None:
-        """One stream's handler must not take the others with it."""
+        """Reset the stream of a failed handler, so that other streams are unaffected."""
         log.exception("stream handler failed", path=stream.path, peer=self.peer.address)
         stream.reset(ErrorCode.INTERNAL_ERROR)
 
@@ -266,11 +271,11 @@ class ServerConnection(Carrier):
     # --- called by streams ---
 
     def ended(self, stream: ServerStream) -> None:
-        """Remember that the response is complete and the request is not."""
+        """Record a stream whose response is complete before its request."""
         self._ending[stream.stream_id] = stream
 
     def flushed(self) -> None:
-        """Wake writers, and reset streams that are answered before they were asked completely."""
+        """Wake writers, and reset streams whose early response has been written."""
         super().flushed()
         if self._ending and not self._is_write_paused:
             for stream in list(self._ending.values()):
@@ -281,10 +286,10 @@ class ServerConnection(Carrier):
                     else:
                         stream.reset(ErrorCode.NO_ERROR)
 
-    # --- the end ---
+    # --- shutdown ---
 
     def drain(self) -> None:
-        """Take no new streams, finish those that are open, then close."""
+        """Refuse new streams, finish the open ones, then close."""
         if self._is_draining or not self.is_open:
             return
         self._is_draining = True
@@ -306,7 +311,7 @@ class ServerConnection(Carrier):
             self.close()
 
     def on_tick(self) -> None:
-        """Drain a connection that nobody has used for long."""
+        """Drain the connection if it has been idle for too long."""
         limits = self.limits
         timeout_s = limits.idle_timeout_s
         if self._key in self._anonymous:
@@ -319,7 +324,7 @@ class ServerConnection(Carrier):
                 self.drain()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin; a connection whose TLS failed never gets here."""
+        """Start the connection; not called if the TLS handshake fails."""
         if self._on_opened is not None:
             self._on_opened(self)
         super().connection_made(transport)
@@ -327,9 +332,9 @@ class ServerConnection(Carrier):
             self._anonymous.add(self._key, self.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell every stream."""
+        """Close every stream."""
         super().connection_lost(exc)
-        self._receive = self.engine.receive_data  # or we would keep ourselves
+        self._receive = self.engine.receive_data  # break the reference cycle
         self._anonymous.discard(self._key)
         streams = list(self._streams.values())
         self._streams.clear()

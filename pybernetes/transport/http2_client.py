@@ -20,22 +20,24 @@ from .streams import Carrier, Stream
 
 
 class ResponseHandler(Protocol):
-    """What a request's stream calls. Nothing is called after `closed`."""
+    """The callbacks of a request's stream. Nothing is called after `closed`."""
 
     def headers_received(self, headers: tuple[tuple[bytes, bytes], ...]) -> None:
-        """Take the status and headers."""
+        """Handle the status and headers."""
 
     def data_received(self, data: bytes) -> None:
-        """Take a piece of the body; report it with `stream.consumed` when it is dealt with."""
+        """Handle a body chunk; call `stream.consumed` once it is processed."""
 
     def trailers_received(self, headers: tuple[tuple[bytes, bytes], ...]) -> None:
-        """Take the trailers, or the headers of a response that is nothing but headers."""
+        """Handle the trailers, or a headers-only response."""
 
     def writable(self) -> None:
-        """Go on sending: what was queued has drained."""
+        """Resume sending: the send queue has drained."""
 
     def closed(self, error_code: int | None) -> None:
-        """Know that the stream is over: 0 well, else HTTP/2's code; None: the connection broke."""
+        """Handle the stream's end: 0 is success, else an HTTP/2 error code; None is a lost
+        connection.
+        """
 
 
 class ClientStream(Stream):
@@ -50,12 +52,12 @@ class ClientStream(Stream):
         self.handler = handler
 
     def drained(self) -> None:
-        """Let the handler go on sending."""
+        """Notify the handler that the stream is writable."""
         self.handler.writable()
 
 
 class ClientConnection(Carrier):
-    """The client's end of one connection."""
+    """The client side of an HTTP/2 connection."""
 
     role = Role.CLIENT
 
@@ -80,22 +82,25 @@ class ClientConnection(Carrier):
         self._is_ready = False
         self._is_leaving = False
         self.reason = "connection closed by the peer"
-        """Why the connection ended, for those whose calls it takes along."""
+        """Why the connection ended; reported to the calls that fail with it."""
 
     @property
     def streams(self) -> tuple[ClientStream, ...]:
-        """Requests that are not answered completely."""
+        """The open streams."""
         return tuple(self._streams.values())
 
     @property
     def is_usable(self) -> bool:
-        """Whether it takes another request."""
+        """Whether the connection accepts new requests."""
         return self.is_open and self._is_ready and not self._is_leaving
 
     def request(
         self, headers: Headers, handler: ResponseHandler, body: bytes | None
     ) -> ClientStream:
-        """Begin a request; with a body it is complete. NGH2Error if there can be no more here."""
+        """Start a request; passing a body completes it.
+
+        Raises NGH2Error if no stream can be opened.
+        """
         engine = self.engine
         stream_id = engine.send_request(headers)
         stream = ClientStream(self, stream_id, handler)
@@ -117,7 +122,7 @@ class ClientConnection(Carrier):
         self._on_silent(self)
 
     def handle(self, events: list[Event]) -> None:
-        """Hand every event to its stream."""
+        """Dispatch each event to its stream."""
         streams = self._streams
         event: Any
         for event in events:
@@ -161,7 +166,7 @@ class ClientConnection(Carrier):
             self._on_ready(self)
 
     def _leave(self, event: GoAwayReceived) -> None:
-        """Begin no more requests here; those that the server did not take, the engine closes."""
+        """Stop starting requests; the engine closes those that the server did not process."""
         if event.error_code != ErrorCode.NO_ERROR:
             text = event.debug_data.decode("utf-8", "replace")
             self.reason = f"GOAWAY received: error {event.error_code} {text}".rstrip()
@@ -172,13 +177,13 @@ class ClientConnection(Carrier):
             self.loop.call_soon(self.close)
 
     def leave(self) -> None:
-        """Close once the last open request is answered."""
+        """Close once the last open request has finished."""
         self._is_leaving = True
         if not self._streams:
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell every stream."""
+        """Close every stream."""
         super().connection_lost(exc)
         if exc is not None:
             self.reason = str(exc) or type(exc).__name__
@@ -191,11 +196,11 @@ class ClientConnection(Carrier):
             stream.handler.closed(None)
 
     def pause_writing(self) -> None:
-        """Stop writing, not reading: a client that did neither could wait for ever."""
+        """Pause writing but keep reading; pausing both could deadlock with the server."""
         self._is_write_paused = True
         self._stalled_s = 0.0
 
     def abort(self) -> None:
-        """Close at once, because the peer does not answer."""
+        """Close at once, because the peer is unresponsive."""
         self.reason = "keepalive watchdog timeout"
         super().abort()

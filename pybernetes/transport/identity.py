@@ -21,7 +21,7 @@ def auth_context(peer: Peer) -> AuthContext:
 
 
 def peer_name(peer: Peer) -> str:
-    """Return the peer's address as grpcio writes it: `ipv4:1.2.3.4:5`."""
+    """Return the peer's address in grpcio's format: `ipv4:1.2.3.4:5`."""
     address = peer.address
     if address.startswith("unix:"):
         return address

@@ -7,21 +7,21 @@ from typing import Protocol
 from .messages import PREFIX_BYTES, MessageReader
 
 REPORT_BYTES = 16 << 10
-"""What was read is reported to the stream in such portions, or when nothing waits any more."""
+"""Consumed bytes are reported to the stream in batches of this size, or when the queue is empty."""
 
 
 class Consumer(Protocol):
-    """A stream that opens its window by what was consumed."""
+    """A stream that replenishes its flow-control window as data is consumed."""
 
     def consumed(self, size: int) -> None:
-        """Let the peer send as many bytes more."""
+        """Allow the peer to send `size` more bytes."""
 
 
 class Inbox:
-    """The requests of a stream on the server, the responses of one on the client.
+    """The requests of a stream on the server, or its responses on the client.
 
-    Bytes of complete messages keep the stream's window closed until they are read. Those of the
-    message to come do not, once it is the next: it may be larger than the window.
+    Complete messages hold flow-control window until they are read. An incomplete message at the
+    head of the queue does not, because it may be larger than the window.
     """
 
     __slots__ = ("_early", "_has_ended", "_loop", "_messages", "_owed", "_reader", "_waiter")
@@ -37,7 +37,7 @@ class Inbox:
 
     @property
     def encoding(self) -> bytes:
-        """How compressed messages are compressed."""
+        """The message compression algorithm."""
         return self._reader.encoding
 
     @encoding.setter
@@ -46,11 +46,11 @@ class Inbox:
 
     @property
     def pending_bytes(self) -> int:
-        """What is here of a message that is not complete."""
+        """The buffered bytes of an incomplete message."""
         return self._reader.pending_bytes
 
     def feed(self, data: bytes, stream: Consumer) -> None:
-        """Take bytes; RpcStatus if they are no messages."""
+        """Add received bytes; raise RpcStatus if the framing is invalid."""
         messages = self._reader.feed(data)
         if messages:
             self._messages += messages
@@ -60,12 +60,12 @@ class Inbox:
             self._early += len(data)
 
     def end(self) -> None:
-        """Know that no more messages come."""
+        """Mark the end of the stream."""
         self._has_ended = True
         self.wake()
 
     def wake(self) -> None:
-        """Let the reader look again."""
+        """Wake the reader."""
         if self._waiter is not None:
             if not self._waiter.done():
                 self._waiter.set_result(None)

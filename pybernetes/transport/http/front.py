@@ -1,11 +1,11 @@
 """One listener for HTTP/1.1, HTTP/2 and gRPC, with or without TLS.
 
-With TLS the client chooses by ALPN. Without, its first bytes tell: HTTP/2 begins with a preface
-that no HTTP/1.1 request can begin with.
+With TLS the client chooses by ALPN. Without TLS the protocol is sniffed: HTTP/2 begins with a
+preface that no HTTP/1.1 request can begin with.
 
 With grpc.aio, HTTP/2 is for gRPC only and is relayed. ALPN then prefers HTTP/1.1: gRPC clients
-offer nothing but HTTP/2, and other clients offer both. Our own HTTP/2 is imported only where it is
-used, so that this mode runs without ngh2.
+offer only HTTP/2, and other clients offer both. Our own HTTP/2 is imported only where it is used,
+so that this mode runs without ngh2.
 """
 
 import asyncio
@@ -36,16 +36,16 @@ log = get_logger("http")
 ALPN: Final = ("h2", "http/1.1")
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 ABORT_S: Final = 1.0
-"""For the loop to notice that connections are closed."""
+"""Time for the event loop to process aborted connections."""
 
 GRPC: Final = b"application/grpc"
 
 GrpcAccept = Callable[["ServerStream"], "StreamHandler"] | Relay
-"""How a gRPC server takes over: ours one stream at a time, grpc.aio whole connections."""
+"""The gRPC server's entry point: per stream for ours, per connection for grpc.aio."""
 
 
 class Clock(Protocol):
-    """What the time is."""
+    """A source of wall-clock time."""
 
     def now(self) -> datetime:
         """Wall time: aware, UTC."""
@@ -56,7 +56,7 @@ class Connection(Protocol):
     """An open connection of either kind."""
 
     def drain(self) -> None:
-        """Finish what is in flight, and close."""
+        """Finish the requests in flight, then close."""
         ...
 
     def abort(self) -> None:
@@ -79,9 +79,9 @@ class Front:
         limits: HttpLimits | None = None,
         http2_limits: Limits | None = None,
     ) -> None:
-        """Connections run in `tasks`. `context` gets its ALPN from us.
+        """Connections run in `tasks`. This sets the ALPN protocols of `context`.
 
-        `grpc_check` decides on gRPC calls whose client has no certificate.
+        `grpc_check` authenticates gRPC calls whose client has no certificate.
         """
         self.handler = handler
         self.limits = limits or HttpLimits()
@@ -111,7 +111,7 @@ class Front:
 
     @property
     def connections_open(self) -> int:
-        """How many clients are connected."""
+        """The number of open client connections."""
         return len(self._connections)
 
     async def start(self, listen: str) -> int:
@@ -132,7 +132,7 @@ class Front:
         return self.port
 
     async def drain(self, grace_s: float) -> None:
-        """Accept nothing new, let what is in flight finish for `grace_s` seconds, then end it."""
+        """Stop accepting, give requests in flight `grace_s` seconds to finish, then abort them."""
         if self._server is not None:
             listener, self._server = self._server, None
             listener.close()
@@ -158,7 +158,7 @@ class Front:
         return True
 
     async def _sweep(self) -> None:
-        """Judge connections by the time they take: one timer serves all, and none nobody."""
+        """Enforce connection timeouts with one shared timer, which stops while there are none."""
         loop = asyncio.get_running_loop()
         while True:
             await self._is_used.wait()
@@ -172,16 +172,16 @@ class Front:
         now = timestamps.format_http(self._clock.now())
         self.date_line = f"Date: {now}\r\n".encode()
 
-    # --- the connections' view ---
+    # --- called by connections ---
 
     @property
     def is_closing(self) -> bool:
-        """Whether nothing new is wanted, be it that our tasks are being cancelled."""
+        """Whether new connections are rejected, because of a drain or task cancellation."""
         sweeper = self._sweeper
         return self._server is None or sweeper is None or sweeper.cancelling() > 0
 
     def admit(self, connection: Connection) -> bool:
-        """Say whether one more connection is wanted, and count it."""
+        """Register a connection; return False if closing or at the connection limit."""
         if self.is_closing or len(self._connections) >= self.limits.connections_max:
             return False
         if not self._connections:
@@ -192,7 +192,7 @@ class Front:
         return True
 
     def gone(self, connection: Connection) -> None:
-        """Forget a connection."""
+        """Unregister a connection."""
         self._connections.discard(connection)
         self.anonymous.discard(connection)
         if not self._connections:
@@ -200,7 +200,7 @@ class Front:
             self._is_used.clear()
 
     def take(self, transport: asyncio.Transport, *, is_http2: bool) -> asyncio.Protocol | None:
-        """Return what serves a new connection; None: it is not wanted."""
+        """Return the protocol for a new connection, or None if it is rejected."""
         made: Http1Connection | RelayedConnection | ServerConnection
         if not is_http2:
             made = Http1Connection(self, peer_of(transport))
@@ -211,18 +211,18 @@ class Front:
         return made if self.admit(made) else None
 
     def opened(self, connection: Http1Connection) -> None:
-        """Judge a connection of HTTP/1.1 from time to time."""
+        """Register an HTTP/1.1 connection for timeout checks."""
         self._http1.add(connection)
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
-        """Run as far as it goes; return the task of the rest, None if there is no rest."""
+        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
         if self._sweeper is None or self._sweeper.cancelling():
             coroutine.close()
             return None
         return eager.run(self._tasks, coroutine, "http")
 
     def closed(self, connection: Http1Connection) -> None:
-        """Forget a connection of HTTP/1.1."""
+        """Unregister an HTTP/1.1 connection."""
         self._http1.discard(connection)
         self.gone(connection)
 
@@ -247,7 +247,7 @@ class Front:
 
 
 class _Greeter(asyncio.Protocol):
-    """A connection of which we do not know yet what it will speak."""
+    """A new connection whose protocol is not yet known."""
 
     def __init__(self, front: Front) -> None:
         self._front = front
@@ -256,7 +256,7 @@ class _Greeter(asyncio.Protocol):
         self._begun = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Ask TLS what was agreed on, or wait for the first bytes."""
+        """Use the protocol negotiated by ALPN, or else wait for the first bytes."""
         self._transport = cast("asyncio.Transport", transport)
         tls = transport.get_extra_info("ssl_object")
         if tls is not None:
@@ -269,7 +269,7 @@ class _Greeter(asyncio.Protocol):
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        """Tell the two protocols apart by their first bytes."""
+        """Detect the protocol from the first bytes."""
         self._begun += data
         if self._begun.startswith(PREFACE):
             self._hand_over(is_http2=True)
@@ -277,7 +277,7 @@ class _Greeter(asyncio.Protocol):
             self._hand_over(is_http2=False)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the peer: it said too little."""
+        """Unregister a connection that closed before its protocol was known."""
         if self._timer is not None:
             self._timer.cancel()
         self._front.gone(self)

@@ -1,7 +1,7 @@
 """One HTTP/1.1 connection: its requests are handled in order.
 
-A coroutine answers what has come, and ends when there is nothing left: it becomes a task only if
-some answer has to wait, so that an idle connection is no more than its buffers.
+A coroutine handles the queued requests and ends when none are left. It becomes a task only if a
+handler has to wait, so an idle connection costs only its buffers.
 """
 
 import asyncio
@@ -26,29 +26,29 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 class Owner(Protocol):
-    """Who listens, as a connection sees it."""
+    """The listener interface that a connection uses."""
 
     limits: HttpLimits
     handler: Handler
     date_line: bytes
-    """The header `Date`, ready to send."""
+    """The encoded `Date` header line."""
     anonymous: AnonymousConnections
 
     def opened(self, connection: "Http1Connection") -> None:
-        """Judge the connection from time to time."""
+        """Register the connection for timeout checks."""
         ...
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run as far as it goes; return the task of the rest, None if there is no rest."""
+        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
         ...
 
     def closed(self, connection: "Http1Connection") -> None:
-        """Forget it."""
+        """Unregister the connection."""
         ...
 
 
 class Http1Connection(asyncio.Protocol):
-    """The server's end."""
+    """The server side of an HTTP/1.1 connection."""
 
     def __init__(self, owner: Owner, peer: Peer) -> None:
         self.owner = owner
@@ -58,7 +58,7 @@ class Http1Connection(asyncio.Protocol):
         self.is_lost = False
         self.is_draining = False
         self.is_writable = True
-        """The peer is not far behind."""
+        """The write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
         self._loop = asyncio.get_running_loop()
         self._limits = owner.limits
@@ -85,7 +85,7 @@ class Http1Connection(asyncio.Protocol):
         self.owner.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Cancel who still works for a peer that has gone."""
+        """Cancel the handler of the current request."""
         self.is_lost = self.is_writable = True
         self._writable.set()
         if self.duplex is not None:
@@ -96,24 +96,24 @@ class Http1Connection(asyncio.Protocol):
             self._task.cancel()
 
     def eof_received(self) -> None:
-        """Let the transport close: a peer that says no more has gone, as in Go's server."""
+        """Let the transport close: as in Go's server, a half-close counts as a disconnect."""
         if self.duplex is not None:
             self.duplex.feed(b"")
 
     def pause_writing(self) -> None:
-        """Let writers wait."""
+        """Block writers and start the stall timeout."""
         self.is_writable = False
         self._writable.clear()
         self._write_deadline = self._loop.time() + self._limits.stall_s
 
     def resume_writing(self) -> None:
-        """Let writers go on."""
+        """Unblock writers."""
         self._write_deadline = NEVER
         self.is_writable = True
         self._writable.set()
 
     def data_received(self, data: bytes) -> None:
-        """Parse what came; requests wait for their turn."""
+        """Parse received bytes; pipelined requests are queued."""
         if self.duplex is not None:
             self.duplex.feed(data)
         else:
@@ -123,7 +123,7 @@ class Http1Connection(asyncio.Protocol):
         self.throttle()
 
     def _go_on(self) -> None:
-        """Answer what has come, or see to it that the rest of it comes soon."""
+        """Handle the queued requests, or start the header timeout for a partial one."""
         parser = self._parser
         if parser.requests or parser.is_over:
             self._is_busy = True
@@ -133,7 +133,7 @@ class Http1Connection(asyncio.Protocol):
             self._wait()
 
     def _wait(self) -> None:
-        """Be idle."""
+        """Become idle and set the read deadline."""
         self._is_busy = False
         self._is_in_head = self._parser.in_head
         wait_s = self._limits.head_s if self._is_in_head else self._limits.idle_s
@@ -141,10 +141,10 @@ class Http1Connection(asyncio.Protocol):
             wait_s = min(wait_s, self._limits.anonymous_idle_s)
         self._read_deadline = self._loop.time() + wait_s
 
-    # --- answering ---
+    # --- request handling ---
 
     async def _run(self) -> None:
-        """Answer what has come, then wait for more or close."""
+        """Handle the queued requests, then wait for more or close."""
         parser = self._parser
         try:
             while parser.requests:
@@ -173,7 +173,7 @@ class Http1Connection(asyncio.Protocol):
                 self.transport.close()
 
     async def _answer(self, request: Request, reply: Http1Reply) -> None:
-        """See to it that a request gets a whole answer or a broken connection."""
+        """Run the handler, ensuring a complete response or an aborted connection."""
         try:
             await self.owner.handler(request, reply)
             if not reply.is_ended and not self.is_lost:
@@ -192,19 +192,21 @@ class Http1Connection(asyncio.Protocol):
             reply.refuse(HttpError(500, "internal error"))
 
     async def _linger(self) -> None:
-        """Let a peer that still sends read our last answer: closing at once would discard it."""
+        """Keep reading so that a peer that is still sending gets the last response before the
+        close.
+        """
         if self.is_lost or not (self._parser.is_over or self._parser.has_open_body):
             return
         self._parser.close(HttpError(400, "the response was already sent"))
         self._is_lingering = True
         self.throttle()
         self._read_deadline = self._loop.time() + self._limits.linger_s
-        await self._loop.create_future()  # until the peer closes, or `judge` does
+        await self._loop.create_future()  # until the peer closes or the timeout expires
 
-    # --- a body's view ---
+    # --- called by the request body ---
 
     def wanted(self, body: Body) -> None:
-        """Read on: somebody waits for the body."""
+        """Resume reading because a handler is waiting for the body."""
         self._wanted = body
         self._read_deadline = self._loop.time() + self._limits.body_s
         if body.is_expected:
@@ -213,17 +215,17 @@ class Http1Connection(asyncio.Protocol):
         self.throttle()
 
     def unwanted(self) -> None:
-        """Read no further ahead than is allowed."""
+        """Restore the read-ahead limit."""
         self._wanted = None
         self._read_deadline = NEVER
 
     def taken(self, size: int) -> None:
-        """Forget the bytes that are now their reader's."""
+        """Account for body bytes that the handler has read."""
         self._parser.unread_bytes -= size
         self.throttle()
 
     def throttle(self) -> None:
-        """Stop reading, or go on, as what waits in memory demands."""
+        """Pause or resume reading, depending on how much input is buffered."""
         parser, limits = self._parser, self._limits
         if self.duplex is not None:
             is_full = self.duplex.unread_bytes > limits.unread_bytes_max
@@ -241,25 +243,25 @@ class Http1Connection(asyncio.Protocol):
             else:
                 self.transport.resume_reading()
 
-    # --- the reply's view ---
+    # --- called by the reply ---
 
     async def writable(self) -> None:
-        """Return once the peer is not far behind. Raises Disconnected."""
+        """Wait until the write buffer is below its limit. Raises Disconnected."""
         if not self._writable.is_set():
             await self._writable.wait()
         if self.is_lost:
             raise Disconnected("the client disconnected")
 
     def upgraded(self) -> Http1Duplex:
-        """Hand over the connection as it is."""
+        """Switch to a raw byte stream after an upgrade."""
         self.duplex = Http1Duplex(self, self._parser.take_held())
         self.throttle()
         return self.duplex
 
-    # --- the owner's view ---
+    # --- called by the listener ---
 
     def drain(self) -> None:
-        """Answer what has come, and close."""
+        """Finish the requests already received, then close."""
         self.is_draining = True
         if not self._is_busy and not self._parser.in_head:
             self.transport.close()
@@ -269,7 +271,7 @@ class Http1Connection(asyncio.Protocol):
         self.transport.abort()
 
     def judge(self, now: float) -> None:
-        """End what takes too long. `now` is the loop's time."""
+        """Enforce the read and write deadlines. `now` is the event loop's time."""
         if now >= self._write_deadline:
             log.info("client is not reading", peer=self.peer.address)
             self.abort()

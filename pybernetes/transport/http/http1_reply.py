@@ -12,14 +12,14 @@ if TYPE_CHECKING:
     from .http1 import Http1Connection
 
 JOINED_BYTES_MAX: Final = 64 << 10
-"""A body up to this is copied to its headers, so that both go out in one write."""
+"""A body up to this size is concatenated with its headers and sent in one write."""
 
 _STATUS_LINES: dict[int, bytes] = {}
 LAST_CHUNK: Final = b"0\r\n\r\n"
 
 
 class Http1Reply:
-    """One answer; `request` is None for one that could not be parsed."""
+    """One response; `request` is None if the request could not be parsed."""
 
     __slots__ = (
         "_closes",
@@ -43,7 +43,6 @@ class Http1Reply:
         self._has_body = True
 
     async def respond(self, status: int, headers: Fields, body: bytes = b"") -> None:
-        """Send a whole answer; return once the peer is not far behind."""
         connection = self._connection
         size = len(body)
         framing = b"" if status in BODILESS else b"Content-Length: %d\r\n" % size
@@ -62,7 +61,6 @@ class Http1Reply:
     async def respond_in_pieces(
         self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
     ) -> None:
-        """Send a whole answer of `size` bytes, taking each piece when the peer is ready for it."""
         connection = self._connection
         head = self._head(status, headers, b"Content-Length: %d\r\n" % size)
         self.is_ended = True
@@ -79,7 +77,6 @@ class Http1Reply:
             raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
-        """Send status and headers of an answer that comes in pieces."""
         request = self._request
         self._is_chunked = size is None and request is not None and request.version != "1.0"
         self._closes = size is None and not self._is_chunked and status not in BODILESS
@@ -90,7 +87,6 @@ class Http1Reply:
         self._connection.transport.write(head)
 
     async def write(self, data: bytes) -> None:
-        """Send a piece; return once the peer is not far behind. Raises Disconnected."""
         connection = self._connection
         assert self.is_started
         assert not self.is_ended
@@ -111,21 +107,17 @@ class Http1Reply:
 
     @property
     def is_writable(self) -> bool:
-        """Whether the peer is not far behind."""
         return self._connection.is_writable
 
     def write_now(self, data: bytes) -> None:
-        """Send a piece without waiting; the caller looks at `is_writable` before."""
         if self._has_body:
             framed = b"%x\r\n%b\r\n" % (len(data), data) if self._is_chunked else data
             self._connection.transport.write(framed)
 
     async def until_writable(self) -> None:
-        """Return once the peer is not far behind. Raises Disconnected."""
         await self._connection.writable()
 
     def end(self) -> None:
-        """Complete an answer that came in pieces."""
         assert self.is_started
         assert not self.is_ended
         self.is_ended = True
@@ -133,7 +125,6 @@ class Http1Reply:
             self._connection.transport.write(LAST_CHUNK)
 
     def upgrade(self, headers: Fields) -> "Http1Duplex":
-        """Switch to what the client wants to speak. Raises HttpError when it wants nothing else."""
         request = self._request
         if request is None or not request.upgrade or request.version == "1.0":
             raise HttpError(400, "Upgrade request required")
@@ -145,7 +136,7 @@ class Http1Reply:
         return self._connection.upgraded()
 
     def refuse(self, error: HttpError) -> None:
-        """Answer with an error; break the connection if half of another answer is out."""
+        """Send an error response; abort the connection if another response has started."""
         connection = self._connection
         if self.is_ended or connection.is_lost:
             return
@@ -159,7 +150,7 @@ class Http1Reply:
         connection.transport.write(head + body if self._has_body else head)
 
     def _head(self, status: int, headers: Fields, framing: bytes) -> bytes:
-        """Return the head, and settle whether the connection goes on."""
+        """Encode the status line and headers, and decide whether to keep the connection alive."""
         assert not self.is_started
         self.is_started = True
         connection, request = self._connection, self._request
@@ -184,7 +175,7 @@ class Http1Reply:
         return b"".join((line, connection.owner.date_line, lines, framing, end))
 
     async def _pieces(self, data: bytes | memoryview) -> None:
-        """Send much, without copying it, as fast as the peer takes it."""
+        """Send a large body in zero-copy slices, with backpressure."""
         connection, view = self._connection, memoryview(data)
         for start in range(0, len(view), PIECE_BYTES):
             await connection.writable()
@@ -193,7 +184,7 @@ class Http1Reply:
 
 
 class Http1Duplex:
-    """Raw bytes both ways, after an upgrade."""
+    """A bidirectional byte stream after an upgrade."""
 
     def __init__(self, connection: "Http1Connection", data: bytes) -> None:
         self._connection = connection
@@ -203,7 +194,6 @@ class Http1Duplex:
         self.unread_bytes = len(data)
 
     async def read(self) -> bytes:
-        """Return what came next; b"" when the peer has ended. One reader at a time."""
         while not self._pieces and not self._is_ended:
             self._waiter = asyncio.get_running_loop().create_future()
             try:
@@ -217,14 +207,13 @@ class Http1Duplex:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Send; return once the peer is not far behind. Raises Disconnected."""
         if self._connection.is_lost:
             raise Disconnected("the client disconnected")
         self._connection.transport.write(data)
         await self._connection.writable()
 
     def feed(self, data: bytes) -> None:
-        """Take what came; b"": the peer has ended."""
+        """Buffer received bytes; b"" means EOF."""
         if data:
             self._pieces.append(data)
             self.unread_bytes += len(data)
@@ -238,7 +227,7 @@ _TEXT: Final = (("Content-Type", "text/plain; charset=utf-8"),)
 
 
 def _lines(headers: Fields) -> bytes:
-    """Return headers as they are sent. Raises ValueError for one that would be two."""
+    """Encode headers. Raises ValueError if one contains a line break."""
     lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
     if lines.count("\n") != len(headers) or lines.count("\r") != len(headers):
         raise ValueError("a header contains a line break")
@@ -246,7 +235,7 @@ def _lines(headers: Fields) -> bytes:
 
 
 _remembered = lru_cache(maxsize=256)(_lines)
-"""Most answers have the same few headers: whoever gives them as a tuple says so."""
+"""Most responses share a few header sets; passing a tuple opts in to this cache."""
 
 
 def _status_line(status: int) -> bytes:

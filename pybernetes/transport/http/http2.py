@@ -14,29 +14,29 @@ from .request import NO_BODY, Body, Headers, HttpError, Request
 log = get_logger("http")
 
 COLON: Final = ord(":")
-"""Pseudo-headers begin with it."""
+"""The first byte of a pseudo-header's name."""
 
 RESET_DELAY_S: Final = 0.5
-"""A reset that comes together with the answer makes elder curls (7.88) drop both."""
+"""Older curl (7.88) drops a response that arrives together with a reset."""
 
 _NAMES: dict[str, bytes] = {}
-"""Names of headers that handlers have sent: they are few."""
+"""Cache of lower-cased response header names; handlers use only a few."""
 
 
 class Owner(Protocol):
-    """Who listens, as a stream sees it."""
+    """The listener interface that a stream uses."""
 
     limits: HttpLimits
     handler: Handler
     date_line: bytes
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run as far as it goes; return the task of the rest, None if there is no rest."""
+        """Run a coroutine eagerly; return the task that continues it, or None if it is done."""
         ...
 
 
 class Http2Exchange:
-    """A stream's handler, its request's flow and its reply."""
+    """Implements `StreamHandler`, `Flow` and `Reply` for one stream."""
 
     def __init__(self, owner: Owner, stream: ServerStream) -> None:
         self.is_started = False
@@ -58,7 +58,7 @@ class Http2Exchange:
         else:
             length = stream.fields.get(b"content-length")
             self._body = Body(self, int(length) if length is not None else None)
-            # A small body has come by then, and `end_received` has run the handler.
+            # A small body will have arrived by then, and `end_received` has run the handler.
             self._loop.call_soon(self._run)
 
     def _run(self) -> None:
@@ -67,7 +67,7 @@ class Http2Exchange:
             self._task = self._owner.run(self._answer())
 
     async def _answer(self) -> None:
-        """Let the handler answer; see to it that the answer is whole or broken off."""
+        """Run the handler, ensuring a complete response or a reset stream."""
         stream = self._stream
         try:
             await self._owner.handler(self._request(), self)
@@ -101,10 +101,10 @@ class Http2Exchange:
             body_bytes_max=self._owner.limits.body_bytes_max,
         )
 
-    # --- what the stream says ---
+    # --- stream callbacks ---
 
     def data_received(self, data: bytes) -> None:
-        """Keep a piece of the body; the peer's window stays closed until somebody wants it."""
+        """Buffer a body chunk; the window is replenished only once the handler reads the body."""
         if self.is_ended:
             return
         self._unconsumed += len(data)
@@ -113,18 +113,18 @@ class Http2Exchange:
             self._consume()
 
     def end_received(self) -> None:
-        """Know that the request is complete, and answer it if that has not begun."""
+        """Complete the request body, and start the handler if it is not running."""
         if self._body is not NO_BODY:
             self._body.end()
         self._run()
 
     def writable(self) -> None:
-        """Let writers go on."""
+        """Unblock writers."""
         if self._writable is not None:
             self._writable.set()
 
     def closed(self, error_code: int | None) -> None:
-        """Cancel who still works for a peer that has gone."""
+        """Cancel the handler if the stream closed before the response was complete."""
         if self.is_ended and error_code == 0:
             return
         self._is_lost = True
@@ -132,24 +132,24 @@ class Http2Exchange:
         if self._task is not None:
             self._task.cancel()
 
-    # --- the body's view ---
+    # --- called by the request body ---
 
     def wanted(self, body: Body) -> None:
-        """Open the window: somebody waits for the body."""
+        """Open the window and start the body timeout: the handler is waiting for the body."""
         self._is_wanted = True
         late = HttpError(408, "the request took too long")
         self._timer = self._loop.call_later(self._owner.limits.body_s, body.fail, late)
         self._consume()
 
     def unwanted(self) -> None:
-        """Let the window close."""
+        """Stop replenishing the window, and cancel the body timeout."""
         self._is_wanted = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
     def taken(self, size: int) -> None:
-        """Give back the window of what was read."""
+        """Replenish the window for the bytes that were read."""
         self._consume()
 
     def _consume(self) -> None:
@@ -159,7 +159,6 @@ class Http2Exchange:
     # --- the reply ---
 
     async def respond(self, status: int, headers: Fields, body: bytes = b"") -> None:
-        """Send a whole answer; return once the peer is not far behind. Raises Disconnected."""
         head = self._head(status, headers)
         if status not in BODILESS:
             head.append((b"content-length", b"%d" % len(body)))
@@ -173,7 +172,6 @@ class Http2Exchange:
     async def respond_in_pieces(
         self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
     ) -> None:
-        """Send a whole answer of `size` bytes, taking each piece when the peer is ready for it."""
         head = self._head(status, headers)
         head.append((b"content-length", b"%d" % size))
         self._stream.respond(head, end=self._is_head)
@@ -188,14 +186,12 @@ class Http2Exchange:
         self.end()
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
-        """Send status and headers of an answer that comes in pieces."""
         head = self._head(status, headers)
         if size is not None and status not in BODILESS:
             head.append((b"content-length", b"%d" % size))
         self._stream.respond(head)
 
     async def write(self, data: bytes) -> None:
-        """Send a piece; return once the peer is not far behind. Raises Disconnected."""
         assert self.is_started
         assert not self.is_ended
         if data and not self._is_head:
@@ -203,28 +199,24 @@ class Http2Exchange:
 
     @property
     def is_writable(self) -> bool:
-        """Whether the peer is not far behind."""
         return self._stream.is_writable
 
     def write_now(self, data: bytes) -> None:
-        """Send a piece without waiting; the caller looks at `is_writable` before."""
         if not self._is_head:
             self._stream.send(data, end=False)
 
     async def until_writable(self) -> None:
-        """Return once the peer is not far behind. Raises Disconnected."""
         if not self._stream.is_writable:
             await self._wait()
 
     def end(self) -> None:
-        """Complete an answer that came in pieces."""
         assert self.is_started
         assert not self.is_ended
         self.is_ended = True
         self._stream.send(b"", end=True)
 
     def upgrade(self, headers: Fields) -> Duplex:
-        """Raise HttpError: HTTP/2 has no such thing."""
+        """Raise HttpError: HTTP/2 has no upgrade mechanism."""
         raise HttpError(400, "HTTP/2 does not support upgrades")
 
     def _head(self, status: int, headers: Fields) -> list[tuple[bytes, bytes]]:
@@ -257,7 +249,7 @@ class Http2Exchange:
             raise Disconnected("the client disconnected")
 
     async def _wait(self) -> None:
-        """Wait until the peer has taken most of what is queued. Raises Disconnected."""
+        """Wait until the stream's send queue has drained. Raises Disconnected."""
         self._writable = asyncio.Event()
         try:
             async with asyncio.timeout(self._owner.limits.stall_s):

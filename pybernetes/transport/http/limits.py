@@ -7,7 +7,7 @@ from ..anonymous import ANONYMOUS_IDLE_S, ANONYMOUS_MAX
 
 @dataclass(frozen=True, slots=True)
 class HttpLimits:
-    """Bounds of one connection; the defaults suit an API server that strangers can reach."""
+    """Per-connection limits; the defaults suit an API server exposed to untrusted clients."""
 
     target_bytes_max: int = 64 << 10
     """`kubectl exec` puts the whole command into the query."""
@@ -15,34 +15,36 @@ class HttpLimits:
     """Request line and headers together."""
     headers_max: int = 128
     body_bytes_max: int = 3 << 20
-    """What Kubernetes takes, unless the handler names another bound."""
+    """Kubernetes' limit; a handler may pass its own."""
     unread_bytes_max: int = 64 << 10
-    """Body that has come before anybody asked for it; beyond, we stop reading."""
+    """Body bytes buffered before the handler reads them; beyond this, reading pauses."""
     pipelined: int = 16
-    """Requests waiting on one connection; beyond, we stop reading."""
+    """Requests queued on one connection; beyond this, reading pauses."""
     pipelined_max: int = 256
-    """So many can come in one read; beyond, the connection ends after them."""
+    """Hard limit on queued requests from one read; beyond this, the connection closes after
+    them.
+    """
     connections_max: int = 20_000
-    """Open at once, of all clients; the next is closed at once."""
+    """Open connections across all clients; further ones are closed immediately."""
     handshake_s: float = 10.0
-    """TLS, from the connection on."""
+    """The TLS handshake timeout, counted from accept."""
     head_s: float = 10.0
     """From the first byte of a request to the end of its headers."""
     body_s: float = 60.0
-    """From the moment that the body is asked for to its end."""
+    """From when the handler starts reading the body to its end."""
     idle_s: float = 120.0
     """Between requests."""
     stall_s: float = 120.0
-    """How long a peer may take nothing of what we have for it."""
+    """How long a peer may go without reading a pending response."""
     linger_s: float = 5.0
-    """How long a peer may go on sending what was refused, so that it gets to read why."""
+    """How long a rejected request is still read, so that the peer can read the error response."""
     anonymous_max: int = ANONYMOUS_MAX
-    """Connections whose clients have not authenticated; the next closes the oldest."""
+    """Maximum unauthenticated connections; a further one closes the oldest."""
     anonymous_idle_s: float = ANONYMOUS_IDLE_S
-    """How long one of these may be idle."""
+    """The idle timeout of an unauthenticated connection."""
 
     @property
     def sweep_s(self) -> float:
-        """How often connections are judged: a second is exact enough for the defaults."""
+        """The interval of timeout checks; one second is precise enough for the defaults."""
         shortest = min(self.head_s, self.body_s, self.idle_s, self.stall_s, self.linger_s)
         return min(1.0, shortest / 4, self.anonymous_idle_s / 4)

@@ -15,37 +15,37 @@ class Socket(Protocol):
 
     @property
     def protocol(self) -> str:
-        """Return the subprotocol agreed on."""
+        """Return the negotiated subprotocol."""
         ...
 
     async def receive(self) -> bytes | None:
-        """Return the next message; None when the client has gone."""
+        """Return the next message, or None when the client has disconnected."""
         ...
 
     async def send(self, message: bytes | str) -> None:
-        """Send one message. Raises Disconnected when the client has gone."""
+        """Send one message. Raises Disconnected when the client has disconnected."""
         ...
 
 
 class Opening(Protocol):
-    """A request whose answer is not a message of ours: mostly, to speak something else."""
+    """A request whose handler writes the response itself, usually to upgrade the protocol."""
 
     request: Request
     reply: Reply
     is_secure: bool
-    """The client came by TLS."""
+    """Whether the client connected over TLS."""
 
     @property
     def upgrade(self) -> str:
-        """Return what the client wants to speak, in lower case; "" if it wants nothing else."""
+        """Return the requested upgrade protocol in lower case, or "" if there is none."""
         ...
 
     def websocket(self, protocols: Sequence[str]) -> Socket:
-        """Grant a websocket; `protocols` are the subprotocols that we speak, best first."""
+        """Upgrade to a websocket; `protocols` are the supported subprotocols, best first."""
         ...
 
     def raw(self, headers: Sequence[tuple[str, str]]) -> Duplex:
-        """Grant whatever was wanted, as raw bytes both ways."""
+        """Accept the requested upgrade and return the raw byte stream."""
         ...
 
 
@@ -68,7 +68,7 @@ class _Socket:
 
 
 class HttpOpening:
-    """The opening of a request that came over HTTP. Whoever made it closes it."""
+    """An `Opening` for an HTTP request. Its creator must close it."""
 
     def __init__(
         self, request: Request, reply: Reply, *, is_secure: bool, message_bytes_max: int
@@ -81,12 +81,11 @@ class HttpOpening:
 
     @property
     def upgrade(self) -> str:
-        """What the client wants to speak."""
         return self.request.upgrade
 
     def websocket(self, protocols: Sequence[str]) -> Socket:
-        """Grant a websocket. Raises HttpError when the request is none for one."""
-        from . import websocket  # a tenth of all that is loaded at a start
+        """Upgrade to a websocket. Raises HttpError if the request is not a websocket handshake."""
+        from . import websocket  # lazy: a tenth of the startup imports
 
         self._socket = websocket.accept(
             self.request, self.reply, protocols, message_bytes_max=self._message_bytes_max
@@ -94,10 +93,10 @@ class HttpOpening:
         return _Socket(self._socket)
 
     def raw(self, headers: Sequence[tuple[str, str]]) -> Duplex:
-        """Grant whatever was wanted. Raises HttpError when nothing was."""
+        """Accept the requested upgrade. Raises HttpError if none was requested."""
         return self.reply.upgrade(headers)
 
     async def close(self) -> None:
-        """Say goodbye where a websocket was granted."""
+        """Close the websocket, if there is one."""
         if self._socket is not None:
             await self._socket.close()

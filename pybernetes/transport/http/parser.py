@@ -1,8 +1,8 @@
 """A sans-IO HTTP/1.1 request parser.
 
-llhttp is strict about what a request may look like; this file adds what it lets pass, and bounds.
-Two servers that disagree on where a request ends are an attack (RFC 9112, section 11.2): whatever
-could be read in two ways is refused, and nothing after it is read.
+llhttp validates the request syntax strictly; this module adds the checks that it lacks, and size
+limits. To prevent request smuggling (RFC 9112, section 11.2), an ambiguous request is rejected and
+nothing after it is read.
 """
 
 from collections import deque
@@ -18,36 +18,36 @@ from .request import NO_BODY, Body, Flow, Headers, HttpError, Request
 log = get_logger("http")
 
 CHUNK_OVERHEAD_MAX: Final = 16
-"""Bytes of framing that a byte of a chunked body may cost: five, and room for extensions."""
+"""Framing bytes allowed per byte of a chunked body: five, plus room for extensions."""
 
 
 LINES_MAX: Final = 4_000
-"""Request lines remembered, of all connections."""
+"""Size of the request line cache, which all connections share."""
 
 LINE_BYTES_MAX: Final = 256
 HEAD_BYTES_MAX: Final = 2_048
-"""Longer ones are not remembered."""
+"""Longer request lines and headers are not cached."""
 
 _LINES: Final[dict[bytes, tuple[str, bytes]]] = {}
-"""Method and target by the line that llhttp found them in."""
+"""Cache of method and target, by a request line that llhttp has parsed."""
 
 
 class RequestParser:
-    """Requests as they come in on one connection."""
+    """Parses the requests of one connection incrementally."""
 
     def __init__(self, limits: HttpLimits, peer: Peer, flow: Flow) -> None:
         self.requests: deque[Request] = deque()
-        """Complete but for their bodies; whoever answers them takes them from the left."""
+        """The queue of requests whose headers are complete; their bodies may still be arriving."""
         self.error: HttpError | None = None
-        """What to answer after `requests`; then the connection cannot go on."""
+        """The error to send after `requests`, before closing the connection."""
         self.is_over = False
-        """Nothing that follows is read."""
+        """Parsing has stopped; further input is ignored."""
         self.held: bytearray | None = None
-        """What follows a request for another protocol; None: there was none."""
+        """The bytes that follow an upgrade request; None if there was none."""
         self.in_head = False
-        """A head has begun and not ended."""
+        """A request's headers have started but are not complete."""
         self.unread_bytes = 0
-        """Of bodies that nobody has taken yet."""
+        """Buffered body bytes that no handler has read yet."""
         self._limits = limits
         self._peer = peer
         self._flow = flow
@@ -59,18 +59,18 @@ class RequestParser:
         self._body: Body | None = None
         self._overhead_bytes = 0
         self._last_head = b""
-        """The headers of a request that had nothing else, as they came."""
+        """The raw headers of the last request without a body."""
         self._last_headers = _NO_HEADERS
         self._is_refusing_upgrade = False
-        """A request wants to upgrade, but has a body: it stays what it is."""
+        """The current request has a body, so its upgrade is ignored."""
 
     @property
     def has_open_body(self) -> bool:
-        """Whether the rest of a body is to come."""
+        """Whether a request body is still incomplete."""
         return self._body is not None
 
     def feed(self, data: bytes) -> None:
-        """Take what came."""
+        """Parse received bytes."""
         if self.is_over:
             return
         if self.held is not None:
@@ -112,10 +112,9 @@ class RequestParser:
                 self._remember(data, last)
 
     def _repeats(self, data: bytes) -> bool:
-        """Take a request whose line and whose headers llhttp has read before, each byte for byte.
+        """Fast path for a request whose line and headers are byte-identical to cached ones.
 
-        Clients send the same headers with all that they read. Reading them again takes longer than
-        answering.
+        Clients repeat the same headers on every read, and parsing them costs more than responding.
         """
         start = data.find(b"\r\n") + 2
         if data[start:] != self._last_head or len(self.requests) >= self._limits.pipelined_max:
@@ -137,7 +136,7 @@ class RequestParser:
         return True
 
     def _remember(self, data: bytes, request: Request) -> None:
-        """Keep the two halves of what was exactly one request without a body."""
+        """Cache the request line and headers if `data` is exactly one request without a body."""
         if self.in_head or self.is_over or request.body is not NO_BODY:
             return
         start = data.find(b"\r\n") + 2
@@ -157,7 +156,7 @@ class RequestParser:
         self._last_head, self._last_headers = head, request.headers
 
     def resume(self) -> None:
-        """Read on as HTTP: nobody wanted the other protocol."""
+        """Resume parsing as HTTP after an upgrade was declined."""
         held, self.held = self.held, None
         if held is not None:
             self.unread_bytes -= len(held)
@@ -166,20 +165,20 @@ class RequestParser:
                 self.feed(bytes(held))
 
     def take_held(self) -> bytes:
-        """Return what belongs to the other protocol; all else that comes does, too."""
+        """Return the buffered bytes of the upgraded protocol, and stop parsing HTTP."""
         held = bytes(self.held or b"")
         self.held = bytearray()
         return held
 
     def close(self, error: HttpError) -> None:
-        """Read nothing more; `error` is why a body that is still coming is not complete."""
+        """Stop parsing; an incomplete body fails with `error`."""
         self._fail(error)
 
     def _read_body(self, rest: bytes) -> None:
         """Read the body of a request whose upgrade is ignored.
 
-        llhttp takes whatever follows such a head for the other protocol, the body included; a
-        fresh parser is told of the body, and of nothing else.
+        llhttp treats everything after such headers as the other protocol, including the body. So a
+        fresh parser is fed a synthetic request with only the body's framing.
         """
         assert self._body is not None
         size = self._body.declared
@@ -216,7 +215,7 @@ class RequestParser:
     # --- httptools' callbacks ---
 
     def on_message_begin(self) -> None:
-        """Begin a head."""
+        """Start a new request."""
         if self._is_refusing_upgrade:
             return
         if len(self.requests) >= self._limits.pipelined_max:
@@ -227,18 +226,18 @@ class RequestParser:
         self._pairs = []
 
     def on_url(self, url: bytes) -> None:
-        """Take a piece of the target."""
+        """Append to the request target."""
         self._url = self._url + url if self._url else url
         if len(self._url) > self._limits.target_bytes_max:
             raise HttpError(414, "request target too long")
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Take a header; trailers are dropped."""
+        """Add a header; trailers are dropped."""
         if self.in_head:
             self._pairs.append((name.lower(), value.strip(b" \t")))
 
     def on_headers_complete(self) -> None:
-        """Make the request. Raises HttpError for one that must not be served."""
+        """Build the request. Raises HttpError if it is invalid."""
         if self._is_refusing_upgrade:
             return
         self.in_head = False
@@ -291,7 +290,7 @@ class RequestParser:
         self.requests.append(request)
 
     def on_body(self, data: bytes) -> None:
-        """Take a piece of the body."""
+        """Pass on a chunk of the body."""
         assert self._body is not None
         self.unread_bytes += len(data)
         self._body.feed(data)
@@ -311,7 +310,7 @@ def _head_too_large() -> HttpError:
 
 
 def _judge_encoding(encoding: bytes, version: str) -> None:
-    """Refuse every way to frame a body but one. Raises HttpError."""
+    """Raise HttpError for any Transfer-Encoding except chunked in HTTP/1.1."""
     if version != "1.1":
         raise HttpError(400, "Transfer-Encoding is not allowed in HTTP/1.0")
     if encoding.lower() != b"chunked":

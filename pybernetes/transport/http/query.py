@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from pybernetes.machinery.errors import BadRequest
 
 _INTEGER = re.compile(r"[+-]?[0-9]{1,18}")
-"""What 64 bits surely hold."""
+"""At most 18 digits, which always fit in 64 bits."""
 
 
 class Query:
-    """The parameters of a URL; a name may come several times."""
+    """The query parameters of a URL; a name may be repeated."""
 
     def __init__(self, pairs: Sequence[tuple[str, str]]) -> None:
         self._values: dict[str, list[str]] = {}
@@ -21,7 +21,7 @@ class Query:
         return name in self._values
 
     def text(self, name: str) -> str:
-        """Return the first value, "" without any."""
+        """Return the first value, or "" if the parameter is absent."""
         return self._values.get(name, [""])[0]
 
     def all(self, name: str) -> list[str]:
@@ -33,11 +33,11 @@ class Query:
         return [(name, value) for name, values in self._values.items() for value in values]
 
     def flag(self, name: str) -> bool:
-        """Return whether a parameter is set; a bare `?watch` is."""
+        """Return a boolean parameter; a bare `?watch` is true."""
         return bool(self.optional_flag(name))
 
     def optional_flag(self, name: str) -> bool | None:
-        """Return a parameter that may be absent: whatever does not say no says yes.
+        """Return a boolean parameter, or None if absent. Only `0` and `false` are false.
 
         Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/conversion.go.
         """
@@ -46,7 +46,7 @@ class Query:
         return self._values[name][0].lower() not in ("0", "false")
 
     def number(self, name: str) -> int | None:
-        """Return an integer, None without one. Raises BadRequest."""
+        """Return an integer parameter, or None if absent. Raises BadRequest."""
         value = self.text(name)
         if not value:
             return None

@@ -10,81 +10,81 @@ Fields = Sequence[tuple[str, str]]
 """Headers in their order; names in any case."""
 
 PIECE_BYTES: Final = 256 << 10
-"""Handed to the transport at once: one giant write costs TLS three times as much."""
+"""Maximum size of one transport write: a huge write costs TLS three times as much."""
 
 WRITE_BUFFER_BYTES: Final = 1 << 20
-"""What the transport may hold of one connection before writers wait."""
+"""The per-connection write buffer limit; beyond it, writers wait."""
 
 BODILESS: Final = frozenset({204, 304})
 
 
 class Disconnected(ConnectionError):
-    """The peer has gone: nobody reads what we would send."""
+    """The client has disconnected."""
 
 
 class Duplex(Protocol):
-    """Raw bytes both ways, after an upgrade."""
+    """A bidirectional byte stream after an upgrade."""
 
     async def read(self) -> bytes:
-        """Return what came next; b"" when the peer has ended. One reader at a time."""
+        """Return the next received bytes, or b"" at EOF. One reader at a time."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send; return once the peer is not far behind. Raises Disconnected."""
+        """Send bytes, waiting while the write buffer is full. Raises Disconnected."""
         ...
 
 
 class Reply(Protocol):
-    """One answer: whole by `respond`, in pieces by `start`, `write`, `end`, or an `upgrade`.
+    """One response: complete (`respond`), streamed (`start`, `write`, `end`), or an `upgrade`.
 
-    A handler whose peer goes away is cancelled; until it notices, writing raises Disconnected.
+    A handler is cancelled when its client disconnects; until then, writing raises Disconnected.
     """
 
     @property
     def is_started(self) -> bool:
-        """Whether status and headers are out."""
+        """Whether the status and headers have been sent."""
         ...
 
     async def respond(self, status: int, headers: Fields, body: bytes = b"") -> None:
-        """Send a whole answer; return once the peer is not far behind."""
+        """Send a complete response, waiting while the write buffer is full."""
         ...
 
     async def respond_in_pieces(
         self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
     ) -> None:
-        """Send a whole answer of `size` bytes, taking each piece when the peer is ready for it."""
+        """Send a complete response of `size` bytes, pulling each chunk when it can be written."""
         ...
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
-        """Send status and headers of an answer that comes in pieces.
+        """Send the status and headers of a streamed response.
 
-        `size` is how many bytes will come, if that is known: the caller keeps to it.
+        `size` is the Content-Length, if known; the caller must write exactly that many bytes.
         """
         ...
 
     @property
     def is_writable(self) -> bool:
-        """Whether the peer is not far behind."""
+        """Whether the write buffer is below its limit."""
         ...
 
     def write_now(self, data: bytes) -> None:
-        """Send a piece without waiting; the caller looks at `is_writable` before."""
+        """Send a chunk without waiting; the caller must check `is_writable` first."""
         ...
 
     async def until_writable(self) -> None:
-        """Return once the peer is not far behind. Raises Disconnected."""
+        """Wait until the write buffer is below its limit. Raises Disconnected."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send a piece; return once the peer is not far behind."""
+        """Send a chunk, waiting while the write buffer is full."""
         ...
 
     def end(self) -> None:
-        """Complete an answer that came in pieces."""
+        """Finish a streamed response."""
         ...
 
     def upgrade(self, headers: Fields) -> Duplex:
-        """Switch to what the client wants to speak. Raises HttpError when it wants nothing else."""
+        """Switch to the requested protocol. Raises HttpError if no upgrade was requested."""
         ...
 
 
@@ -92,7 +92,7 @@ Handler = Callable[[Request, Reply], Awaitable[None]]
 
 
 def reason(status: int) -> str:
-    """Return the words that go with a status."""
+    """Return the reason phrase of a status code."""
     try:
         return HTTPStatus(status).phrase
     except ValueError:

@@ -10,11 +10,11 @@ from ..peer import Peer
 T = TypeVar("T")
 
 FIELDS_MAX: Final = 1_000
-"""Parameters in one query."""
+"""Maximum number of query parameters."""
 
 
 class HttpError(Exception):
-    """The peer's fault, or ours, as a status and a line of text."""
+    """An error that becomes a response with a status code and a one-line message."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -23,12 +23,12 @@ class HttpError(Exception):
 
 
 class Headers(Mapping[str, str]):
-    """The headers of a request: names in any case, values that came in several lines joined."""
+    """Case-insensitive request headers; the values of repeated headers are joined."""
 
     __slots__ = ("_derived", "_fields", "_pairs")
 
     def __init__(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        """Take names in lower case."""
+        """The names in `pairs` must be lower case."""
         self._derived: dict[Any, Any] = {}
         self._pairs = list(pairs)
         self._fields: dict[bytes, bytes] = dict(self._pairs)
@@ -45,9 +45,9 @@ class Headers(Mapping[str, str]):
         }
 
     def once(self, derive: "Callable[[Headers], T]") -> T:
-        """Return what a function makes of the headers, which it is asked once for.
+        """Return `derive(self)`, computed once and cached.
 
-        The requests of one connection may share their headers, and so what is derived from them.
+        The requests of one connection may share their headers, and so this cache.
         """
         found: T | None = self._derived.get(derive)
         if found is None:
@@ -56,7 +56,7 @@ class Headers(Mapping[str, str]):
 
     @property
     def fields(self) -> Mapping[bytes, bytes]:
-        """The same as bytes, names in lower case."""
+        """The headers as bytes, with lower-case names."""
         return self._fields
 
     def all(self, name: str) -> list[str]:
@@ -71,7 +71,7 @@ class Headers(Mapping[str, str]):
     @overload
     def get(self, name: str, /, default: T) -> str | T: ...
     def get(self, name: str, /, default: Any = None) -> Any:
-        """Return a header, `default` without it."""
+        """Return a header's value, or `default` if it is absent."""
         value = self._fields.get(name.lower().encode("latin-1", "replace"))
         return default if value is None else value.decode("latin-1")
 
@@ -86,20 +86,20 @@ class Headers(Mapping[str, str]):
 
 
 class Flow(Protocol):
-    """The connection, as a body sees it."""
+    """The flow-control callbacks from a request body to its connection."""
 
     def wanted(self, body: "Body") -> None:
-        """Let the rest of the body come: somebody waits for it."""
+        """Resume receiving: a handler is waiting for the body."""
 
     def unwanted(self) -> None:
-        """Nobody waits any more."""
+        """Note that the handler has stopped waiting."""
 
     def taken(self, size: int) -> None:
-        """Let as much more come as was taken."""
+        """Allow `size` more bytes, after the handler has read that many."""
 
 
 class Body:
-    """A body on its way in. Nobody need read it; then little of it is kept in memory."""
+    """An incoming request body. If it is not read, only a small part is buffered."""
 
     __slots__ = (
         "_error",
@@ -116,10 +116,10 @@ class Body:
     def __init__(self, flow: Flow, declared: int | None) -> None:
         self._flow = flow
         self.declared = declared
-        """Its length as its sender says; None: it does not say."""
+        """The Content-Length, or None if it is unknown."""
         self.is_complete = declared == 0
         self.is_expected = False
-        """Its sender waits for our `100 Continue`."""
+        """The client is waiting for `100 Continue`."""
         self.size = 0
         self._pieces: list[bytes] = []
         self._error: HttpError | None = None
@@ -128,11 +128,11 @@ class Body:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether somebody waits for it."""
+        """Whether a reader is waiting for the body."""
         return self._waiter is not None
 
     async def read(self, limit: int) -> bytes:
-        """Return all of it, once. Raises HttpError: 413, 400 when it is cut short, 408."""
+        """Read the whole body, once. Raises HttpError: 413, 408, or 400 if it is truncated."""
         self._limit = limit
         if self.declared is not None and self.declared > limit:
             raise _too_large(limit)
@@ -154,9 +154,9 @@ class Body:
         return data
 
     async def piece(self) -> bytes:
-        """Return what came next; b"" at the end. For bodies that nobody holds whole.
+        """Return the next chunk of a streamed body, or b"" at its end.
 
-        Raises HttpError when it is cut short or late. Not to be mixed with `read`.
+        Raises HttpError if the body is truncated or times out. Do not mix with `read`.
         """
         while not self._pieces and not self.is_complete and self._error is None:
             self._limit = self.size  # the next byte wakes us
@@ -177,24 +177,24 @@ class Body:
     # --- called by the connection ---
 
     def feed(self, data: bytes) -> None:
-        """Take a piece."""
+        """Buffer a received chunk."""
         self.size += len(data)
         self._pieces.append(data)
         if self.size > self._limit:
             self._wake()
 
     def end(self) -> None:
-        """Know that it is complete."""
+        """Mark the body as complete."""
         self.is_complete = True
         self._wake()
 
     def fail(self, error: HttpError) -> None:
-        """Tell the reader that it will never be complete."""
+        """Fail the reader with an error."""
         self._error = error
         self._wake()
 
     def discard(self) -> int:
-        """Drop what nobody read; return how much that was."""
+        """Drop the unread bytes and return their size."""
         size = sum(map(len, self._pieces))
         self._pieces.clear()
         return size
@@ -205,20 +205,20 @@ class Body:
 
 
 class _NoFlow:
-    """Where nothing flows."""
+    """A no-op `Flow` for the empty body."""
 
     def wanted(self, body: Body) -> None:
-        """Nothing comes."""
+        """Do nothing."""
 
     def unwanted(self) -> None:
-        """Nothing came."""
+        """Do nothing."""
 
     def taken(self, size: int) -> None:
-        """Nothing was taken."""
+        """Do nothing."""
 
 
 NO_BODY: Final = Body(_NoFlow(), 0)
-"""Of every request that has none."""
+"""The shared body of all requests that have none."""
 
 
 def _too_large(limit: int) -> HttpError:
@@ -226,7 +226,7 @@ def _too_large(limit: int) -> HttpError:
 
 
 class Request:
-    """One request; its body comes when it is asked for."""
+    """One request; its body is read on demand."""
 
     __slots__ = (
         "_limit",
@@ -254,26 +254,26 @@ class Request:
         body: Body,
         body_bytes_max: int,
     ) -> None:
-        """Raises HttpError for a target that is no path."""
+        """Raises HttpError if the request target is invalid."""
         self.method = method
         self.target = target
-        """As it came."""
+        """The raw request target."""
         self.version = version
         """`1.0`, `1.1` or `2`."""
         self.headers = headers
         self.peer = peer
         self.body = body
         self.upgrade = ""
-        """What the client wants to speak instead, in lower case: `websocket`."""
+        """The requested upgrade protocol in lower case, such as `websocket`."""
         self.keep_alive = True
-        """The client may ask more on this connection."""
+        """Whether the client may send further requests on this connection."""
         self._limit = body_bytes_max
         self._parameters: list[tuple[str, str]] | None = None
         if target[:1] != b"/" or b"#" in target:
             target = split_target(target)
         raw_path, _, self._query = target.partition(b"?")
         self.path = raw_path.decode("ascii", "replace")
-        """Decoded."""
+        """Percent-decoded."""
         if "%" in self.path:
             self.path = unquote(self.path, errors="replace")
 
@@ -295,7 +295,7 @@ class Request:
             raise HttpError(400, f"malformed query: {error}") from None
 
     def header(self, name: str) -> str:
-        """Return a header, "" without it."""
+        """Return a header's value, or "" if it is absent."""
         return self.headers.get(name, "")
 
     async def read(self, limit: int | None = None) -> bytes:
@@ -306,7 +306,7 @@ class Request:
 
 
 def split_target(target: bytes) -> bytes:
-    """Return path and query of a target in any form that HTTP knows. Raises HttpError."""
+    """Return the path and query of a request target in any form. Raises HttpError."""
     if target.startswith(b"/") or target == b"*":
         found = target
     else:

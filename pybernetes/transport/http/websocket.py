@@ -1,4 +1,4 @@
-"""Websockets (RFC 6455) over an upgraded connection; wsproto knows the frames."""
+"""Websockets (RFC 6455) over an upgraded connection; wsproto handles the framing."""
 
 import asyncio
 import base64
@@ -28,10 +28,10 @@ VERSION: Final = "13"
 NORMAL, GOING_AWAY, PROTOCOL_ERROR, TOO_BIG = 1000, 1001, 1002, 1009
 
 PING_S: Final = 30.0
-"""An idle websocket is asked whether anybody is there, and closed when nobody answers in time."""
+"""An idle websocket is pinged after this long, and closed if it stays silent as long again."""
 
 CLOSE_S: Final = 5.0
-"""How long a peer may take to say goodbye."""
+"""Timeout for the closing handshake."""
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
 
@@ -44,10 +44,10 @@ def accept(
     message_bytes_max: int = MESSAGE_BYTES_MAX,
     ping_s: float = PING_S,
 ) -> "WebSocket":
-    """Switch to a websocket; `protocols` are the subprotocols that we speak, best first.
+    """Upgrade to a websocket; `protocols` are the supported subprotocols, best first.
 
-    Raises HttpError when the request is no handshake, or when none of several subprotocols that
-    the client speaks is ours.
+    Raises HttpError if the request is not a valid handshake, or offers only unsupported
+    subprotocols.
     """
     if request.method != "GET" or request.upgrade != "websocket":
         raise HttpError(400, "Upgrade request required")
@@ -68,15 +68,15 @@ def accept(
 
 
 class WebSocket:
-    """The server's end of a conversation in messages. One task may receive, and any send."""
+    """The server side of a websocket. One task may receive, and any task may send."""
 
     def __init__(
         self, duplex: Duplex, protocol: str, message_bytes_max: int, ping_s: float
     ) -> None:
         self.protocol = protocol
-        """The subprotocol agreed on, "" without."""
+        """The negotiated subprotocol, or ""."""
         self.close_code: int | None = None
-        """Why the peer ended it."""
+        """The code in the peer's close frame."""
         self._duplex = duplex
         self._message_bytes_max = message_bytes_max
         self._ping_s = ping_s
@@ -98,7 +98,7 @@ class WebSocket:
         return None
 
     async def send(self, message: bytes | str) -> None:
-        """Send; return once the peer is not far behind. Raises Disconnected."""
+        """Send a message, waiting while the write buffer is full. Raises Disconnected."""
         if self._engine.state is not ConnectionState.OPEN:
             raise Disconnected("the websocket is closed")
         await self._duplex.write(
@@ -110,7 +110,7 @@ class WebSocket:
         )
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
-        """Say goodbye, and wait a little for the peer to do so."""
+        """Send a close frame, and wait briefly for the peer's."""
         if self._engine.state is ConnectionState.OPEN:
             self._is_over = True
             try:
@@ -123,7 +123,7 @@ class WebSocket:
                 return
 
     async def _wait_for_close(self) -> None:
-        """Drop what comes until the peer has closed, too."""
+        """Discard messages until the peer's close frame or EOF."""
         while True:
             while self._events:
                 event = self._events.popleft()
@@ -140,7 +140,7 @@ class WebSocket:
         self._events.extend(self._engine.events())
 
     async def _read(self) -> None:
-        """Wait for bytes, and ask for a sign of life meanwhile."""
+        """Read more bytes; send a ping if the connection is idle."""
         try:
             async with asyncio.timeout(self._ping_s):
                 data = await self._duplex.read()
@@ -158,7 +158,7 @@ class WebSocket:
             self._is_over = True
 
     async def _take(self, event: Event) -> bytes | str | None:
-        """Act on an event; return a message that it completes."""
+        """Handle an event; return the message that it completes, if any."""
         if isinstance(event, TextMessage | BytesMessage):
             piece = event.data.encode() if isinstance(event, TextMessage) else event.data
             if len(self._begun) + len(piece) > self._message_bytes_max:
@@ -180,7 +180,7 @@ class WebSocket:
         return None
 
     async def _answer(self, event: Ping | Pong | CloseConnection) -> None:
-        """Send a control frame; a peer that has gone needs none."""
+        """Send a control frame, ignoring a closed connection."""
         try:
             await self._duplex.write(self._engine.send(event))
         except (LocalProtocolError, Disconnected):
