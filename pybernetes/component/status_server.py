@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.machinery.errors import ApiError, MethodNotAllowed, NotFound
-from pybernetes.transport.http.front import Front, certified
+from pybernetes.transport.http.front import Front, require_client_certificate
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Handler, Reply
 from pybernetes.transport.http.request import Request
@@ -61,7 +61,7 @@ class StatusServer:
                 tasks,
                 clock,
                 context=None if tls is None else status_ssl_context(tls),
-                grpc=rpc.accept if tls is None else certified(rpc.accept),
+                grpc=rpc.accept if tls is None else require_client_certificate(rpc.accept),
             )
 
     def add_path(self, path: str, handler: Handler) -> None:

@@ -227,7 +227,9 @@ class Connector:
                     timeout=STAGGER_S if targets else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
-                first = next(filter(None, (it.result() for it in attempts if it.done())), None)
+                first = next(
+                    filter(None, (each.result() for each in attempts if each.done())), None
+                )
         finally:
             for attempt in attempts:
                 if not attempt.cancel() and (other := attempt.result()) and other is not first:

@@ -245,11 +245,11 @@ class Http2Connection(asyncio.Protocol):
         """Send GOAWAY with an error code, and close."""
         if self.is_open:
             log.warning("closing connection", code=code.name)
-            self.say(partial(self.engine.terminate_connection, code))
+            self.queue_frame(partial(self.engine.terminate_connection, code))
             self.flush()
             self.close()
 
-    def say(self, frame: Callable[[], None]) -> None:
+    def queue_frame(self, frame: Callable[[], None]) -> None:
         """Queue a connection-level frame; close if the engine can no longer send."""
         try:
             frame()
@@ -333,7 +333,7 @@ class Http2Connection(asyncio.Protocol):
             return
         elif limits.keepalive_s is not None:
             self._is_ping_pending = True
-            self.say(partial(self.engine.ping, KEEPALIVE))
+            self.queue_frame(partial(self.engine.ping, KEEPALIVE))
             self.flush()
             wait_s = limits.suspect_s or limits.keepalive_timeout_s
         self.on_tick()

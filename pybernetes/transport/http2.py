@@ -52,7 +52,7 @@ class StreamHandler(Protocol):
         """
 
 
-class _Gone:
+class _ClosedHandler:
     """The no-op handler of a closed stream."""
 
     def data_received(self, data: bytes) -> None:
@@ -68,13 +68,13 @@ class _Gone:
         """Do nothing."""
 
 
-GONE: Final = _Gone()
+CLOSED_HANDLER: Final = _ClosedHandler()
 
 
 class ServerStream(Stream):
     """One request and its response."""
 
-    handler: StreamHandler = GONE
+    handler: StreamHandler = CLOSED_HANDLER
     is_complete = False
     """Whether the whole request has been received."""
     reset_delay_s = 0.0
@@ -145,7 +145,7 @@ class ServerStream(Stream):
         """Notify the handler, and release the stream's share of the connection window."""
         self.release(code)
         handler = self.handler
-        self.handler = GONE  # break the reference cycle
+        self.handler = CLOSED_HANDLER  # break the reference cycle
         handler.closed(code)
 
 
@@ -180,7 +180,7 @@ class ServerConnection(Carrier):
         self._ending: dict[int, ServerStream] = {}
         self._peer: Peer | None = None
         self._is_draining = False
-        self._refuses = False
+        self._is_refusing = False
         self._idle_s = 0.0
         self.unfinished_bytes = 0
         """Buffered bytes of incomplete messages; the gRPC server counts and limits them."""
@@ -211,19 +211,19 @@ class ServerConnection(Carrier):
             if kind is DataReceived:
                 stream = streams.get(event.stream_id)  # type: ignore[attr-defined]
                 if stream is not None:
-                    self._guarded(stream, event)
+                    self._on_data(stream, event)
             elif kind is RequestReceived:
-                self._accepted(event)  # type: ignore[arg-type]
+                self._on_request(event)  # type: ignore[arg-type]
             elif kind is StreamClosed:
                 stream = streams.pop(event.stream_id, None)  # type: ignore[attr-defined]
                 if stream is not None:
-                    self._closed(stream, event.error_code)  # type: ignore[attr-defined]
+                    self._on_stream_closed(stream, event.error_code)  # type: ignore[attr-defined]
             elif kind is PingAcknowledged and event.opaque_data == DRAIN:  # type: ignore[attr-defined]
-                self._refuse()
+                self._send_final_goaway()
             else:
                 self.control(event)
 
-    def _accepted(self, event: RequestReceived) -> None:
+    def _on_request(self, event: RequestReceived) -> None:
         stream_id = event.stream_id
         stream = ServerStream(self, stream_id, event.headers)
         self._streams[stream_id] = stream
@@ -236,9 +236,9 @@ class ServerConnection(Carrier):
         except NGH2Error:
             raise
         except Exception:
-            self._broken(stream)
+            self._on_handler_error(stream)
 
-    def _guarded(self, stream: ServerStream, event: Any) -> None:
+    def _on_data(self, stream: ServerStream, event: Any) -> None:
         try:
             data = event.data
             if data:
@@ -252,20 +252,20 @@ class ServerConnection(Carrier):
         except NGH2Error:
             raise
         except Exception:
-            self._broken(stream)
+            self._on_handler_error(stream)
 
-    def _broken(self, stream: ServerStream) -> None:
+    def _on_handler_error(self, stream: ServerStream) -> None:
         """Reset the stream of a failed handler, so that other streams are unaffected."""
         log.exception("stream handler failed", path=stream.path, peer=self.peer.address)
         stream.reset(ErrorCode.INTERNAL_ERROR)
 
-    def _closed(self, stream: ServerStream, code: int) -> None:
+    def _on_stream_closed(self, stream: ServerStream, code: int) -> None:
         if self._waiting:
             self._waiting.pop(stream.stream_id, None)
         if self._ending:
             self._ending.pop(stream.stream_id, None)
         stream.close(code)
-        if self._refuses and not self._streams:
+        if self._is_refusing and not self._streams:
             self.loop.call_soon(self._finish)
 
     # --- called by streams ---
@@ -293,15 +293,15 @@ class ServerConnection(Carrier):
         if self._is_draining or not self.is_open:
             return
         self._is_draining = True
-        self.say(self.engine.send_shutdown_notice)
-        self.say(partial(self.engine.ping, DRAIN))
-        self.loop.call_later(DRAIN_TIMEOUT_S, self._refuse)
+        self.queue_frame(self.engine.send_shutdown_notice)
+        self.queue_frame(partial(self.engine.ping, DRAIN))
+        self.loop.call_later(DRAIN_TIMEOUT_S, self._send_final_goaway)
 
-    def _refuse(self) -> None:
-        if self._refuses or not self.is_open:
+    def _send_final_goaway(self) -> None:
+        if self._is_refusing or not self.is_open:
             return
-        self._refuses = True
-        self.say(partial(self.engine.send_goaway, ErrorCode.NO_ERROR))
+        self._is_refusing = True
+        self.queue_frame(partial(self.engine.send_goaway, ErrorCode.NO_ERROR))
         if not self._streams:
             self.loop.call_soon(self._finish)
 

@@ -80,7 +80,7 @@ class ClientConnection(Carrier):
         self._streams: dict[int, ClientStream] = {}
         self._waiting = {}
         self._is_ready = False
-        self._is_leaving = False
+        self._is_draining = False
         self.reason = "connection closed by the peer"
         """Why the connection ended; reported to the calls that fail with it."""
 
@@ -92,7 +92,7 @@ class ClientConnection(Carrier):
     @property
     def is_usable(self) -> bool:
         """Whether the connection accepts new requests."""
-        return self.is_open and self._is_ready and not self._is_leaving
+        return self.is_open and self._is_ready and not self._is_draining
 
     def request(
         self, headers: Headers, handler: ResponseHandler, body: bytes | None
@@ -129,10 +129,10 @@ class ClientConnection(Carrier):
             kind = type(event)
             if kind is SettingsReceived:
                 self.control(event)
-                self._greet()
+                self._on_settings()
                 continue
             if kind is GoAwayReceived:
-                self._leave(event)
+                self._handle_goaway(event)
                 continue
             stream = streams.get(getattr(event, "stream_id", 0))
             if stream is None:
@@ -142,7 +142,7 @@ class ClientConnection(Carrier):
                 self._waiting.pop(event.stream_id, None)
                 stream.release(event.error_code)
                 stream.handler.closed(event.error_code)
-                if self._is_leaving and not streams:
+                if self._is_draining and not streams:
                     self.loop.call_soon(self.close)
             elif stream.is_open:
                 self._dispatch(kind, stream, event)
@@ -160,25 +160,25 @@ class ClientConnection(Carrier):
         elif kind is TrailersReceived:
             stream.handler.trailers_received(event.headers)
 
-    def _greet(self) -> None:
+    def _on_settings(self) -> None:
         if not self._is_ready:
             self._is_ready = True
             self._on_ready(self)
 
-    def _leave(self, event: GoAwayReceived) -> None:
+    def _handle_goaway(self, event: GoAwayReceived) -> None:
         """Stop starting requests; the engine closes those that the server did not process."""
         if event.error_code != ErrorCode.NO_ERROR:
             text = event.debug_data.decode("utf-8", "replace")
             self.reason = f"GOAWAY received: error {event.error_code} {text}".rstrip()
-        if not self._is_leaving:
-            self._is_leaving = True
+        if not self._is_draining:
+            self._is_draining = True
             self._on_goaway(self)
         if not self._streams:
             self.loop.call_soon(self.close)
 
     def leave(self) -> None:
         """Close once the last open request has finished."""
-        self._is_leaving = True
+        self._is_draining = True
         if not self._streams:
             self.close()
 

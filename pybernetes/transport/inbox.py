@@ -24,7 +24,15 @@ class Inbox:
     head of the queue does not, because it may be larger than the window.
     """
 
-    __slots__ = ("_early", "_has_ended", "_loop", "_messages", "_owed", "_reader", "_waiter")
+    __slots__ = (
+        "_credited",
+        "_has_ended",
+        "_loop",
+        "_messages",
+        "_reader",
+        "_unreported",
+        "_waiter",
+    )
 
     def __init__(self, loop: asyncio.AbstractEventLoop, reader: MessageReader) -> None:
         self._loop = loop
@@ -32,8 +40,8 @@ class Inbox:
         self._messages: deque[bytes] = deque()
         self._waiter: asyncio.Future[None] | None = None
         self._has_ended = False
-        self._owed = 0
-        self._early = 0
+        self._unreported = 0
+        self._credited = 0
 
     @property
     def encoding(self) -> bytes:
@@ -57,7 +65,7 @@ class Inbox:
             self.wake()
         elif not self._messages:
             stream.consumed(len(data))
-            self._early += len(data)
+            self._credited += len(data)
 
     def end(self) -> None:
         """Mark the end of the stream."""
@@ -81,13 +89,13 @@ class Inbox:
             await self._waiter
         message = messages.popleft()
         size = PREFIX_BYTES + len(message)
-        early = min(self._early, size)
-        self._early -= early
-        self._owed += size - early
+        credited = min(self._credited, size)
+        self._credited -= credited
+        self._unreported += size - credited
         if not messages:
-            self._early = self._reader.pending_bytes
-            self._owed += self._early
-        if not messages or self._owed >= REPORT_BYTES:
-            stream.consumed(self._owed)
-            self._owed = 0
+            self._credited = self._reader.pending_bytes
+            self._unreported += self._credited
+        if not messages or self._unreported >= REPORT_BYTES:
+            stream.consumed(self._unreported)
+            self._unreported = 0
         return message

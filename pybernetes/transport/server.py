@@ -9,7 +9,7 @@ import grpc
 
 from .anonymous import AnonymousConnections
 from .context import RESPONSE_HEADERS
-from .http2 import GONE, ServerConnection, ServerStream, StreamHandler
+from .http2 import CLOSED_HANDLER, ServerConnection, ServerStream, StreamHandler
 from .limits import Limits
 from .listener import BACKLOG, Listener, listen
 from .log import get_logger
@@ -214,7 +214,7 @@ class Server:
             stream.respond([*RESPONSE_HEADERS, *refusal], end=True)
         else:
             return ServerCall(stream, method, self)
-        return GONE
+        return CLOSED_HANDLER
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a call as a task that `stop` waits for."""

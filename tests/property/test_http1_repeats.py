@@ -43,7 +43,7 @@ class Flow:
     def wanted(self, body: Body) -> None:
         """Ignore the request for more body data."""
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Ignore the end of the wait for body data."""
 
     def taken(self, size: int) -> None:

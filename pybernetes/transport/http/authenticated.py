@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from ..http2 import GONE, Accept, ServerStream, StreamHandler
+from ..http2 import CLOSED_HANDLER, Accept, ServerStream, StreamHandler
 from ..log import get_logger
 from ..peer import Check
 from ..status import NO_CREDENTIALS
@@ -31,7 +31,7 @@ log = get_logger("grpc")
 def refuse(stream: ServerStream) -> StreamHandler:
     """End a call with UNAUTHENTICATED."""
     stream.respond(_UNAUTHENTICATED, end=True)
-    return GONE
+    return CLOSED_HANDLER
 
 
 def authenticated(
@@ -52,7 +52,7 @@ def authenticated(
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
             stream.respond(_UNAVAILABLE, end=True)
-            held.release(GONE)
+            held.release(CLOSED_HANDLER)
 
     def accept(stream: ServerStream) -> StreamHandler:
         if stream.peer.certificate is not None:

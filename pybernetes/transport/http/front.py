@@ -119,7 +119,7 @@ class Front:
         try:
             self._server = await listen_on(
                 listen,
-                lambda: _Greeter(self),
+                lambda: _ProtocolSniffer(self),
                 self._context,
                 self.anonymous,
                 self.limits.handshake_s,
@@ -140,16 +140,16 @@ class Front:
                 await listener.wait_closed()
         for connection in list(self._connections):
             connection.drain()
-        if not await self._are_gone_within(grace_s):
+        if not await self._wait_closed(grace_s):
             log.info("requests aborted", connections=len(self._connections))
             for connection in list(self._connections):
                 connection.abort()
-            await self._are_gone_within(ABORT_S)
+            await self._wait_closed(ABORT_S)
         if self._sweeper is not None:
             self._sweeper.cancel()
             self._sweeper = None
 
-    async def _are_gone_within(self, wait_s: float) -> bool:
+    async def _wait_closed(self, wait_s: float) -> bool:
         try:
             async with asyncio.timeout(wait_s):
                 await self._is_empty.wait()
@@ -163,12 +163,12 @@ class Front:
         while True:
             await self._is_used.wait()
             await asyncio.sleep(self.limits.sweep_s)
-            self._tell_time()
+            self._update_date_header()
             now = loop.time()
             for connection in list(self._http1):
-                connection.judge(now)
+                connection.check_timeouts(now)
 
-    def _tell_time(self) -> None:
+    def _update_date_header(self) -> None:
         now = timestamps.format_http(self._clock.now())
         self.date_line = f"Date: {now}\r\n".encode()
 
@@ -185,7 +185,7 @@ class Front:
         if self.is_closing or len(self._connections) >= self.limits.connections_max:
             return False
         if not self._connections:
-            self._tell_time()
+            self._update_date_header()
             self._is_used.set()
             self._is_empty.clear()
         self._connections.add(connection)
@@ -201,14 +201,14 @@ class Front:
 
     def take(self, transport: asyncio.Transport, *, is_http2: bool) -> asyncio.Protocol | None:
         """Return the protocol for a new connection, or None if it is rejected."""
-        made: Http1Connection | RelayedConnection | ServerConnection
+        connection: Http1Connection | RelayedConnection | ServerConnection
         if not is_http2:
-            made = Http1Connection(self, peer_of(transport))
+            connection = Http1Connection(self, peer_of(transport))
         elif isinstance(self._grpc, Relay):
-            made = RelayedConnection(self._grpc, self.anonymous, self.gone)
+            connection = RelayedConnection(self._grpc, self.anonymous, self.gone)
         else:
-            made = self._http2_connection(self._grpc)
-        return made if self.admit(made) else None
+            connection = self._http2_connection(self._grpc)
+        return connection if self.admit(connection) else None
 
     def opened(self, connection: Http1Connection) -> None:
         """Register an HTTP/1.1 connection for timeout checks."""
@@ -246,14 +246,14 @@ class Front:
         )
 
 
-class _Greeter(asyncio.Protocol):
+class _ProtocolSniffer(asyncio.Protocol):
     """A new connection whose protocol is not yet known."""
 
     def __init__(self, front: Front) -> None:
         self._front = front
         self._transport = cast("asyncio.Transport", None)
         self._timer: asyncio.TimerHandle | None = None
-        self._begun = b""
+        self._first_bytes = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Use the protocol negotiated by ALPN, or else wait for the first bytes."""
@@ -270,10 +270,10 @@ class _Greeter(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Detect the protocol from the first bytes."""
-        self._begun += data
-        if self._begun.startswith(PREFACE):
+        self._first_bytes += data
+        if self._first_bytes.startswith(PREFACE):
             self._hand_over(is_http2=True)
-        elif not PREFACE.startswith(self._begun):
+        elif not PREFACE.startswith(self._first_bytes):
             self._hand_over(is_http2=False)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -300,19 +300,19 @@ class _Greeter(asyncio.Protocol):
             return
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
-        if self._begun:
-            protocol.data_received(self._begun)
+        if self._first_bytes:
+            protocol.data_received(self._first_bytes)
 
 
-def certified(grpc: GrpcAccept) -> GrpcAccept:
+def require_client_certificate(grpc: GrpcAccept) -> GrpcAccept:
     """Wrap `grpc` so that calls without a client certificate are refused."""
     if isinstance(grpc, Relay):
-        grpc.check = _never
+        grpc.check = _reject_all
         return grpc
     from .authenticated import refuse
 
     return lambda stream: refuse(stream) if stream.peer.certificate is None else grpc(stream)
 
 
-async def _never(*_: object) -> None:
+async def _reject_all(*_: object) -> None:
     return None

@@ -65,7 +65,7 @@ class Http1Connection(asyncio.Protocol):
         self._parser = RequestParser(owner.limits, peer, self)
         self._task: asyncio.Task[None] | None = None
         self._is_busy = False
-        self._wanted: Body | None = None
+        self._awaited_body: Body | None = None
         self._is_in_head = False
         self._is_lingering = False
         self._is_reading = True
@@ -81,7 +81,7 @@ class Http1Connection(asyncio.Protocol):
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
         if self.peer.certificate is None:
             self.owner.anonymous.add(self._key, self.abort)
-        self._wait()
+        self._become_idle()
         self.owner.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -119,10 +119,10 @@ class Http1Connection(asyncio.Protocol):
         else:
             self._parser.feed(data)
             if not self._is_busy:
-                self._go_on()
+                self._process()
         self.throttle()
 
-    def _go_on(self) -> None:
+    def _process(self) -> None:
         """Handle the queued requests, or start the header timeout for a partial one."""
         parser = self._parser
         if parser.requests or parser.is_over:
@@ -130,9 +130,9 @@ class Http1Connection(asyncio.Protocol):
             self._read_deadline = NEVER
             self._task = self.owner.run(self._run())
         elif parser.in_head is not self._is_in_head:
-            self._wait()
+            self._become_idle()
 
-    def _wait(self) -> None:
+    def _become_idle(self) -> None:
         """Become idle and set the read deadline."""
         self._is_busy = False
         self._is_in_head = self._parser.in_head
@@ -152,7 +152,7 @@ class Http1Connection(asyncio.Protocol):
                 if not self._is_reading:
                     self.throttle()
                 reply = Http1Reply(self, request)
-                await self._answer(request, reply)
+                await self._handle(request, reply)
                 if not reply.keeps_alive or self.is_lost:
                     break
                 if request.body is not NO_BODY:
@@ -161,7 +161,7 @@ class Http1Connection(asyncio.Protocol):
                     parser.resume()
             else:
                 if not parser.is_over and (parser.in_head or not self.is_draining):
-                    self._wait()
+                    self._become_idle()
                     return
                 if parser.error is not None:
                     Http1Reply(self, None).refuse(parser.error)
@@ -172,7 +172,7 @@ class Http1Connection(asyncio.Protocol):
             if self._is_busy and not self.is_lost:
                 self.transport.close()
 
-    async def _answer(self, request: Request, reply: Http1Reply) -> None:
+    async def _handle(self, request: Request, reply: Http1Reply) -> None:
         """Run the handler, ensuring a complete response or an aborted connection."""
         try:
             await self.owner.handler(request, reply)
@@ -207,16 +207,16 @@ class Http1Connection(asyncio.Protocol):
 
     def wanted(self, body: Body) -> None:
         """Resume reading because a handler is waiting for the body."""
-        self._wanted = body
+        self._awaited_body = body
         self._read_deadline = self._loop.time() + self._limits.body_s
         if body.is_expected:
             body.is_expected = False
             self.transport.write(CONTINUE)
         self.throttle()
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Restore the read-ahead limit."""
-        self._wanted = None
+        self._awaited_body = None
         self._read_deadline = NEVER
 
     def taken(self, size: int) -> None:
@@ -229,7 +229,7 @@ class Http1Connection(asyncio.Protocol):
         parser, limits = self._parser, self._limits
         if self.duplex is not None:
             is_full = self.duplex.unread_bytes > limits.unread_bytes_max
-        elif self._wanted is not None or self._is_lingering:
+        elif self._awaited_body is not None or self._is_lingering:
             is_full = False
         else:
             is_full = (
@@ -270,7 +270,7 @@ class Http1Connection(asyncio.Protocol):
         """Close at once."""
         self.transport.abort()
 
-    def judge(self, now: float) -> None:
+    def check_timeouts(self, now: float) -> None:
         """Enforce the read and write deadlines. `now` is the event loop's time."""
         if now >= self._write_deadline:
             log.info("client is not reading", peer=self.peer.address)
@@ -282,6 +282,6 @@ class Http1Connection(asyncio.Protocol):
         elif self._is_busy or self._parser.in_head:
             self._parser.close(HttpError(408, "the request took too long"))
             if not self._is_busy:
-                self._go_on()
+                self._process()
         else:
             self.drain()

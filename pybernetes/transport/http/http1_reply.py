@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from .reply import BODILESS, PIECE_BYTES, Disconnected, Fields, reason
+from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
 from .request import HttpError, Request
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class Http1Reply:
             connection.transport.write(head + body)
         else:
             connection.transport.write(head)
-            await self._pieces(body)
+            await self._write_slices(body)
 
     async def respond_in_pieces(
         self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
@@ -69,9 +69,9 @@ class Http1Reply:
         connection.transport.write(head)
         if not self._has_body:
             return
-        for piece in pieces:
-            await self._pieces(piece)
-            size -= len(piece)
+        for chunk in pieces:
+            await self._write_slices(chunk)
+            size -= len(chunk)
         if size:
             connection.abort()
             raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
@@ -101,7 +101,7 @@ class Http1Reply:
             return
         if self._is_chunked:
             write(b"%x\r\n" % len(data))
-        await self._pieces(data)
+        await self._write_slices(data)
         if self._is_chunked:
             write(b"\r\n")
 
@@ -170,16 +170,16 @@ class Http1Reply:
                     end = b"Connection: keep-alive\r\n\r\n"
             elif status != 101:
                 end = b"Connection: close\r\n\r\n"
-        lines = _remembered(headers) if headers.__class__ is tuple else _lines(headers)
+        lines = _cached_lines(headers) if headers.__class__ is tuple else _lines(headers)
         line = _STATUS_LINES.get(status) or _status_line(status)
         return b"".join((line, connection.owner.date_line, lines, framing, end))
 
-    async def _pieces(self, data: bytes | memoryview) -> None:
+    async def _write_slices(self, data: bytes | memoryview) -> None:
         """Send a large body in zero-copy slices, with backpressure."""
         connection, view = self._connection, memoryview(data)
-        for start in range(0, len(view), PIECE_BYTES):
+        for start in range(0, len(view), WRITE_CHUNK_BYTES):
             await connection.writable()
-            connection.transport.write(view[start : start + PIECE_BYTES])
+            connection.transport.write(view[start : start + WRITE_CHUNK_BYTES])
         await connection.writable()
 
 
@@ -188,20 +188,20 @@ class Http1Duplex:
 
     def __init__(self, connection: "Http1Connection", data: bytes) -> None:
         self._connection = connection
-        self._pieces = [data] if data else []
+        self._chunks = [data] if data else []
         self._is_ended = False
         self._waiter: asyncio.Future[None] | None = None
         self.unread_bytes = len(data)
 
     async def read(self) -> bytes:
-        while not self._pieces and not self._is_ended:
+        while not self._chunks and not self._is_ended:
             self._waiter = asyncio.get_running_loop().create_future()
             try:
                 await self._waiter
             finally:
                 self._waiter = None
-        data = b"".join(self._pieces)
-        self._pieces.clear()
+        data = b"".join(self._chunks)
+        self._chunks.clear()
         self.unread_bytes = 0
         self._connection.throttle()
         return data
@@ -215,7 +215,7 @@ class Http1Duplex:
     def feed(self, data: bytes) -> None:
         """Buffer received bytes; b"" means EOF."""
         if data:
-            self._pieces.append(data)
+            self._chunks.append(data)
             self.unread_bytes += len(data)
         else:
             self._is_ended = True
@@ -234,7 +234,7 @@ def _lines(headers: Fields) -> bytes:
     return lines.encode()
 
 
-_remembered = lru_cache(maxsize=256)(_lines)
+_cached_lines = lru_cache(maxsize=256)(_lines)
 """Most responses share a few header sets; passing a tuple opts in to this cache."""
 
 

@@ -8,7 +8,7 @@ from ..engine import ErrorCode
 from ..http2 import ServerStream
 from ..log import get_logger
 from .limits import HttpLimits
-from .reply import BODILESS, PIECE_BYTES, Disconnected, Duplex, Fields, Handler
+from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Duplex, Fields, Handler
 from .request import NO_BODY, Body, Headers, HttpError, Request
 
 log = get_logger("http")
@@ -49,7 +49,7 @@ class Http2Exchange:
         self._is_lost = False
         self._is_running = False
         self._task: asyncio.Task[None] | None = None
-        self._is_wanted = False
+        self._is_reading_body = False
         self._unconsumed = 0
         self._timer: asyncio.TimerHandle | None = None
         self._writable: asyncio.Event | None = None
@@ -64,9 +64,9 @@ class Http2Exchange:
     def _run(self) -> None:
         if not self._is_running and not self._is_lost:
             self._is_running = True
-            self._task = self._owner.run(self._answer())
+            self._task = self._owner.run(self._handle())
 
-    async def _answer(self) -> None:
+    async def _handle(self) -> None:
         """Run the handler, ensuring a complete response or a reset stream."""
         stream = self._stream
         try:
@@ -109,7 +109,7 @@ class Http2Exchange:
             return
         self._unconsumed += len(data)
         self._body.feed(data)
-        if self._is_wanted:
+        if self._is_reading_body:
             self._consume()
 
     def end_received(self) -> None:
@@ -136,14 +136,14 @@ class Http2Exchange:
 
     def wanted(self, body: Body) -> None:
         """Open the window and start the body timeout: the handler is waiting for the body."""
-        self._is_wanted = True
-        late = HttpError(408, "the request took too long")
-        self._timer = self._loop.call_later(self._owner.limits.body_s, body.fail, late)
+        self._is_reading_body = True
+        timeout_error = HttpError(408, "the request took too long")
+        self._timer = self._loop.call_later(self._owner.limits.body_s, body.fail, timeout_error)
         self._consume()
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Stop replenishing the window, and cancel the body timeout."""
-        self._is_wanted = False
+        self._is_reading_body = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -178,9 +178,9 @@ class Http2Exchange:
         self.is_ended = self._is_head
         if self._is_head:
             return
-        for piece in pieces:
-            await self._send(piece, end=False)
-            size -= len(piece)
+        for chunk in pieces:
+            await self._send(chunk, end=False)
+            size -= len(chunk)
         if size:
             raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
         self.end()
@@ -207,7 +207,7 @@ class Http2Exchange:
 
     async def until_writable(self) -> None:
         if not self._stream.is_writable:
-            await self._wait()
+            await self._wait_writable()
 
     def end(self) -> None:
         assert self.is_started
@@ -232,23 +232,23 @@ class Http2Exchange:
 
     async def _send(self, data: bytes | memoryview, *, end: bool) -> None:
         stream, size = self._stream, len(data)
-        if size <= PIECE_BYTES:
+        if size <= WRITE_CHUNK_BYTES:
             self.is_ended = end
             stream.send(data, end=end)
         else:
             view = memoryview(data)
-            for start in range(0, size, PIECE_BYTES):
+            for start in range(0, size, WRITE_CHUNK_BYTES):
                 if not stream.is_writable:
-                    await self._wait()
-                is_last = end and start + PIECE_BYTES >= size
+                    await self._wait_writable()
+                is_last = end and start + WRITE_CHUNK_BYTES >= size
                 self.is_ended = is_last
-                stream.send(view[start : start + PIECE_BYTES], end=is_last)
+                stream.send(view[start : start + WRITE_CHUNK_BYTES], end=is_last)
         if not stream.is_writable and not end:
-            await self._wait()
+            await self._wait_writable()
         if self._is_lost:
             raise Disconnected("the client disconnected")
 
-    async def _wait(self) -> None:
+    async def _wait_writable(self) -> None:
         """Wait until the stream's send queue has drained. Raises Disconnected."""
         self._writable = asyncio.Event()
         try:

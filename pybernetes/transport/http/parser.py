@@ -61,7 +61,7 @@ class RequestParser:
         self._last_head = b""
         """The raw headers of the last request without a body."""
         self._last_headers = _NO_HEADERS
-        self._is_refusing_upgrade = False
+        self._is_ignoring_upgrade = False
         """The current request has a body, so its upgrade is ignored."""
 
     @property
@@ -77,10 +77,10 @@ class RequestParser:
             self.held += data
             self.unread_bytes += len(data)
             return
-        is_between = not self.in_head and self._body is None
-        if is_between and self._last_head and self._repeats(data):
+        is_idle = not self.in_head and self._body is None
+        if is_idle and self._last_head and self._parse_cached(data):
             return
-        known_requests = len(self.requests)
+        queued_before = len(self.requests)
         self._fed_bytes = len(data)
         if self.in_head:
             self._head_bytes += len(data)
@@ -88,7 +88,7 @@ class RequestParser:
                 self._fail(_head_too_large())
                 return
         body = self._body
-        known = body.size if body is not None else 0
+        size_before = body.size if body is not None else 0
         rest = None
         try:
             self._parser.feed_data(data)
@@ -97,21 +97,21 @@ class RequestParser:
         except httptools.HttpParserError as error:
             self._malformed(error)
         if rest is not None:  # outside of `except`, where errors would get another context
-            if self._is_refusing_upgrade:
+            if self._is_ignoring_upgrade:
                 self._read_body(rest)
             else:
                 self.held = bytearray(rest)
                 self.unread_bytes += len(rest)
         if body is not None and body is self._body:
-            self._count_overhead(body, len(data) - (body.size - known))
-        if len(self.requests) > known_requests:
+            self._count_overhead(body, len(data) - (body.size - size_before))
+        if len(self.requests) > queued_before:
             last = self.requests[-1]
             if not last.keep_alive or last.upgrade:
                 self._last_head = b""  # llhttp expects nothing more
-            elif is_between and len(self.requests) == known_requests + 1:
-                self._remember(data, last)
+            elif is_idle and len(self.requests) == queued_before + 1:
+                self._cache_request(data, last)
 
-    def _repeats(self, data: bytes) -> bool:
+    def _parse_cached(self, data: bytes) -> bool:
         """Fast path for a request whose line and headers are byte-identical to cached ones.
 
         Clients repeat the same headers on every read, and parsing them costs more than responding.
@@ -135,7 +135,7 @@ class RequestParser:
         )
         return True
 
-    def _remember(self, data: bytes, request: Request) -> None:
+    def _cache_request(self, data: bytes, request: Request) -> None:
         """Cache the request line and headers if `data` is exactly one request without a body."""
         if self.in_head or self.is_over or request.body is not NO_BODY:
             return
@@ -185,7 +185,7 @@ class RequestParser:
         framing = b"Transfer-Encoding: chunked" if size is None else b"Content-Length: %d" % size
         self._parser = httptools.HttpRequestParser(self)
         self._parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n\r\n" % framing)
-        self._is_refusing_upgrade = False
+        self._is_ignoring_upgrade = False
         self.feed(rest)
 
     def _count_overhead(self, body: Body, size: int) -> None:
@@ -216,7 +216,7 @@ class RequestParser:
 
     def on_message_begin(self) -> None:
         """Start a new request."""
-        if self._is_refusing_upgrade:
+        if self._is_ignoring_upgrade:
             return
         if len(self.requests) >= self._limits.pipelined_max:
             raise HttpError(429, "too many requests at once")
@@ -238,7 +238,7 @@ class RequestParser:
 
     def on_headers_complete(self) -> None:
         """Build the request. Raises HttpError if it is invalid."""
-        if self._is_refusing_upgrade:
+        if self._is_ignoring_upgrade:
             return
         self.in_head = False
         pairs, limits, parser = self._pairs, self._limits, self._parser
@@ -263,7 +263,7 @@ class RequestParser:
         if b"content-length" in fields:
             declared = int(fields[b"content-length"])
         elif b"transfer-encoding" in fields:
-            _judge_encoding(fields[b"transfer-encoding"], version)
+            _check_transfer_encoding(fields[b"transfer-encoding"], version)
             declared = None
         body = NO_BODY if declared == 0 else Body(self._flow, declared)
         if b"expect" in fields and body is not NO_BODY:
@@ -281,7 +281,7 @@ class RequestParser:
         )
         request.keep_alive = parser.should_keep_alive()
         if parser.should_upgrade():
-            self._is_refusing_upgrade = body is not NO_BODY
+            self._is_ignoring_upgrade = body is not NO_BODY
             if body is NO_BODY:
                 request.upgrade = headers.get("upgrade", "").lower()
         if body is not NO_BODY:
@@ -297,7 +297,7 @@ class RequestParser:
 
     def on_message_complete(self) -> None:
         """End the body."""
-        if self._body is not None and not self._is_refusing_upgrade:
+        if self._body is not None and not self._is_ignoring_upgrade:
             body, self._body = self._body, None
             body.end()
 
@@ -309,7 +309,7 @@ def _head_too_large() -> HttpError:
     return HttpError(431, "request headers too large")
 
 
-def _judge_encoding(encoding: bytes, version: str) -> None:
+def _check_transfer_encoding(encoding: bytes, version: str) -> None:
     """Raise HttpError for any Transfer-Encoding except chunked in HTTP/1.1."""
     if version != "1.1":
         raise HttpError(400, "Transfer-Encoding is not allowed in HTTP/1.0")

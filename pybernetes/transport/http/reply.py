@@ -9,7 +9,7 @@ from .request import Request
 Fields = Sequence[tuple[str, str]]
 """Headers in their order; names in any case."""
 
-PIECE_BYTES: Final = 256 << 10
+WRITE_CHUNK_BYTES: Final = 256 << 10
 """Maximum size of one transport write: a huge write costs TLS three times as much."""
 
 WRITE_BUFFER_BYTES: Final = 1 << 20

@@ -61,8 +61,8 @@ class Headers(Mapping[str, str]):
 
     def all(self, name: str) -> list[str]:
         """Return the value of every line of that name."""
-        wanted = name.lower().encode()
-        return [value.decode("latin-1") for found, value in self._pairs if found == wanted]
+        lowered = name.lower().encode()
+        return [value.decode("latin-1") for found, value in self._pairs if found == lowered]
 
     @overload
     def get(self, name: str, /) -> str | None: ...
@@ -91,7 +91,7 @@ class Flow(Protocol):
     def wanted(self, body: "Body") -> None:
         """Resume receiving: a handler is waiting for the body."""
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Note that the handler has stopped waiting."""
 
     def taken(self, size: int) -> None:
@@ -102,10 +102,10 @@ class Body:
     """An incoming request body. If it is not read, only a small part is buffered."""
 
     __slots__ = (
+        "_chunks",
         "_error",
         "_flow",
         "_limit",
-        "_pieces",
         "_waiter",
         "declared",
         "is_complete",
@@ -121,7 +121,7 @@ class Body:
         self.is_expected = False
         """The client is waiting for `100 Continue`."""
         self.size = 0
-        self._pieces: list[bytes] = []
+        self._chunks: list[bytes] = []
         self._error: HttpError | None = None
         self._limit = 0
         self._waiter: asyncio.Future[None] | None = None
@@ -143,13 +143,13 @@ class Body:
                 await self._waiter
             finally:
                 self._waiter = None
-                self._flow.unwanted()
+                self._flow.on_read_stopped()
         if self.size > limit:
             raise _too_large(limit)
         if not self.is_complete and self._error is not None:
             raise self._error
-        pieces, self._pieces = self._pieces, []
-        data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+        chunks, self._chunks = self._chunks, []
+        data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
         self._flow.taken(len(data))
         return data
 
@@ -158,7 +158,7 @@ class Body:
 
         Raises HttpError if the body is truncated or times out. Do not mix with `read`.
         """
-        while not self._pieces and not self.is_complete and self._error is None:
+        while not self._chunks and not self.is_complete and self._error is None:
             self._limit = self.size  # the next byte wakes us
             self._waiter = asyncio.get_running_loop().create_future()
             try:
@@ -166,11 +166,11 @@ class Body:
                 await self._waiter
             finally:
                 self._waiter = None
-                self._flow.unwanted()
-        if not self._pieces and not self.is_complete and self._error is not None:
+                self._flow.on_read_stopped()
+        if not self._chunks and not self.is_complete and self._error is not None:
             raise self._error
-        data = b"".join(self._pieces)
-        self._pieces.clear()
+        data = b"".join(self._chunks)
+        self._chunks.clear()
         self._flow.taken(len(data))
         return data
 
@@ -179,7 +179,7 @@ class Body:
     def feed(self, data: bytes) -> None:
         """Buffer a received chunk."""
         self.size += len(data)
-        self._pieces.append(data)
+        self._chunks.append(data)
         if self.size > self._limit:
             self._wake()
 
@@ -195,8 +195,8 @@ class Body:
 
     def discard(self) -> int:
         """Drop the unread bytes and return their size."""
-        size = sum(map(len, self._pieces))
-        self._pieces.clear()
+        size = sum(map(len, self._chunks))
+        self._chunks.clear()
         return size
 
     def _wake(self) -> None:
@@ -210,7 +210,7 @@ class _NoFlow:
     def wanted(self, body: Body) -> None:
         """Do nothing."""
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Do nothing."""
 
     def taken(self, size: int) -> None:

@@ -56,10 +56,10 @@ def accept(
     key = request.header("sec-websocket-key").encode()
     if not _is_key(key):
         raise HttpError(400, "malformed Sec-WebSocket-Key")
-    wanted = [name.strip() for name in request.header("sec-websocket-protocol").split(",")]
-    protocol = next((name for name in protocols if name in wanted), "")
-    if any(wanted) and protocols and not protocol:
-        raise HttpError(403, f"none of these subprotocols is supported: {', '.join(wanted)}")
+    offered = [name.strip() for name in request.header("sec-websocket-protocol").split(",")]
+    protocol = next((name for name in protocols if name in offered), "")
+    if any(offered) and protocols and not protocol:
+        raise HttpError(403, f"none of these subprotocols is supported: {', '.join(offered)}")
     digest = base64.b64encode(hashlib.sha1(key + GUID).digest()).decode()
     headers = [("Sec-WebSocket-Accept", digest)]
     if protocol:
@@ -82,17 +82,17 @@ class WebSocket:
         self._ping_s = ping_s
         self._engine = Connection(ConnectionType.SERVER)
         self._events: deque[Event] = deque()
-        self._begun = bytearray()
-        self._is_asked = False
-        self._is_over = False
+        self._fragments = bytearray()
+        self._is_ping_pending = False
+        self._is_closed = False
 
     async def receive(self) -> bytes | str | None:
         """Return the next message; None once either side has closed."""
-        while not self._is_over:
+        while not self._is_closed:
             if not self._events:
                 await self._read()
-            while self._events and not self._is_over:
-                message = await self._take(self._events.popleft())
+            while self._events and not self._is_closed:
+                message = await self._handle_event(self._events.popleft())
                 if message is not None:
                     return message
         return None
@@ -112,7 +112,7 @@ class WebSocket:
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, and wait briefly for the peer's."""
         if self._engine.state is ConnectionState.OPEN:
-            self._is_over = True
+            self._is_closed = True
             try:
                 async with asyncio.timeout(CLOSE_S):
                     await self._duplex.write(
@@ -133,9 +133,9 @@ class WebSocket:
             data = await self._duplex.read()
             if not data:
                 return
-            self._received(data)
+            self._feed(data)
 
-    def _received(self, data: bytes) -> None:
+    def _feed(self, data: bytes) -> None:
         self._engine.receive_data(data)
         self._events.extend(self._engine.events())
 
@@ -145,46 +145,46 @@ class WebSocket:
             async with asyncio.timeout(self._ping_s):
                 data = await self._duplex.read()
         except TimeoutError:
-            if self._is_asked:
-                self._is_over = True
+            if self._is_ping_pending:
+                self._is_closed = True
                 return
-            self._is_asked = True
-            await self._answer(Ping())
+            self._is_ping_pending = True
+            await self._send_control(Ping())
             return
-        self._is_asked = False
+        self._is_ping_pending = False
         if data:
-            self._received(data)
+            self._feed(data)
         else:
-            self._is_over = True
+            self._is_closed = True
 
-    async def _take(self, event: Event) -> bytes | str | None:
+    async def _handle_event(self, event: Event) -> bytes | str | None:
         """Handle an event; return the message that it completes, if any."""
         if isinstance(event, TextMessage | BytesMessage):
-            piece = event.data.encode() if isinstance(event, TextMessage) else event.data
-            if len(self._begun) + len(piece) > self._message_bytes_max:
+            fragment = event.data.encode() if isinstance(event, TextMessage) else event.data
+            if len(self._fragments) + len(fragment) > self._message_bytes_max:
                 await self.close(TOO_BIG, "message too big")
                 return None
-            if event.message_finished and not self._begun:
-                return event.data if isinstance(event, TextMessage) else bytes(piece)
-            self._begun += piece
+            if event.message_finished and not self._fragments:
+                return event.data if isinstance(event, TextMessage) else bytes(fragment)
+            self._fragments += fragment
             if not event.message_finished:
                 return None
-            whole, self._begun = bytes(self._begun), bytearray()
-            return whole.decode() if isinstance(event, TextMessage) else whole
+            message, self._fragments = bytes(self._fragments), bytearray()
+            return message.decode() if isinstance(event, TextMessage) else message
         if isinstance(event, Ping):
-            await self._answer(event.response())
+            await self._send_control(event.response())
         elif isinstance(event, CloseConnection):
-            self._is_over = True
+            self._is_closed = True
             self.close_code = int(event.code)
-            await self._answer(event.response())
+            await self._send_control(event.response())
         return None
 
-    async def _answer(self, event: Ping | Pong | CloseConnection) -> None:
+    async def _send_control(self, event: Ping | Pong | CloseConnection) -> None:
         """Send a control frame, ignoring a closed connection."""
         try:
             await self._duplex.write(self._engine.send(event))
         except (LocalProtocolError, Disconnected):
-            self._is_over = True
+            self._is_closed = True
 
 
 def _is_key(key: bytes) -> bool:

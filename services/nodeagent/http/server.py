@@ -15,7 +15,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.tls import TlsFiles, lenient_ssl_context
 from pybernetes.machinery.errors import ApiError, Unauthorized
-from pybernetes.transport.http.front import Front, certified
+from pybernetes.transport.http.front import Front, require_client_certificate
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
@@ -56,7 +56,7 @@ class KubeletServer:
             tasks,
             clock,
             context=lenient_ssl_context(tls),
-            grpc=certified(rpc.accept),
+            grpc=require_client_certificate(rpc.accept),
         )
 
     async def start(self) -> None:

@@ -13,7 +13,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer, peer_identity
 from pybernetes.component.tls import TlsFiles, channel_credentials, lenient_ssl_context
-from pybernetes.transport.http.front import Front, certified
+from pybernetes.transport.http.front import Front, require_client_certificate
 
 OPTIONS = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
 
@@ -31,7 +31,9 @@ class Shared:
         self.rpc.server.add_generic_rpc_handlers(
             [grpc.method_handlers_generic_handler("Test", handlers)]
         )
-        accept = certified(self.rpc.accept) if needs_certificate else self.rpc.accept
+        accept = (
+            require_client_certificate(self.rpc.accept) if needs_certificate else self.rpc.accept
+        )
         context = lenient_ssl_context(self.files)
         self.front = Front(self.page, tasks, SystemClock(), context=context, grpc=accept)
 

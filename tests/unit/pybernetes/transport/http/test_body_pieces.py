@@ -17,7 +17,7 @@ class Flow:
     def wanted(self, body: Any) -> None:
         self.wanted_times += 1
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         pass
 
     def taken(self, size: int) -> None:

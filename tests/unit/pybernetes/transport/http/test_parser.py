@@ -16,7 +16,7 @@ class Flow:
     def wanted(self, body: Body) -> None:
         """Wait for more."""
 
-    def unwanted(self) -> None:
+    def on_read_stopped(self) -> None:
         """Wait no more."""
 
     def taken(self, size: int) -> None:
