@@ -1,4 +1,4 @@
-"""Writes: decisions on cached objects, and what happens when the cache was wrong."""
+"""The Transactor: writes are decided on cached objects, and retried if the cache was stale."""
 
 import asyncio
 import dataclasses
@@ -44,7 +44,7 @@ SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 
 
 class FakeStore:
-    """What the Transactor needs of etcd, in memory."""
+    """An in-memory fake of the etcd calls that the Transactor uses."""
 
     def __init__(self) -> None:
         self.revision = 1
@@ -81,7 +81,7 @@ class FakeStore:
 
 
 class FakeCaches:
-    """Caches that see what the test shows them."""
+    """Watch caches that update only when the test calls `catch_up`."""
 
     def __init__(self, catch_up: Callable[[], None]) -> None:
         self.revision = 0
@@ -103,7 +103,7 @@ class FakeCaches:
 
 
 class World:
-    """A store, what the caches have seen of it, and writes between them."""
+    """A Transactor with a fake store and fake caches."""
 
     def __init__(self, cidr: str = "10.0.0.0/24") -> None:
         self.store = FakeStore()
@@ -127,7 +127,7 @@ class World:
         self.store.commits -= 1
 
     def catch_up(self) -> None:
-        """Let the caches see all of the store."""
+        """Sync the caches with the store."""
         layout = {
             "namespaces": NAMESPACES,
             "configmaps": MAPS,
@@ -371,7 +371,7 @@ async def test_an_address_is_claimed_by_one_object_however_it_is_spelled() -> No
 
 
 async def lose_answers(world: World, meanwhile: Json) -> None:
-    """Let the store commit, somebody else write, and the repeated transaction be refused."""
+    """Make the next commit succeed, lose its response, and conflict with `meanwhile` on retry."""
     commit = world.store.commit
 
     async def late(transaction: Transaction) -> Committed | Refused:
@@ -412,7 +412,7 @@ async def test_a_review_sees_each_decision_and_can_refuse_it(world: World) -> No
         reviews += 1
 
     await world.transactor.write(MAPS, "default", "a", adding("ours"), review=count)
-    assert reviews == 2  # on the stale object, and on the one that is there
+    assert reviews == 2  # once on the stale object, once on the current one
 
     async def refuse() -> None:
         raise errors.forbidden(MAPS, "a", "no")
