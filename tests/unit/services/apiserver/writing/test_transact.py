@@ -118,7 +118,7 @@ class World:
         leases = Leases(self.store, FakeClock())
         self.transactor = Transactor(self.store, self.caches, allocation, leases)
 
-    async def given(self, resource: Resource, tree: Json) -> None:
+    async def seed(self, resource: Resource, tree: Json) -> None:
         """Put an object into the store; the caches do not see it yet."""
         key = self.key(resource, tree["metadata"]["name"])
         old = self.store.data.get(key)
@@ -166,10 +166,10 @@ def tree(resource: Resource, name: str, **rest: object) -> Json:
 
 @pytest.fixture
 async def world() -> World:
-    made = World()
-    await made.given(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
-    made.catch_up()
-    return made
+    created = World()
+    await created.seed(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
+    created.catch_up()
+    return created
 
 
 def adding(name: str) -> object:
@@ -191,18 +191,18 @@ async def test_a_new_object_costs_one_transaction(world: World) -> None:
     assert world.store.commits == 1
 
 
-async def test_a_decision_on_a_stale_object_is_made_again(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={}))
+async def test_decision_on_a_stale_object_is_retried(world: World) -> None:
+    await world.seed(MAPS, tree(MAPS, "a", data={}))
     world.catch_up()
-    await world.given(MAPS, tree(MAPS, "a", data={"theirs": "x"}))
+    await world.seed(MAPS, tree(MAPS, "a", data={"theirs": "x"}))
     await world.transactor.write(MAPS, "default", "a", adding("ours"))
     found = world.stored(MAPS, "a")
     assert found is not None
     assert found["data"] == {"theirs": "x", "ours": "x"}
 
 
-async def test_an_error_is_believed_only_if_the_store_says_so(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={}))  # the cache has not seen it
+async def test_error_from_a_cached_read_is_confirmed_against_the_store(world: World) -> None:
+    await world.seed(MAPS, tree(MAPS, "a", data={}))  # the cache has not seen it
 
     def decide(old: Json | None) -> Decision:
         if old is None:
@@ -216,10 +216,10 @@ async def test_an_error_is_believed_only_if_the_store_says_so(world: World) -> N
         await world.transactor.write(MAPS, "default", "b", decide)
 
 
-async def test_nothing_to_change_is_believed_only_if_the_store_says_so(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={"ours": "x"}))
+async def test_no_op_from_a_cached_read_is_confirmed_against_the_store(world: World) -> None:
+    await world.seed(MAPS, tree(MAPS, "a", data={"ours": "x"}))
     world.catch_up()
-    await world.given(MAPS, tree(MAPS, "a", data={}))
+    await world.seed(MAPS, tree(MAPS, "a", data={}))
     await world.transactor.write(MAPS, "default", "a", adding("ours"))
     found = world.stored(MAPS, "a")
     assert found is not None
@@ -234,14 +234,14 @@ async def test_a_namespace_unknown_to_the_cache_is_looked_up(world: World) -> No
     new = tree(MAPS, "a", data={})
     with pytest.raises(NotFound, match='namespaces "default" not found'):
         await empty.transactor.write(MAPS, "default", "a", lambda old: Store(new))
-    await empty.given(NAMESPACES, tree(NAMESPACES, "default"))
+    await empty.seed(NAMESPACES, tree(NAMESPACES, "default"))
     await empty.transactor.write(MAPS, "default", "a", lambda old: Store(new))
     assert empty.stored(MAPS, "a") == new
 
 
-async def test_nothing_slips_into_a_namespace_that_just_began_to_end(world: World) -> None:
-    ending = tree(NAMESPACES, "default", status={"phase": "Terminating"})
-    await world.given(NAMESPACES, ending)  # the cache still shows it as active
+async def test_create_in_a_just_terminating_namespace_is_forbidden(world: World) -> None:
+    terminating = tree(NAMESPACES, "default", status={"phase": "Terminating"})
+    await world.seed(NAMESPACES, terminating)  # the cache still shows it as active
     new = tree(MAPS, "a", data={})
     with pytest.raises(Forbidden, match="because it is being terminated"):
         await world.transactor.write(MAPS, "default", "a", lambda old: Store(new))
@@ -253,8 +253,8 @@ def write_after_losing(rounds: int) -> Json:
 
     async def main(_: object) -> Json:
         world = World()
-        await world.given(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
-        await world.given(MAPS, tree(MAPS, "a", data={}))
+        await world.seed(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
+        await world.seed(MAPS, tree(MAPS, "a", data={}))
         world.catch_up()
         commit, key, rivals = world.store.commit, world.key(MAPS, "a"), list(range(rounds))
 
@@ -296,7 +296,7 @@ def service(name: str, **spec: object) -> Json:
     return tree(SERVICES, name, spec={"ports": [{"port": 80}], **spec})
 
 
-async def make(world: World, new: Json) -> Json:
+async def write_service(world: World, new: Json) -> Json:
     name = new["metadata"]["name"]
 
     def decide(old: Json | None) -> Decision:
@@ -308,9 +308,9 @@ async def make(world: World, new: Json) -> Json:
     return found
 
 
-async def test_an_address_is_claimed_with_the_service_and_released_with_it(world: World) -> None:
-    made = await make(world, service("a"))
-    claim = address_key(made["spec"]["clusterIP"])
+async def test_cluster_ip_is_allocated_and_released_with_its_service(world: World) -> None:
+    created = await write_service(world, service("a"))
+    claim = address_key(created["spec"]["clusterIP"])
     assert claim in world.store.data
     world.catch_up()
 
@@ -322,89 +322,94 @@ async def test_an_address_is_claimed_with_the_service_and_released_with_it(world
     assert claim not in world.store.data
 
 
-async def test_a_claim_that_the_cache_has_not_seen_is_respected() -> None:
+async def test_allocation_missing_from_the_cache_is_respected() -> None:
     tiny = World("10.0.0.0/30")  # two addresses
-    await tiny.given(NAMESPACES, tree(NAMESPACES, "default"))
-    addresses = {(await make(tiny, service(name)))["spec"]["clusterIP"] for name in ("a", "b")}
+    await tiny.seed(NAMESPACES, tree(NAMESPACES, "default"))
+    addresses = {
+        (await write_service(tiny, service(name)))["spec"]["clusterIP"] for name in ("a", "b")
+    }
     assert addresses == {"10.0.0.1", "10.0.0.2"}
     with pytest.raises(errors.Internal, match="range is full"):
-        await make(tiny, service("c"))
+        await write_service(tiny, service("c"))
     with pytest.raises(Invalid, match="provided IP is already allocated"):
-        await make(tiny, service("d", clusterIP="10.0.0.1", clusterIPs=["10.0.0.1"]))
+        await write_service(tiny, service("d", clusterIP="10.0.0.1", clusterIPs=["10.0.0.1"]))
 
 
-async def test_node_ports_come_and_go_with_the_type(world: World) -> None:
-    made = await make(world, service("a", type="NodePort"))
-    port = made["spec"]["ports"][0]["nodePort"]
+async def test_node_ports_are_allocated_and_released_with_the_service_type(world: World) -> None:
+    created = await write_service(world, service("a", type="NodePort"))
+    port = created["spec"]["ports"][0]["nodePort"]
     assert f"{paths.CLAIMS}nodeports/{port}" in world.store.data
-    asked = service("b", type="NodePort")
-    asked["spec"]["ports"][0]["nodePort"] = port
+    conflicting = service("b", type="NodePort")
+    conflicting["spec"]["ports"][0]["nodePort"] = port
     with pytest.raises(Invalid, match="provided port is already allocated"):
-        await make(world, asked)
-    kept = {"clusterIP": made["spec"]["clusterIP"], "clusterIPs": made["spec"]["clusterIPs"]}
-    await make(world, service("a", type="ClusterIP", **kept))
+        await write_service(world, conflicting)
+    cluster_ips = {
+        "clusterIP": created["spec"]["clusterIP"],
+        "clusterIPs": created["spec"]["clusterIPs"],
+    }
+    await write_service(world, service("a", type="ClusterIP", **cluster_ips))
     assert f"{paths.CLAIMS}nodeports/{port}" not in world.store.data
-    assert address_key(kept["clusterIP"]) in world.store.data
+    assert address_key(cluster_ips["clusterIP"]) in world.store.data
 
 
-async def test_what_another_service_just_gave_up_can_be_had(world: World) -> None:
+async def test_just_released_ip_and_port_can_be_allocated(world: World) -> None:
     wanted = {
         "type": "NodePort",
         "clusterIP": "10.0.0.9",
         "ports": [{"port": 1, "nodePort": 30001}],
     }
-    await make(world, service("old", **wanted))
+    await write_service(world, service("old", **wanted))
     world.catch_up()
     await world.transactor.write(SERVICES, "default", "old", lambda old: Remove(old or {}))
-    assert await make(world, service("new", **wanted))
+    assert await write_service(world, service("new", **wanted))
 
 
-async def test_an_address_is_claimed_by_one_object_however_it_is_spelled() -> None:
+async def test_ip_allocation_uses_the_canonical_form() -> None:
     world = World("fd00::/112")
-    await world.given(NAMESPACES, tree(NAMESPACES, "default"))
-    odd = "FD00:0::5"
-    await make(world, service("web", clusterIP=odd, clusterIPs=[odd]))
+    await world.seed(NAMESPACES, tree(NAMESPACES, "default"))
+    non_canonical = "FD00:0::5"
+    await write_service(world, service("web", clusterIP=non_canonical, clusterIPs=[non_canonical]))
     claim = world.store.data[address_key("fd00::5")]
     assert orjson.loads(claim.value)["metadata"]["name"] == "fd00::5"
     with pytest.raises(Invalid, match="already allocated"):
-        await make(world, service("other", clusterIP="fd00::5", clusterIPs=["fd00::5"]))
+        await write_service(world, service("other", clusterIP="fd00::5", clusterIPs=["fd00::5"]))
 
 
-async def lose_answers(world: World, meanwhile: Json) -> None:
+async def drop_next_response(world: World, meanwhile: Json) -> None:
     """Make the next commit succeed, lose its response, and conflict with `meanwhile` on retry."""
     commit = world.store.commit
 
     async def late(transaction: Transaction) -> Committed | Refused:
         world.store.commit = commit  # type: ignore[method-assign]
         await commit(transaction)
-        await world.given(MAPS, meanwhile)
-        answer = await commit(transaction)
-        assert isinstance(answer, Refused)
-        return dataclasses.replace(answer, is_doubtful=True)
+        await world.seed(MAPS, meanwhile)
+        result = await commit(transaction)
+        assert isinstance(result, Refused)
+        return dataclasses.replace(result, is_doubtful=True)
 
     world.store.commit = late  # type: ignore[method-assign]
 
 
-async def test_an_object_is_ours_though_others_changed_it_before_we_knew(world: World) -> None:
-    mine = tree(MAPS, "a")
-    mine["metadata"]["uid"] = "u1"
-    await lose_answers(world, {**mine, "data": {"by": "others"}})
-    outcome = await world.transactor.write(MAPS, "default", "a", lambda old: Store(mine))
+async def test_create_with_a_lost_response_is_recognised_by_uid(world: World) -> None:
+    new = tree(MAPS, "a")
+    new["metadata"]["uid"] = "u1"
+    await drop_next_response(world, {**new, "data": {"by": "others"}})
+    outcome = await world.transactor.write(MAPS, "default", "a", lambda old: Store(new))
     assert outcome.is_new
 
 
-async def test_a_change_that_may_have_been_made_is_not_made_twice(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={"n": "1"}))
+async def test_update_with_an_unknown_outcome_times_out_instead_of_repeating(world: World) -> None:
+    await world.seed(MAPS, tree(MAPS, "a", data={"n": "1"}))
     world.catch_up()
-    await lose_answers(world, tree(MAPS, "a", data={"n": "others"}))
+    await drop_next_response(world, tree(MAPS, "a", data={"n": "others"}))
     with pytest.raises(Timeout, match="the store timed out"):
         await world.transactor.write(MAPS, "default", "a", lambda old: Store(tree(MAPS, "a")))
 
 
-async def test_a_review_sees_each_decision_and_can_refuse_it(world: World) -> None:
-    await world.given(MAPS, tree(MAPS, "a", data={}))
+async def test_admission_review_runs_on_each_attempt_and_can_reject(world: World) -> None:
+    await world.seed(MAPS, tree(MAPS, "a", data={}))
     world.catch_up()
-    await world.given(MAPS, tree(MAPS, "a", data={"theirs": "x"}))
+    await world.seed(MAPS, tree(MAPS, "a", data={"theirs": "x"}))
     reviews = 0
 
     async def count() -> None:
