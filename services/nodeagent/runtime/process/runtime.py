@@ -1,8 +1,8 @@
 """The process runtime: containers without an engine.
 
-A container is a process group that a shim starts in namespaces of its own, on the layers of its
-image or over a throw-away view of the machine's files. The shim outlives the agent and records the
-exit. On a rootless node pods share the host's network, unless the cluster has its own namespaces
+A container is a process group that a shim starts in its own namespaces, on its image's layers or on
+a disposable overlay of the host's files. The shim outlives the agent and records the exit status.
+On a rootless node, pods share the host's network unless the cluster has its own namespaces
 (`network_holder.py`).
 """
 
@@ -57,7 +57,7 @@ SHIM_START_TIMEOUT_S = 20
 
 
 class ProcessRuntime(ContainerRuntime):
-    """Sandboxes and containers of one node, kept under `data_dir/pods`."""
+    """Runs one node's sandboxes and containers, with their state under `data_dir/pods`."""
 
     name = "process"
     version = "1"
@@ -87,14 +87,14 @@ class ProcessRuntime(ContainerRuntime):
         self.shares_network = not self._privileged and self._holder is None
         self._images = LocalImages(config)
         self._mounted: dict[str, dict[str, ExitStack]] = {}
-        """By pod and volume, what keeps the images that are volumes."""
+        """The layer locks of image volumes, by pod UID and volume name."""
         self._network = asyncio.Lock()
         self._shims = ShimServer(self._root)
         self._on_change: OnChange = lambda _uid: None
         self._watched: dict[Path, int] = {}
 
     async def start(self, on_change: OnChange) -> None:
-        """Make the pod network, and watch every container that still runs."""
+        """Create the pod network, and watch the containers that are still running."""
         self._on_change = on_change
         is_first = not self._root.exists()
         self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -111,11 +111,10 @@ class ProcessRuntime(ContainerRuntime):
                 self._watch(uid, files)
 
     async def run_events(self) -> None:
-        """Watch nothing more: each container's end wakes us by itself."""
+        """Block forever; exits are detected through pidfds."""
         await asyncio.get_running_loop().create_future()
 
     async def close(self) -> None:
-        """Stop looking; what runs goes on."""
         for descriptor in self._watched.values():
             asyncio.get_running_loop().remove_reader(descriptor)
             os.close(descriptor)
@@ -126,27 +125,26 @@ class ProcessRuntime(ContainerRuntime):
         await self._shims.close()
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left here.
+        """Return the UIDs of all pods that still have a directory.
 
-        A pod's directory is made first and removed last: interface and namespace hang on it.
+        It is created first and removed last, so a pod's interface and namespaces are always found.
         """
         return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
 
     async def inspect(self, uid: str) -> Observed:
-        """Return what there is of a pod."""
         return PodFiles(self._root / uid).observe()
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        """Make what the pod's containers share, and note it. Raises StartError."""
+        """Create the pod's namespaces and record them. Raises StartError."""
         files = PodFiles(self._root / config.uid)
         if files.sandbox() is not None:
             return
         if why := refused(config, has_namespaces=self._privileged):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {why}")
         for name in {run.path.parent.name for run in files.all_runs()}:
-            await self.stop_container(config.uid, name, 0)  # what they shared is gone
+            await self.stop_container(config.uid, name, 0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
-        self._shims.start()  # for the first pod, while its network is made
+        self._shims.start()  # starts in parallel with the first pod's network setup
         shared: dict[str, object] = {"netns": None}
         if self._privileged:
             shared = await self._create_namespaces(files, config)
@@ -165,7 +163,7 @@ class ProcessRuntime(ContainerRuntime):
         files.save_sandbox({**asdict(config), **shared})
 
     async def _create_namespaces(self, files: PodFiles, config: SandboxConfig) -> dict[str, object]:
-        """Make those of a pod anew; return what its containers are told of them."""
+        """Recreate a pod's namespaces; return their paths for sandbox.json."""
         shared: dict[str, object] = {"netns": None}
         interface = network.interface_of(config.uid)
         async with self._network:
@@ -199,7 +197,6 @@ class ProcessRuntime(ContainerRuntime):
     async def start_container(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> None:
-        """Start a run; returns once its program runs. Raises StartError."""
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
         if sandbox is None:
@@ -237,7 +234,7 @@ class ProcessRuntime(ContainerRuntime):
             tell("Created", f"Container created on {text}")
 
     async def _restriction(self) -> Restriction | None:
-        """Return what forbids namespaces on a rootless node. Raises StartError."""
+        """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
                 return None if self._privileged else await self._shims.restriction()
@@ -245,14 +242,14 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("RunContainerError", "the container did not start in time") from error
 
     async def _start(self, uid: str, run: RunFiles) -> None:
-        """Start a shim; return once its program runs, and its end will be noticed."""
+        """Start a shim, wait until its process runs, and watch for its exit."""
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
                 said = await self._shims.run(run.path)
         except TimeoutError:
             said = ""
-        # The shim opens the log once the program runs. Then it must not run a second time, even
-        # if we missed the response because this agent was paused or the shim was killed.
+        # The shim opens the log once the process runs. It must then not be started again, even if
+        # the response was lost because this agent was paused or the shim was killed.
         if not said and not run.log.exists():
             await end_run(run.path)
             remove(run.path)
@@ -265,12 +262,10 @@ class ProcessRuntime(ContainerRuntime):
             self._on_change(uid)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        """SIGTERM, SIGKILL after `grace_s` seconds; returns when it has ended."""
         for run in PodFiles(self._root / uid).runs(name):
             await stop(run, grace_s)
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        """Give a running container other limits. Raises StartError."""
         running, sandbox = self._running(uid, name), PodFiles(self._root / uid).sandbox()
         group = str(sandbox.get("cgroup", "")) if sandbox else ""
         if not group:
@@ -282,7 +277,6 @@ class ProcessRuntime(ContainerRuntime):
         running.record_limits(limits)
 
     async def release_network(self, uid: str) -> None:
-        """Remove the sandbox of a pod whose containers have all ended; they and their logs stay."""
         files = PodFiles(self._root / uid)
         if self._holder is not None and files.netns.exists():
             await in_thread(rootless.remove_pod, self._holder, files)
@@ -296,7 +290,6 @@ class ProcessRuntime(ContainerRuntime):
         files.forget_sandbox()
 
     async def remove_sandbox(self, uid: str) -> None:
-        """End and remove everything of a pod, its logs too."""
         files = PodFiles(self._root / uid)
         for run in files.all_runs():
             await self.stop_container(uid, run.path.parent.name, 0)
@@ -308,21 +301,19 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(remove, files.path)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return what each container of a pod keeps on disk; what it wrote may be in memory."""
+        """Return each container's disk usage; its writable layer may be in memory instead."""
         return await in_thread(PodFiles(self._root / uid).storage)
 
     async def images(self) -> list[Image]:
-        """Return the images that are here."""
         return await self._images.images()
 
     async def remove_image(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
         await self._images.remove(id)
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
-        """Return an image's layers, kept until the sandbox is removed. Raises StartError."""
+        """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
         refuse("volumes", await self._restriction())
         with ExitStack() as held:
             found = await self._images.layers_of(config, held, tell)
@@ -335,14 +326,12 @@ class ProcessRuntime(ContainerRuntime):
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield a run's output, or its last `tail` pieces; with `follow`, until it has ended."""
         path = self._root / uid / "containers" / name / str(attempt)
         return read_log(RunFiles(path), follow=follow, tail=tail)
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ProcessExec:
-        """Start a command inside a running container. Raises StartError."""
         running = self._running(uid, name)
         state = running.state()
         if state is None:
@@ -355,17 +344,15 @@ class ProcessRuntime(ContainerRuntime):
         return await start_exec(start, terminals=terminals, stdin=stdin)
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:
-        """Join a running container's streams from now on. Raises StartError."""
         return await attach(self._running(uid, name).path, stdin=stdin)
 
     async def socket_for(self, host: str) -> socket.socket | None:
-        """Return a TCP socket that can connect to `host`; None if any can. Raises OSError."""
+        """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
         if self._holder is None or not self._holder.has(host):
             return None
         return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
         if sandbox is None:
@@ -379,14 +366,14 @@ class ProcessRuntime(ContainerRuntime):
         return await localhost.dial_first(hosts, port)
 
     def _running(self, uid: str, name: str) -> RunFiles:
-        """Return the run of a container that goes on. Raises StartError."""
+        """Return the running run of a container. Raises StartError."""
         running = [each for each in PodFiles(self._root / uid).runs(name) if each.is_running()]
         if not running:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
 
     def _watch(self, uid: str, files: RunFiles) -> bool:
-        """Call `on_change` when the run ends; return False if it has ended already."""
+        """Call `on_change` when the run exits; return False if it has already exited."""
         state = files.state()
         if state is None or not files.is_running():
             return False
@@ -411,7 +398,7 @@ class ProcessRuntime(ContainerRuntime):
 
 
 async def cleanup(config: Config, clock: Clock) -> None:
-    """End and remove all pods of this node and its part of the network."""
+    """Stop and remove all pods of this node, and its part of the network."""
     runtime = ProcessRuntime(config, clock)
     await end_unready(config.data_dir.absolute() / "pods")
     async with asyncio.TaskGroup() as tasks:

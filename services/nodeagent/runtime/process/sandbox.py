@@ -1,7 +1,7 @@
 """What a pod's containers share apart from the network: IPC, shared memory and sysctls.
 
-All of it hangs on files in the pod's directory, so that it is found, and removed, by looking there.
-Everything here blocks, for milliseconds; the runtime calls it in a thread.
+All of it is mounted on files in the pod's directory, where it can be found for cleanup. Everything
+here blocks for milliseconds; the runtime calls it in a thread.
 """
 
 import os
@@ -17,13 +17,13 @@ from .network import in_namespaces, unshare_to
 
 CLONE_NEWIPC = 0x08000000
 USERS, PODS_MAX = 1 << 16, (1 << 16) - 2
-"""Users of a pod, and pods that can have such."""
+"""UIDs per pod, and the maximum number of pods with a user namespace."""
 SHM_OPTIONS = "mode=1777,size=64m"
-"""Of /dev/shm, as containerd and Docker have it."""
+"""The mount options of /dev/shm, as in containerd and Docker."""
 
 
 def create_shared(files: PodFiles) -> None:
-    """Make an IPC namespace, unless it is there, and the memory of /dev/shm."""
+    """Create the IPC namespace if it is missing, and mount the tmpfs for /dev/shm."""
     if not files.ipcns.exists():
         unshare_to(files.ipcns, CLONE_NEWIPC, "ipc")
     files.shm.mkdir()
@@ -31,7 +31,7 @@ def create_shared(files: PodFiles) -> None:
 
 
 def remove_shared(files: PodFiles) -> None:
-    """Undo `create_shared`, and what is there of one that was cut short."""
+    """Undo `create_shared`, even a partial one."""
     for path in (files.ipcns, files.shm, files.userns):
         while os.path.ismount(path):
             mounting.unmount(path)
@@ -42,15 +42,15 @@ def remove_shared(files: PodFiles) -> None:
 
 
 def first_user(ip: str) -> int:
-    """Return who root is on the machine in a pod with users of its own: no other pod's user.
+    """Return the host UID of root in a pod's user namespace; pods' ranges do not overlap.
 
-    As many as have them fit into 32 bits: told apart by the last half of their addresses.
+    The range is derived from the low bits of the pod's IP address, so that all fit into 32 bits.
     """
     return ((int(IPv4Address(ip)) % PODS_MAX) + 1) * USERS
 
 
 def refused(config: SandboxConfig, *, has_namespaces: bool) -> str:
-    """Return why a pod cannot be as it wants; empty: it can."""
+    """Return why a sandbox config is unsupported on this node; empty if it is supported."""
     if not (config.host_users or has_namespaces):
         return "hostUsers: false is not supported on a rootless node"
     for name in config.sysctls:
@@ -65,7 +65,7 @@ def refused(config: SandboxConfig, *, has_namespaces: bool) -> str:
 
 
 def set_sysctls(files: PodFiles, sysctls: Mapping[str, str]) -> None:
-    """Set kernel settings of a pod's own namespaces. Raises OSError with the name of one."""
+    """Set sysctls in a pod's namespaces. Raises OSError that names the failed one."""
 
     def write() -> None:
         for name, value in sysctls.items():

@@ -17,13 +17,13 @@ from pybernetes.transport.memory_files import memory_file
 
 LIBRARY = "libseccomp.so.2"
 MACHINES: Final[dict[str, tuple[str, tuple[int, ...]]]] = {
-    "x86_64": ("amd64", (0x40000003, 0x4000003E)),  # with its programs of 32 bits
+    "x86_64": ("amd64", (0x40000003, 0x4000003E)),  # including its 32-bit ABIs
     "aarch64": ("arm64", (0x40000028,)),
     "riscv64": ("riscv64", ()),
     "ppc64le": ("ppc64le", ()),
     "s390x": ("s390x", ()),
 }
-"""What profiles call this machine, and further ones whose programs it runs."""
+"""By machine: its name in profiles, and the additional architectures that it runs."""
 ACTIONS: Final = {
     "SCMP_ACT_KILL": 0,
     "SCMP_ACT_KILL_THREAD": 0,
@@ -36,13 +36,13 @@ ACTIONS: Final = {
 COMPARISONS = ("", "NE", "LT", "LE", "EQ", "GE", "GT", "MASKED_EQ")
 EPERM, ENOSYS = 1, 38
 NO_NEW_PRIVILEGES, OPTIMIZE, TREE = 3, 8, 2
-"""Attributes of a filter: whether loading it forbids new privileges; how it looks for a call."""
+"""libseccomp filter attributes: no_new_privs on load, and binary-tree optimization."""
 UNKNOWN_CALL = -1
 PROFILES_MAX = 64
 PERMISSIVE: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
 X32 = 0x4000003E
 ARM_PRIVATE_CALLS = 0xF0000
-"""Numbers from here on are in no order of age: ARM's private calls, and above them those of x32."""
+"""Numbers from here on are not chronological: ARM's private syscalls, then those of x32."""
 LOAD, IF_EQUAL, IF_GREATER, IF_AT_LEAST, RETURN = 0x20, 0x15, 0x25, 0x35, 0x06
 NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
 
@@ -62,17 +62,17 @@ DENIED = {
     "SYS_BOOT": "kexec_file_load kexec_load reboot",
     "DAC_READ_SEARCH": "open_by_handle_at",
 }
-"""What RuntimeDefault keeps from containers without a capability; `""`: from all."""
+"""Syscalls that RuntimeDefault denies without a capability; those under `""` always."""
 NAMESPACES = [1 << bit for bit in (17, 25, 26, 27, 28, 29, 30)]
-"""Flags of clone that make a namespace."""
+"""The clone flags that create a namespace."""
 QUESTION = 1 << 31
-"""Set in what asks for one's personality, -1, and in no personality."""
+"""Set in the argument -1, which queries the personality, and in no real personality."""
 OTHER_PERSONALITIES = [1 << bit for bit in range(31) if bit not in (3, 17)]
-"""Bits of what is neither Linux nor Linux with 32 bits."""
+"""The bits of personalities other than Linux and 32-bit Linux."""
 
 
 def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
-    """Return the profile that a container gets as RuntimeDefault."""
+    """Return the RuntimeDefault profile for a container's capabilities."""
     rules: list[dict[str, Any]] = [
         {"names": names.split(), "action": "SCMP_ACT_ERRNO"}
         for capability, names in DENIED.items()
@@ -82,20 +82,20 @@ def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
         rules.append(_refusal("personality", bit | QUESTION, bit))
     if "SYS_ADMIN" not in capabilities:
         rules += [_refusal("clone", flag, flag) for flag in NAMESPACES]
-        # Its flags cannot be seen from here. Programs that find it missing use clone.
+        # Seccomp cannot inspect clone3's flags. On ENOSYS, programs fall back to clone.
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS})
     return {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
 
 
 def _refusal(name: str, mask: int, bits: int) -> dict[str, Any]:
-    """Return a rule against a call whose first argument has some bits of a mask and no others."""
+    """Return a rule that denies a syscall if its first argument, masked, equals `bits`."""
     test = {"index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": mask, "valueTwo": bits}
     return {"names": [name], "action": "SCMP_ACT_ERRNO", "args": [test]}
 
 
 @lru_cache(PROFILES_MAX)
 def compiled(text: str, capabilities: frozenset[str]) -> str:
-    """Return a profile as base64 of what the kernel runs. Raises ValueError with what is wrong."""
+    """Compile a profile to base64-encoded BPF. Raises ValueError if it is invalid."""
     try:
         library = ctypes.CDLL(LIBRARY)
     except OSError as error:
@@ -134,7 +134,7 @@ def _fill(
         for name, tests in product(_names(rule), _alternatives(rule.get("args") or ())):
             number = library.seccomp_syscall_resolve_name(name.encode())
             if number == UNKNOWN_CALL:
-                continue  # newer than this machine's library, or another machine's
+                continue  # unknown to this libseccomp, or specific to another architecture
             code = library.seccomp_rule_add_array(
                 context, ctypes.c_uint32(action), number, len(tests), b"".join(tests)
             )
@@ -147,7 +147,7 @@ def _names(rule: dict[str, Any]) -> list[str]:
 
 
 def _alternatives(comparisons: Sequence[dict[str, Any]]) -> list[list[bytes]]:
-    """Return the comparisons of each rule to add. As in runc, two of one argument mean either."""
+    """Return the comparisons of each rule to add; as in runc, repeated arguments are ORed."""
     tests = [_test(each) for each in comparisons]
     is_repeated = len({each["index"] for each in comparisons}) < len(tests)
     return [[each] for each in tests] if is_repeated else [tests]
@@ -196,7 +196,7 @@ def _action(name: str, error: int) -> int:
 
 
 def _test(given: dict[str, Any]) -> bytes:
-    """Return a comparison of an argument (struct scmp_arg_cmp)."""
+    """Pack an argument comparison (struct scmp_arg_cmp)."""
     operation = COMPARISONS.index(given["op"].removeprefix("SCMP_CMP_"))
     return struct.pack("IIQQ", given["index"], operation, given["value"], given.get("valueTwo", 0))
 

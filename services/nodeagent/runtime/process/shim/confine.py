@@ -1,7 +1,7 @@
 """Applies the restrictions that hold for a container's processes, whatever their user.
 
-What root may do is a set of capabilities. Those that are taken out of the bounding set here, no
-program of the container gets again: the kernel computes the rest when it starts one.
+Capabilities are dropped from the bounding set, so no process in the container can regain them; the
+kernel derives the other sets on exec.
 """
 
 import base64
@@ -22,15 +22,15 @@ CAP_SETPCAP, CAP_SYS_PTRACE, CAP_SYS_ADMIN = 8, 19, 21
 
 
 class Filter(ctypes.Structure):
-    """A program for the kernel (struct sock_fprog)."""
+    """A BPF program (struct sock_fprog)."""
 
     _fields_ = (("length", ctypes.c_ushort), ("instructions", ctypes.c_char_p))
 
 
 def confine(spec: Spec) -> None:
-    """Give up what the container may not have, while we still may; then `finish`."""
+    """Apply the restrictions that need privileges; `finish` applies the rest."""
     if spec.get("apparmor"):
-        own = "/proc/self/attr/apparmor/exec"  # beside other security modules'
+        own = "/proc/self/attr/apparmor/exec"  # the per-LSM path, for stacked modules
         with open(own if os.path.exists(own) else "/proc/self/attr/exec", "w") as file:
             file.write(f"exec {spec['apparmor']}")
     if spec.get("seccomp") and not is_late(spec):
@@ -47,10 +47,10 @@ def confine(spec: Spec) -> None:
 
 
 def finish(spec: Spec) -> None:
-    """Do what has to be last, once we are the container's user."""
+    """Apply the restrictions that must follow the switch to the container's user."""
     if "capabilities" in spec and (spec["mode"] == "user" or spec.get("users")):
-        keep(spec["capabilities"])  # who becomes another user there gets all anew
-    # Without namespaces of our own, only who gives that up may judge system calls.
+        keep(spec["capabilities"])  # entering a user namespace grants all capabilities again
+    # Without a user namespace, loading a seccomp filter requires no_new_privs.
     if spec.get("no_new_privileges") or (spec.get("seccomp") and spec["mode"] == "plain"):
         call("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     if spec.get("seccomp") and is_late(spec):
@@ -58,15 +58,15 @@ def finish(spec: Spec) -> None:
 
 
 def is_late(spec: Spec) -> bool:
-    """Say whether system calls can be judged once we are the container's user.
+    """Return whether the seccomp filter can be loaded after switching users.
 
-    The earlier a profile holds, the more it has to allow; but root needs its rights to load one.
+    An earlier filter must allow more syscalls, but without no_new_privs, loading needs privileges.
     """
     return bool(spec.get("no_new_privileges") or spec["mode"] != "root" or spec.get("users"))
 
 
 def keep(wanted: Container[int]) -> None:
-    """Drop all capabilities but those whose numbers are wanted, for good."""
+    """Permanently drop all capabilities except those in `allowed`."""
     number = 0
     while (has := has_bound(number)) is not None:
         if has and number not in wanted:
@@ -76,12 +76,12 @@ def keep(wanted: Container[int]) -> None:
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
     data = (ctypes.c_uint32 * 6)()
     call("capget", header, data)
-    data[2], data[5] = 0, 0  # what programs may inherit; what we have ends with our own program
+    data[2], data[5] = 0, 0  # clear the inheritable set; the other sets are recomputed on exec
     call("capset", header, data)
 
 
 def has_bound(number: int) -> bool | None:
-    """Say whether a capability can be had; None: there is none of this number."""
+    """Return whether a capability is in the bounding set; None if the number is invalid."""
     try:
         return bool(call("prctl", PR_CAPBSET_READ, number, 0, 0, 0))
     except OSError:
@@ -89,7 +89,7 @@ def has_bound(number: int) -> bool | None:
 
 
 def load(text: str) -> None:
-    """Let a program of the kernel's judge our system calls from now on."""
+    """Install a base64-encoded seccomp filter."""
     code = base64.b64decode(text)
     filter_ = Filter(len(code) // INSTRUCTION_BYTES, code)
     try:

@@ -1,7 +1,7 @@
 """Copies a container's output to its log and to attached clients, and their input to its stdin.
 
-An attached client speaks frames on a unix socket, both ways: kind (a byte), length (four bytes, big
-end first), content. See the kinds below.
+Attached clients exchange frames over a Unix socket: kind (one byte), length (four bytes,
+big-endian), content. The kinds are listed below.
 """
 
 import os
@@ -17,26 +17,28 @@ from .terminal import resize
 from .types import Spec, Streams
 
 STDIN, STDOUT, STDERR, RESIZE, HELLO, CLOSE = 0, 1, 2, 4, 5, 255
-"""HELLO opens with b"1" by whom standard input will come, b"0" by who only listens; CLOSE: no more
-input comes, which detaches the client unless it closes the container's stdin;
-RESIZE: rows and columns, two bytes each."""
+"""HELLO: b"1" if the client will send stdin, b"0" otherwise.
+
+CLOSE: end of input, which detaches the client unless it closes the container's stdin. RESIZE: rows
+and columns, two bytes each.
+"""
 HEAD = struct.Struct(">BI")
 SIZE = struct.Struct(">HH")
 READ_BYTES = 65536
 BEHIND_BYTES_MAX = 256 << 10
-"""What waits for one client before the container has to wait with it."""
+"""Output buffered per client before backpressure blocks the container."""
 STALL_S = 30.0
-"""A client that takes nothing for so long is dropped: the container goes on without it."""
+"""A client that reads nothing for this long is dropped, which unblocks the container."""
 BEHIND_MS, OTHERS_MS = 1000, 100
-"""How long to wait at most while somebody is behind, and while others of a container end."""
+"""Poll timeouts while a client lags, and while a container's remaining processes exit."""
 CLIENTS_MAX = 64
 FRAME_BYTES_MAX = 1 << 20
 END_OF_INPUT = b"\x04"
-"""What a terminal takes for the end of its input."""
+"""The terminal's EOF character, Ctrl-D."""
 
 
 class Client:
-    """Somebody attached."""
+    """An attached client."""
 
     def __init__(self, connection: socket.socket) -> None:
         connection.setblocking(False)
@@ -47,7 +49,7 @@ class Client:
         self.types = False
 
     def frames(self) -> Iterator[tuple[int, bytes]]:
-        """Yield what has come whole. Raises OSError when the client breaks the protocol."""
+        """Yield the complete frames received. Raises OSError on a protocol violation."""
         while len(self.received) >= HEAD.size:
             kind, size = HEAD.unpack_from(self.received)
             if size > FRAME_BYTES_MAX:
@@ -59,12 +61,12 @@ class Client:
             yield kind, content
 
     def tell(self, kind: int, data: bytes) -> None:
-        """Send, as far as the client takes it."""
+        """Queue a frame and send as much as possible without blocking."""
         self.waiting += HEAD.pack(kind, len(data)) + data
         self.flush()
 
     def flush(self) -> None:
-        """Send what waits. Raises OSError when the client is gone."""
+        """Send buffered data. Raises OSError if the client has disconnected."""
         try:
             sent = self.connection.send(self.waiting)
         except BlockingIOError:
@@ -100,10 +102,10 @@ class Console:
         listener.setblocking(False)
 
     def run(self, end: int, end_others: Callable[[], None]) -> None:
-        """Copy until every writer of output is gone and who listens has heard it.
+        """Copy until all output streams are closed and flushed to the clients.
 
-        `end`: a descriptor that can be read once the container's first process is gone. Its others
-        go with it.
+        `exit_fd` becomes readable when the container's first process exits; the others are then
+        killed.
         """
         is_over = False
         while self.outputs:
@@ -119,7 +121,10 @@ class Console:
             client.connection.close()
 
     def turn(self, end: int | None) -> bool:
-        """Wait for something, and do it; say whether it was the end, without which time runs."""
+        """Handle one batch of events; return whether `exit_fd` is readable.
+
+        Without `exit_fd`, the poll has a timeout.
+        """
         poll = select.poll()
         behind = [one for one in self.clients.values() if len(one.waiting) > BEHIND_BYTES_MAX]
         if end is not None:
@@ -155,13 +160,13 @@ class Console:
         return any(descriptor == end for descriptor, _ in ready)
 
     def say(self, descriptor: int) -> None:
-        """Hand on what the container says."""
+        """Forward container output to the log and the clients."""
         stream = self.outputs[descriptor]
         try:
             data = os.read(descriptor, READ_BYTES)
         except BlockingIOError:
             return
-        except OSError:  # how a terminal says that its other side has closed
+        except OSError:  # a PTY reports an error when its other side has closed
             data = b""
         if not data:
             self.log.end(stream)
@@ -178,7 +183,7 @@ class Console:
                 self.drop(client)
 
     def accept(self) -> None:
-        """Let somebody in."""
+        """Accept a new client."""
         try:
             connection, _ = self.listener.accept()
         except OSError:
@@ -186,7 +191,7 @@ class Console:
         self.clients[connection.fileno()] = Client(connection)
 
     def serve(self, descriptor: int, events: int) -> None:
-        """Take what a client sends, and send what waits for it."""
+        """Read a client's frames, and flush its buffered output."""
         client = self.clients[descriptor]
         try:
             if events & select.POLLOUT:
@@ -205,7 +210,7 @@ class Console:
             self.drop(client)
 
     def obey(self, client: Client, kind: int, content: bytes) -> None:
-        """Act on one frame."""
+        """Handle one frame."""
         if kind == HELLO:
             client.types = content == b"1"
         elif kind == STDIN and client.types and not self.is_closing:
@@ -213,33 +218,33 @@ class Console:
             self.feed()
         elif kind == CLOSE and client.types and self.stdin is not None:
             if self.stdin_once and self.terminal is None:
-                self.finish_input(client)  # it stays, to see how the container reacts
+                self.finish_input(client)  # stays attached to receive further output
             else:
-                client.connection.shutdown(socket.SHUT_RD)  # it is dropped at the next read
+                client.connection.shutdown(socket.SHUT_RD)  # dropped at the next read
         elif kind == RESIZE and self.terminal in self.outputs and len(content) == SIZE.size:
             resize(self.terminal, *SIZE.unpack(content))
 
     def drop(self, client: Client) -> None:
-        """Forget a client that is gone."""
+        """Remove a disconnected client."""
         self.clients.pop(client.connection.fileno(), None)
         client.connection.close()
         self.finish_input(client)
 
     def finish_input(self, client: Client) -> None:
-        """End the container's input with that of its first typist, if its spec wants that."""
+        """With `stdinOnce`, close the container's stdin when its first writer detaches."""
         if client.types and self.stdin_once and not self.is_closing:
             self.is_closing = self.terminal is None
             self.feed()
         client.types = False
 
     def feed(self) -> None:
-        """Give the container what was typed, as far as it takes it."""
+        """Write buffered input to the container's stdin without blocking."""
         while self.typed and self.stdin is not None:
             try:
                 written = os.write(self.stdin, self.typed)
             except BlockingIOError:
                 return
-            except OSError:  # it reads no more
+            except OSError:  # the container has closed its stdin
                 self.typed = b""
                 break
             self.typed = self.typed[written:]
@@ -251,7 +256,7 @@ class Console:
 
 
 def listen(directory: str) -> socket.socket:
-    """Return the socket `attach` of a directory, whose path may be longer than sockets allow."""
+    """Listen on `attach` in a directory whose path may be too long for a socket address."""
     made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     os.chdir(directory)
     made.bind("attach")
@@ -261,9 +266,9 @@ def listen(directory: str) -> socket.socket:
 
 
 def streams(spec: Spec) -> tuple[Streams | None, dict[int, str], int | None]:
-    """Return what a container gets for 0, 1 and 2, our ends by stream, and our end of its input.
+    """Return the container's stdio, the shim's output ends by stream, and its stdin end.
 
-    One with a terminal makes that itself, once it is where its programs can find it by name.
+    A container with a TTY creates it later, in its own /dev, so that its name resolves.
     """
     if spec.get("tty"):
         return None, {}, None

@@ -25,11 +25,11 @@ from .types import Spec, Streams
 FILE_MODE_MASK = 0o022
 STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TERMINAL = b"\0"
-"""Comes with our side of the container's terminal."""
+"""The byte that is sent to the shim along with the PTY master."""
 
 
 def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoReturn:
-    """Be the container: never returns. The shim hears why it cannot start, or nothing."""
+    """Set up and exec the container; never returns. Errors are sent to the shim."""
     try:
         join(spec)
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -49,19 +49,19 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
         if spec.get("tty"):
             control()
         become(spec)
-        if shim.recv(1):  # it has noted us
+        if shim.recv(1):  # the shim has written state.json
             execute(spec["argv"], spec["env"])
     except (StartError, OSError) as error:
         shim.sendall(str(error).encode())
-    except Exception as error:  # a fault of ours: nobody but the shim can tell of it
+    except Exception as error:  # a bug; only the shim can report it
         shim.sendall(f"{type(error).__name__}: {error}".encode())
     os._exit(127)
 
 
 def join(spec: Spec) -> None:
-    """Join the container's control groups: what we use from now on counts there.
+    """Join the container's cgroups, so that all further usage is accounted there.
 
-    Open its pod's user namespace, too, which is joined last: its file is the machine's.
+    Also open the pod's user namespace now: it is entered last, but its file is on the host.
     """
     if spec.get("userns"):
         spec["users"] = os.open(spec["userns"], os.O_RDONLY)
@@ -72,12 +72,12 @@ def join(spec: Spec) -> None:
         try:
             with open("/proc/self/oom_score_adj", "w") as file:
                 file.write(str(spec["oom_score"]))
-        except PermissionError:  # who is not quite root cannot make us safer than itself
+        except PermissionError:  # lowering the score needs CAP_SYS_RESOURCE
             pass
 
 
 def enter_namespaces(spec: Spec) -> None:
-    """Enter those of the pod, and make our own."""
+    """Enter the pod's namespaces and create the container's own."""
     for key, kind in (("netns", CLONE_NEWNET), ("ipcns", CLONE_NEWIPC)):
         if spec.get(key):
             with open(spec[key]) as file:
@@ -91,19 +91,19 @@ def enter_namespaces(spec: Spec) -> None:
 
 
 def become(spec: Spec) -> None:
-    """Take the container's user, directory and limits."""
+    """Switch to the container's user, working directory and restrictions."""
     identity.complete(spec)
     confine.confine(spec)
     identity.take(spec)
     os.chdir(spec["working_dir"] or "/")
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again: who becomes another user loses it
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again, because changing the user clears it
     confine.finish(spec)
 
 
 def execute(argv: list[str], env: Mapping[str, str]) -> NoReturn:
-    """Become a program: never returns. Raises StartError."""
+    """Exec the program, searching PATH; never returns. Raises StartError."""
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
-        signal.signal(number, signal.SIG_DFL)  # whoever started the node may ignore some
+        signal.signal(number, signal.SIG_DFL)  # the agent may have inherited ignored signals
     program, refused = argv[0], None
     names = [program]
     if "/" not in program:

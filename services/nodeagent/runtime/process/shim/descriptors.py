@@ -7,9 +7,9 @@ ONE = struct.Struct("i")
 
 
 def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple[bytes, list[int]]:
-    """Return up to `size` bytes and the descriptors with them, which no program inherits.
+    """Receive up to `size` bytes and their descriptors, which are set close-on-exec.
 
-    (socket.recv_fds forgets its flags.)
+    `socket.recv_fds` is not used because it ignores its flags.
     """
     room = socket.CMSG_SPACE(descriptors_max * ONE.size)
     data, more, _, _ = connection.recvmsg(size, room, socket.MSG_CMSG_CLOEXEC)

@@ -26,27 +26,27 @@ from .types import Spec
 
 SPACES = ("cgroup", "ipc", "uts", "net", "mnt")
 NS_GET_USERNS = 0xB701
-"""Asks a namespace for the user namespace that it belongs to."""
+"""The ioctl that returns a namespace's owning user namespace."""
 NOT_ALLOWED, NOT_FOUND = 126, 127
-"""Exit codes of a command that cannot be started, as shells have them."""
+"""The shell's exit codes for a command that cannot be started."""
 
 
 def enter(request: Spec, streams: Sequence[int], asker: socket.socket) -> int:
-    """Run a command with three streams; tell its exit code. Who hangs up ends it."""
+    """Run a command on three streams and send its exit code; kill it on disconnect."""
     with open(f"{request['directory']}/spec.json") as file:
         spec = json.load(file)
     with open(f"{request['directory']}/state.json") as file:
         inside = json.load(file)["pid"]
     spaces = []
     try:
-        # Otherwise it has no namespaces, and those of another user's process are closed to us.
+        # Otherwise it has no namespaces, and those of another user's process cannot be read.
         if spec["mode"] != "plain" or host.can_isolate():
             enter_users(inside)
             spaces = others(inside)
             if not is_ours(inside, "pid"):
                 with open(f"/proc/{inside}/ns/pid") as file:
                     call("setns", file.fileno(), CLONE_NEWPID)
-    except OSError as error:  # it has just ended
+    except OSError as error:  # the container has just exited
         os.write(streams[2], f"cannot enter the container: {error}\n".encode())
         asker.sendall(str(NOT_ALLOWED).encode())
         return 1
@@ -71,7 +71,7 @@ def enter(request: Spec, streams: Sequence[int], asker: socket.socket) -> int:
 
 
 def enter_users(pid: int) -> None:
-    """Enter the user namespace that a container's files are of; its program may be in another."""
+    """Enter the user namespace that owns a container's mounts; its process may be in another."""
     with open(f"/proc/{pid}/ns/mnt") as files:
         owner = fcntl.ioctl(files.fileno(), NS_GET_USERNS)
     if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
@@ -80,18 +80,18 @@ def enter_users(pid: int) -> None:
 
 
 def others(pid: int) -> list[int]:
-    """Open the namespaces of a process that are not ours, but for that of its processes."""
+    """Open those namespaces of a process that differ from ours, except the PID namespace."""
     names = [name for name in SPACES if not is_ours(pid, name)]
     return [os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY) for name in names]
 
 
 def is_ours(pid: int, name: str) -> bool:
-    """Say whether a process is in the same namespace as we."""
+    """Return whether a process is in the same namespace as this one."""
     return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
 
 
 def command(spec: Spec, request: Spec, spaces: Sequence[int]) -> int:
-    """Be the command; return an exit code if it cannot be started."""
+    """Exec the command; return an exit code if that fails."""
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     os.setsid()
     try:

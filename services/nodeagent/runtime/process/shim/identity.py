@@ -10,10 +10,10 @@ from .types import Spec
 
 
 def complete(spec: Spec) -> None:
-    """Fill in user, group, groups and HOME as the new root's own files have them.
+    """Resolve user, group, groups and HOME from the new root's passwd and group files.
 
-    Containers on the machine's own files are who the pod says and nobody else: that they run there
-    makes them no members of its groups.
+    Containers on the host's files get only the IDs in the pod spec, not the host's group
+    memberships.
     """
     if not spec.get("layers"):
         return
@@ -39,27 +39,27 @@ def complete(spec: Spec) -> None:
 
 
 def table(path: str) -> list[list[str]]:
-    """Return the lines of /etc/passwd or /etc/group, in fields; none if there is no such file."""
+    """Parse /etc/passwd or /etc/group into rows of fields; empty if the file is missing."""
     with suppress(FileNotFoundError), open(path, errors="replace") as file:
         return [line.rstrip("\n").split(":") for line in file if line.count(":") > 2]
     return []
 
 
 def take(spec: Spec) -> None:
-    """Become the user that a container is, with its groups and no others."""
+    """Switch to the container's user and groups, dropping all other groups."""
     uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
     if spec["mode"] == "root":
         give_streams((uid or 0) + spec.get("first_user", 0))
     elif spec["mode"] == "plain" and uid and os.geteuid() == 0:
         with suppress(PermissionError):  # without CAP_CHOWN only /dev/stdout cannot be opened
             give_streams(uid)
-    if spec.get("users"):  # from here on, numbers are those of the pod
+    if spec.get("users"):  # from here on, IDs are those of the pod's user namespace
         call("setns", spec["users"], CLONE_NEWUSER)
         uid, gid = uid or 0, gid or 0
     if spec["mode"] == "plain" and uid is None and gid is None and not groups:
         return
     if spec["mode"] == "user" and (uid or gid):
-        users.enter(uid or 0, gid or 0)  # the only user that there is becomes this one
+        users.enter(uid or 0, gid or 0)  # maps the only available user to this UID
         return
     if os.geteuid() == 0 and may_set_groups():
         os.setgroups([*([] if gid is None else [gid]), *(each for each in groups if each != gid)])
@@ -70,13 +70,13 @@ def take(spec: Spec) -> None:
 
 
 def give_streams(uid: int) -> None:
-    """Let a user open again what it reads and writes, as /dev/stdout."""
+    """Chown the standard streams, so that the user can reopen them, as with /dev/stdout."""
     for descriptor in (0, 1, 2):
         if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):
             os.fchown(descriptor, uid, -1)
 
 
 def may_set_groups() -> bool:
-    """Say whether this user namespace knows groups."""
+    """Return whether setgroups is allowed in this user namespace."""
     with open("/proc/self/setgroups") as file:
         return file.read() == "allow\n"

@@ -10,7 +10,7 @@ LINE_BYTES_MAX = 16 << 10
 
 
 class Log:
-    """Writes `path`; when that has `bytes_max` it becomes `path.1`, that one `path.2` and so on."""
+    """Writes `path`, rotating it at `bytes_max` to `path.1`, that to `path.2`, and so on."""
 
     def __init__(self, path: str, bytes_max: int, files_max: int, link: str = "") -> None:
         """`link` is kept as a hard link to the current file."""
@@ -22,7 +22,7 @@ class Log:
         self.partial = {"stdout": b"", "stderr": b""}
 
     def feed(self, stream: str, data: bytes) -> None:
-        """Write whole lines, keep what is begun."""
+        """Write the complete lines and buffer the remainder."""
         *lines, rest = (self.partial[stream] + data).split(b"\n")
         head = f"{now()} {stream} ".encode()
         out = [part for line in lines for part in parts(head, line)]
@@ -36,7 +36,7 @@ class Log:
             self.rotate()
 
     def end(self, stream: str) -> None:
-        """Write what was begun and never ended; as a part, for its reader adds no line end."""
+        """Flush an unterminated line as a partial entry, so that readers add no newline."""
         if self.partial[stream]:
             self.file.write(
                 b"%s %s P %s\n" % (now().encode(), stream.encode(), self.partial[stream])
@@ -44,7 +44,7 @@ class Log:
             self.partial[stream] = b""
 
     def rotate(self) -> None:
-        """Begin anew; the oldest file goes when there are too many."""
+        """Start a new file, dropping the oldest if there are too many."""
         self.file.close()
         for number in range(self.files_max - 1, 0, -1):
             with suppress(FileNotFoundError):
@@ -64,7 +64,7 @@ class Log:
 
 
 def parts(head: bytes, line: bytes) -> Iterator[bytes]:
-    """Yield the entries of a whole line."""
+    """Yield the log entries of one complete line."""
     while len(line) > LINE_BYTES_MAX:
         yield b"%sP %s\n" % (head, line[:LINE_BYTES_MAX])
         line = line[LINE_BYTES_MAX:]

@@ -8,16 +8,16 @@ from shim.system import MS_RDONLY, StartError, copy_mount  # type: ignore[import
 
 
 def protect() -> None:
-    """Begin anew from a copy of our interpreter that nobody can write.
+    """Re-exec from a read-only mount of the interpreter.
 
-    Programs in containers find it as /proc/self/exe when a command begins there, and root of a
-    container could change the machine's own.
+    During an exec, container processes can reach it through /proc/PID/exe, and root in a container
+    could otherwise overwrite the host's binary.
     """
     if os.statvfs("/proc/self/exe").f_flag & MS_RDONLY:
         return
     try:
         copy = copy_mount(os.path.realpath("/proc/self/exe"), MS_RDONLY, deep=False)
-    except StartError:  # who may not mount has no root's files to lose
+    except StartError:  # without the right to mount, root's files are not at risk
         return
     os.execv(f"/proc/self/fd/{copy}", sys.orig_argv)
 

@@ -23,14 +23,14 @@ NOBODY = 65535
 
 
 def pause(asker: socket.socket) -> int:
-    """Start one, say which process it is, and wait for its end."""
+    """Fork the pause process, send its PID to the client, and wait for it to exit."""
     call("unshare", CLONE_NEWPID)
     pid = os.fork()
     if pid == 0:
         asker.close()
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
         be_nobody()
-        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets whom we take in
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps adopted orphans
         while True:
             signal.pause()
     asker.sendall(b'{"first": %d, "shim": %d}' % (pid, os.getpid()))
@@ -40,7 +40,7 @@ def pause(asker: socket.socket) -> int:
 
 
 def be_nobody() -> None:
-    """See nothing and be allowed nothing: containers see us, and might look through our eyes."""
+    """Drop all mounts and privileges, which containers could otherwise reach through /proc."""
     call("unshare", CLONE_NEWNS)
     mount(None, "/", None, MS_REC | MS_PRIVATE)
     mount("tmpfs", "/tmp", "tmpfs", MS_RDONLY, "size=4k")
@@ -51,4 +51,4 @@ def be_nobody() -> None:
     os.setgroups([])
     os.setresgid(NOBODY, NOBODY, NOBODY)
     os.setresuid(NOBODY, NOBODY, NOBODY)
-    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again: who becomes another user loses it
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # again, because changing the user clears it

@@ -26,9 +26,9 @@ MASKED = (
     *("/proc/latency_stats", "/proc/sched_debug", "/proc/scsi", "/proc/timer_list"),
     *("/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware"),
 )
-"""What tells of the machine, or of others on it."""
+"""Paths that expose information about the host or other containers."""
 PROTECTED = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
-"""What changes the machine."""
+"""Paths that can modify the host; they are mounted read-only."""
 DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 LINKS = {
     "fd": "/proc/self/fd",
@@ -38,27 +38,27 @@ LINKS = {
     "ptmx": "pts/ptmx",
 }
 OWN_DEVICES = [f"/dev/{name}" for name in ("pts", "shm", "mqueue", "console", *DEVICES, *LINKS)]
-"""What of /dev a container has for itself even if it is privileged."""
+"""The /dev entries that are private to a container even if it is privileged."""
 TTY = 5
-"""The group of terminals, in every distribution."""
+"""The `tty` group ID in every distribution."""
 CGROUPS = "/sys/fs/cgroup"
 IGNORED = ("rw", "ro", "release_agent=")
-"""Options of a hierarchy of control groups that are not to be said when it is mounted again."""
+"""Cgroup mount options that are omitted when the hierarchy is mounted again."""
 
 
 def make_own(path: str) -> None:
-    """Make a directory for the kernel's files, which has to be where it seems to be."""
+    """Create a mount point for a kernel file system, rejecting a symlink."""
     if os.path.islink(path):
         raise StartError(f"the image's {path} is a symlink")
     os.makedirs(path, exist_ok=True)
 
 
 def make_sys(groups: Sequence[Mounted], *, privileged: bool) -> None:
-    """Mount /sys, and below it a container's own control groups as `control_groups` found them."""
+    """Mount /sys, and below it the hierarchies that `cgroup_mounts` returned."""
     flags = QUIET | (0 if privileged else MS_RDONLY)
     make_own("/sys")
     mount("sysfs", "/sys", "sysfs", flags)
-    is_divided = bool(groups) and groups[0][0] != CGROUPS  # version 1: a directory for each
+    is_divided = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
     if is_divided:
         mount("tmpfs", CGROUPS, "tmpfs", QUIET, "mode=755,size=64k")
     for path, kind, options in groups:
@@ -69,7 +69,7 @@ def make_sys(groups: Sequence[Mounted], *, privileged: bool) -> None:
 
 
 def mask() -> None:
-    """Hide and protect what is the machine's."""
+    """Mask sensitive paths and make the protected ones read-only."""
     for path in filter(os.path.exists, PROTECTED):
         mount(path, path, None, MS_BIND | MS_REC)
         mount(None, path, None, MS_BIND | MS_REMOUNT | MS_RDONLY | QUIET)
@@ -81,7 +81,7 @@ def mask() -> None:
 
 
 def control_groups(mounted: Sequence[Mounted]) -> list[Mounted]:
-    """Return path, kind and options of each cgroup hierarchy of the version in use, as runc."""
+    """Return (path, type, options) of each hierarchy of the cgroup version in use, as runc."""
     found = []
     for path, kind, options in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
@@ -93,9 +93,10 @@ def control_groups(mounted: Sequence[Mounted]) -> list[Mounted]:
 
 
 def devices(spec: Spec) -> dict[str, int]:
-    """Return mounts of the devices that a container gets, by their paths in it.
+    """Return detached mounts of a container's devices, by container path.
 
-    Where possible they are new device nodes: root of a container may change their owner and mode.
+    Where possible they are new device nodes, since root in a container may change their owner and
+    mode.
     """
     named = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
     named.update(spec.get("devices") or {})
@@ -119,7 +120,7 @@ def devices(spec: Spec) -> dict[str, int]:
 
 
 def machine_devices() -> list[Device]:
-    """Return path, kind and number of all devices of the machine."""
+    """Return (path, mode, device number) of all host devices."""
     found = []
     for directory, names, files in os.walk("/dev"):
         names[:] = [each for each in names if f"{directory}/{each}" not in OWN_DEVICES]
@@ -132,7 +133,7 @@ def machine_devices() -> list[Device]:
 
 
 def make_devices(spec: Spec, more: Sequence[Device]) -> None:
-    """Make /dev with links, what a container has for itself, and `more` as `machine_devices`."""
+    """Populate /dev with symlinks, private file systems, and the `extra` host devices."""
     make_own("/dev")
     flags = MS_NOSUID | (0 if spec.get("privileged") else MS_NODEV)
     owner = spec.get("first_user", 0)

@@ -1,7 +1,7 @@
 """Builds a container's root file system: image layers or the host's files, plus mounts.
 
-What comes from the machine is copied first, by descriptor; then the container's root is entered,
-and all else is made from inside. So no link of an image or of a volume leads out to the machine.
+Host paths are first cloned as detached mounts. Everything else happens after pivot_root, so no
+symlink in an image or volume can escape to the host.
 """
 
 import os
@@ -49,24 +49,24 @@ autofs binfmt_misc bpf cgroup cgroup2 configfs debugfs devpts devtmpfs efivarfs 
 mqueue nsfs overlay proc pstore rpc_pipefs securityfs sysfs tmpfs tracefs
 """
 PSEUDO = frozenset(KERNELS.split())
-"""Kinds of mounts that a container does not get from the machine."""
+"""File system types that a container does not inherit from the host."""
 MACHINE = "/.machine"
-"""Where a container finds what of the machine's directories it has had to make its own."""
+"""Holds the original contents of the host directories that `make_writable` replaced."""
 TEMPORARY = ("/tmp", "/run", "/var/tmp")
 Tree = int | str
-"""A copied mount, or the target of a symlink."""
+"""A detached mount, or the target of a symlink."""
 PROPAGATION = {"": MS_PRIVATE, "HostToContainer": MS_SLAVE, "Bidirectional": 0}
 
 
 def make_root(spec: Spec) -> None:
-    """Make the container's files, and enter them: what is written there is its own."""
+    """Build the container's root file system and pivot into it; writes stay private."""
     volumes = [(each["target"], volume(each, spec)) for each in in_order(spec["mounts"])]
     is_root, mounted = spec["mode"] == "root", read_mounts()
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
     groups, given = control_groups(mounted) if is_root else [], {}
     others = machine_devices() if is_privileged else []
-    if not is_root:  # the network that /sys shows is the machine's: only root may mount that
+    if not is_root:  # /sys shows the host's network, and only root may mount that
         given["/sys"] = copy_mount("/sys", MS_RDONLY)
         if spec.get("cgroups"):  # where programs look for their limits
             given[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
@@ -96,7 +96,7 @@ def make_root(spec: Spec) -> None:
     make_directory(spec["working_dir"] or "/")
     for target, tree in volumes:
         put(tree, target)
-    for path in spec.get("volumes") or ():  # of the image: with what it has there
+    for path in spec.get("volumes") or ():  # declared by the image; their contents are kept
         make_directory(path)
         if spec.get("read_only_root"):
             mount(path, path, None, MS_BIND)
@@ -115,12 +115,12 @@ def is_mount(path: str) -> bool:
 
 
 def is_below(path: str, tops: Iterable[str]) -> bool:
-    """Return whether a path is one of these, or below one."""
+    """Return whether a path equals or is below one of `tops`."""
     return any(f"{path}/".startswith(f"{top.rstrip('/')}/") for top in tops)
 
 
 def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: Spec) -> list[str]:
-    """Add the host's mounts, hide, share and mask; return the new mounts that can be written."""
+    """Add the host's mounts, then hide, share and mask; return the new writable mounts."""
     for target, tree in mounts.items():
         if os.path.exists(target):  # otherwise it is inside a private directory
             put(tree, target)
@@ -141,7 +141,7 @@ def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: 
 
 
 def overlay(spec: Spec) -> None:
-    """Mount layers, or the machine's own files, below what the container writes."""
+    """Mount the root overlay, with the layers or the host's files as lower directories."""
     base, layers = spec["scratch"], spec.get("layers")
     options, flags = overlay_options(spec), 0 if spec.get("privileged") else MS_NODEV
     if not layers:
@@ -150,16 +150,17 @@ def overlay(spec: Spec) -> None:
             lower = mapped("/", base, spec)
             host.mount_writable(lower, base, flags, options, public_only=spec["public_only"])
         else:
-            mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # a root has to be mounted
+            mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # pivot_root needs a mount point
             overlay_each(base, options)
         return
     together = os.path.commonpath([os.path.dirname(each) for each in layers])
-    os.chdir(mapped(together, base, spec))  # by short names: all have to fit into one page
+    # relative names, since the options must fit into one page
+    os.chdir(mapped(together, base, spec))
     lower = ":".join(escaped(os.path.relpath(each, together)) for each in layers)
     places = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
-    if not spec.get("has_others"):  # their files could not be removed from the disk
+    if not spec.get("has_others"):  # files of other UIDs could not be removed from the disk
         make_scratch(spec)
-        with suppress(StartError):  # not every file system takes what an overlay writes
+        with suppress(StartError):  # not every file system can be an overlay's upper layer
             mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
             return
     mount_scratch(spec)
@@ -167,12 +168,12 @@ def overlay(spec: Spec) -> None:
 
 
 def overlay_options(spec: Spec) -> str:
-    """Nobody goes on with what a container wrote before the machine stopped: no need to sync it."""
+    """Use `volatile`: a container's writes are not needed after a reboot, so skip syncing."""
     return "volatile" if spec["mode"] == "root" else "volatile,userxattr"
 
 
 def mapped(path: str, place: str, spec: Spec) -> str:
-    """Return where a directory's files have the owners that a pod with its own users expects."""
+    """Return an ID-mapped mount of a directory if the pod has a user namespace."""
     if not spec.get("users"):
         return path
     os.makedirs(f"{place}/lower")
@@ -181,13 +182,13 @@ def mapped(path: str, place: str, spec: Spec) -> str:
 
 
 def mount_scratch(spec: Spec) -> None:
-    """Keep what the container writes in memory."""
+    """Put the container's writable layer on a tmpfs."""
     mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID, f"mode=755,size={spec['scratch_bytes']}")
     make_scratch(spec)
 
 
 def make_scratch(spec: Spec) -> None:
-    """Make the directories of an overlay."""
+    """Create the directories of an overlay."""
     for name in ("upper", "work", "root"):
         os.makedirs(f"{spec['scratch']}/{name}", 0o755, exist_ok=True)
     if first := spec.get("first_user"):
@@ -195,9 +196,9 @@ def make_scratch(spec: Spec) -> None:
 
 
 def overlay_each(base: str, options: str) -> None:
-    """Mount an overlay for each directory of the machine's root: what is mounted there is whole.
+    """Mount a separate overlay for each top-level directory of the host.
 
-    Who is not root may not see below the machine's mounts. Directories with some are read-only.
+    Non-root users may not look beneath host mounts, so directories with submounts are read-only.
     """
     for name in os.listdir("/"):
         source, target = f"/{name}", f"{base}/root/{name}"
@@ -215,17 +216,17 @@ def overlay_each(base: str, options: str) -> None:
 
 
 def escaped(path: str) -> str:
-    """Return a path as options of an overlay have it."""
+    """Escape a path for overlayfs mount options."""
     return path.replace("\\", "\\\\").replace(",", "\\,").replace(":", "\\:")
 
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
-    """Copy the host's mounts of real file systems, parents first, each without those below."""
+    """Clone the host's mounts of real file systems non-recursively, parents first."""
     unseen = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
     kinds = {target: kind for target, kind, _ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
     for number, target in enumerate(sorted(kinds)):
-        # What even root may not look at, as some users' own mounts, nobody else sees.
+        # Skip mounts that even root cannot access, such as some users' own mounts.
         if is_below(target, unseen) or not os.access(target, os.F_OK):
             continue
         place, source = f"{spec['scratch']}/mounts/{number}", target
@@ -241,7 +242,7 @@ def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
 
 
 def shared_trees(spec: Spec) -> dict[str, Tree]:
-    """Copy what the container sees inside hidden directories; what it writes there is its own."""
+    """Clone the paths that stay visible inside hidden directories; writes stay private."""
     trees: dict[str, Tree] = {}
     for number, path in enumerate(spec["shared"]):
         place = f"{spec['scratch']}/shared/{number}"
@@ -261,7 +262,7 @@ def shared_trees(spec: Spec) -> dict[str, Tree]:
 
 
 def mapped_if_possible(path: str, place: str, spec: Spec) -> str:
-    """As `mapped`; on a file system that cannot map owners, the files belong to nobody."""
+    """Like `mapped`; without ID-mapping support, the files appear owned by `nobody`."""
     try:
         return mapped(path, place, spec)
     except StartError:
@@ -269,12 +270,12 @@ def mapped_if_possible(path: str, place: str, spec: Spec) -> str:
 
 
 def in_order(mounts: Sequence[Spec]) -> list[Spec]:
-    """Return volumes so that none hides another."""
+    """Sort volumes parents first, so that none hides another."""
     return sorted(mounts, key=lambda each: os.path.normpath(each["target"]).count("/"))
 
 
 def volume(wanted: Spec, spec: Spec) -> int:
-    """Copy a path of the machine as a container should see it."""
+    """Clone a volume's host path with the container's mount attributes."""
     attributes = 0 if spec.get("privileged") else MS_NODEV
     propagation = PROPAGATION[wanted.get("propagation", "")]
     top = MS_RDONLY if wanted["read_only"] else 0
@@ -289,7 +290,7 @@ def volume(wanted: Spec, spec: Spec) -> int:
 
 
 def put(tree: int, target: str) -> None:
-    """Mount something at a path, whose links mean what they mean to the container."""
+    """Attach a detached mount at a path, resolving symlinks inside the container."""
     target = os.path.realpath(target)
     if stat.S_ISDIR(os.fstat(tree).st_mode):
         make_directory(target)
@@ -300,7 +301,7 @@ def put(tree: int, target: str) -> None:
 
 
 def replace_file(path: str, text: str) -> None:
-    """Write a file in place of whatever was there."""
+    """Write a file, replacing any existing file or symlink."""
     directory = os.path.realpath(os.path.dirname(path))
     make_directory(directory)
     if os.statvfs(directory).f_flag & os.ST_RDONLY:  # rootless, /etc with mounts below it
@@ -313,7 +314,7 @@ def replace_file(path: str, text: str) -> None:
 
 
 def make_directory(path: str) -> None:
-    """Make a directory and those above it, for everybody to read."""
+    """Create a world-readable directory and its parents."""
     path = os.path.realpath(path)
     try:
         os.makedirs(path, 0o755, exist_ok=True)
@@ -325,7 +326,7 @@ def make_directory(path: str) -> None:
 
 
 def open_up(directory: str) -> None:
-    """Let who is not root make files in a directory of root's: what was there become links."""
+    """Make a root-owned directory writable: cover it with a tmpfs of links to its entries."""
     kept = f"{MACHINE}{directory}"
     os.makedirs(kept, exist_ok=True)
     names = []
@@ -339,5 +340,5 @@ def open_up(directory: str) -> None:
 
 
 def flags_of(path: str) -> int:
-    """Return the attributes of a mount, which a remount would forget."""
+    """Return a mount's flags, which a remount would otherwise clear."""
     return os.statvfs(path).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)

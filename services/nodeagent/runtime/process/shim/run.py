@@ -1,6 +1,6 @@
 """The shim of one container: starts it, logs its output, and records its exit status.
 
-`spec.json` says what to run; `state.json` says that it runs; `exit.json` is written last.
+It reads `spec.json`, writes `state.json` when the container starts, and writes `exit.json` last.
 """
 
 import fcntl
@@ -22,17 +22,17 @@ from .types import Spec
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
 SAFE_FROM_MEMORY_PRESSURE = "-999"
-"""As other engines' shims: a container would end with its own."""
+"""As for other engines' shims, since a container dies with its shim."""
 
 
 def run(directory: str, asker: socket.socket) -> int:
-    """Run the container of `directory` to its end; return the shim's exit code.
+    """Run the container in `directory` until it exits; return the shim's exit code.
 
-    `asker` hears `ok` once its program runs, or why it cannot.
+    `client` receives `ok` once the program runs, or else the error.
     """
     with open(f"{directory}/spec.json") as file:
         spec = json.load(file)
-    os.umask(0o077)  # what it says is for the node's eyes
+    os.umask(0o077)  # the logs must be private
     hold(spec.get("layers") or ())
     listener = listen(directory)
     theirs, outputs, stdin = streams(spec)
@@ -51,14 +51,14 @@ def run(directory: str, asker: socket.socket) -> int:
     for descriptor in set(theirs or ()):
         os.close(descriptor)
     end = pidfd_open(pid)
-    # No program runs of which the agent, or the next one, could not know.
+    # Record the process before it execs, so that this agent or the next can find it.
     note_start(directory, pid, started)
     terminal, why = until_it_runs(ours)
     if why:
         os.waitpid(pid, 0)
         os.unlink(f"{directory}/state.json")
         raise StartError(why.decode(errors="replace"))
-    with suppress(BrokenPipeError):  # the agent is gone; the next one finds us
+    with suppress(BrokenPipeError):  # the agent has exited; the next one finds this shim
         asker.sendall(b"ok")
     asker.close()
     if terminal is not None:
@@ -80,13 +80,13 @@ def run(directory: str, asker: socket.socket) -> int:
 
 
 def hold(layers: Sequence[str]) -> None:
-    """Lock an image's layers until we end: they are not removed meanwhile."""
+    """Lock an image's layers until this process exits, which prevents their removal."""
     for each in layers:
         fcntl.flock(os.open(each, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
 
 
 def enter_processes(spec: Spec) -> None:
-    """Let our child be the first of its own processes, or one of the pod's or a container's."""
+    """Set the child's PID namespace: a new one, the pod's, or that of a target container."""
     if spec.get("target_pid") or spec.get("pidns"):
         with open(spec.get("pidns") or f"/proc/{spec['target_pid']}/ns/pid") as file:
             call("setns", file.fileno(), CLONE_NEWPID)
@@ -95,14 +95,14 @@ def enter_processes(spec: Spec) -> None:
 
 
 def until_it_runs(child: socket.socket) -> tuple[int | None, bytes]:
-    """Let the container start; return our side of its terminal, if it made one, and what failed."""
+    """Let the container exec; return the PTY master, if any, and the error message."""
     terminal, why = None, b""
-    with suppress(BrokenPipeError):  # it has failed, and says why
+    with suppress(BrokenPipeError):  # the child has failed; its error follows
         child.sendall(b"1")
     while True:
         try:
             said, descriptors = receive(child, READ_BYTES, 1)
-        except ConnectionResetError:  # it has ended before it heard us
+        except ConnectionResetError:  # the child exited before reading
             said = b""
         if not said:
             return terminal, why
@@ -117,7 +117,7 @@ def note_start(directory: str, pid: int, started: str) -> None:
     with open("/proc/sys/kernel/random/boot_id") as file:
         boot = file.read().strip()
     state = {"pid": pid, "shim": os.getpid(), "shim_started": ours, "started_at": started}
-    state["boot"] = boot  # another one may have given the same numbers
+    state["boot"] = boot  # PIDs and start times may repeat after a reboot
     write_json(f"{directory}/state.json", state)
     with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(SAFE_FROM_MEMORY_PRESSURE)
@@ -135,12 +135,12 @@ def note_end(directory: str, spec: Spec, code: int) -> None:
 
 
 def end_others(spec: Spec, pid: int) -> None:
-    """End what a container's first process has left, where the kernel does not do it."""
+    """Kill the processes that outlive a container's first one, if the kernel does not."""
     if spec.get("cgroups"):
         left = []
-        with suppress(OSError), open(spec["cgroups"][0]) as file:  # the group may be gone
+        with suppress(OSError), open(spec["cgroups"][0]) as file:  # the cgroup may be gone
             left = [int(each) for each in file]
-        for each in filter(None, left):  # 0: one whom we cannot see
+        for each in filter(None, left):  # 0: a process in another PID namespace
             with suppress(ProcessLookupError):
                 os.kill(each, signal.SIGKILL)
     else:
@@ -149,14 +149,14 @@ def end_others(spec: Spec, pid: int) -> None:
 
 
 def kills(path: str) -> int:
-    """Return how often the kernel has killed for want of memory in a control group."""
-    with suppress(OSError), open(path) as file:  # the group may be gone
+    """Return a cgroup's OOM kill count."""
+    with suppress(OSError), open(path) as file:  # the cgroup may be gone
         return next((int(line.split()[1]) for line in file if line.startswith("oom_kill ")), 0)
     return 0
 
 
 def write_json(path: str, value: object) -> None:
-    """Put a file in place whole or not at all."""
+    """Write a JSON file atomically."""
     with open(path + ".partial", "w") as file:
         json.dump(value, file)
     os.rename(path + ".partial", path)

@@ -1,7 +1,8 @@
 """The fork server for containers and exec commands, which start fast and share memory.
 
-For each, a socket comes over standard input: the request on it is JSON after its length, and what
-the other side wants to know comes back. Who asks goes on alone; the server ends with the agent.
+Each request arrives as a socket passed over standard input, carrying length-prefixed JSON; the
+response is sent on the same socket. Forked children are independent; the server exits with the
+agent.
 """
 
 import ctypes
@@ -25,16 +26,16 @@ from .types import Spec
 LENGTH = struct.Struct(">I")
 DESCRIPTORS_MAX = 3
 ARGUMENTS = slice(45, 47)
-"""Where a process's command line begins and ends in its memory: /proc/PID/stat, after its name."""
+"""The arg_start and arg_end fields of /proc/PID/stat, counted after the command name."""
 
 
 def serve() -> int:
-    """Fork for whoever asks, until there is nobody."""
+    """Fork a child for each request, until the agent closes the control socket."""
     control = socket.socket(fileno=os.dup(0))
     os.chdir("/")
     if not host.can_isolate():
         os.write(2, b"namespaces are not allowed here: pods can read all files of this user\n")
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets them when they end
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     gc.disable()
     gc.collect()
     gc.freeze()
@@ -49,11 +50,11 @@ def serve() -> int:
 
 
 def answer(asker: socket.socket) -> int:
-    """Do what one socket asks for; return the exit code."""
+    """Handle the request on one socket; return the exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     os.setsid()
     null = os.open("/dev/null", os.O_RDWR)
-    for descriptor in (0, 1, 2):  # which are the server's, and its agent's
+    for descriptor in (0, 1, 2):  # inherited from the server and its agent
         os.dup2(null, descriptor)
     os.close(null)
     request, descriptors = question(asker)
@@ -72,16 +73,16 @@ def answer(asker: socket.socket) -> int:
             case "enter":
                 return enter(request, descriptors, asker)
     except (StartError, OSError) as error:
-        with suppress(OSError):  # nobody asks any more
+        with suppress(OSError):  # the client has disconnected
             asker.sendall(str(error).encode())
-    except Exception as error:  # a fault of ours: nobody but the agent can tell of it
+    except Exception as error:  # a bug; only the agent can report it
         with suppress(OSError):
             asker.sendall(f"{type(error).__name__}: {error}".encode())
     return 1
 
 
 def question(asker: socket.socket) -> tuple[Spec, list[int]]:
-    """Return a request, and the descriptors that came with it."""
+    """Read a request and the descriptors sent with it."""
     head, descriptors = receive(asker, LENGTH.size, DESCRIPTORS_MAX)
     (left,), text = LENGTH.unpack(head), b""
     while len(text) < left:
@@ -90,7 +91,7 @@ def question(asker: socket.socket) -> tuple[Spec, list[int]]:
 
 
 def name_process(verb: str, directory: str) -> None:
-    """Say in our command line what we are for: so shims are found, by agents and by people."""
+    """Write the verb and directory into the command line, so that shims can be found."""
     with open("/proc/self/stat") as file:
         begin, end = map(int, file.read().rpartition(")")[2].split()[ARGUMENTS])
     with open("/proc/self/cmdline", "rb") as file:

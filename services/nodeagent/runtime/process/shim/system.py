@@ -14,7 +14,7 @@ MNT_DETACH = 2
 PR_SET_PDEATHSIG = 1
 SYS_PIVOT_ROOT = {"x86_64": 155, "aarch64": 41, "riscv64": 41, "ppc64le": 203, "s390x": 217}
 SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_PIDFD_OPEN, SYS_MOUNT_SETATTR = 428, 429, 434, 442
-"""The same numbers on every machine; the last came with Linux 5.12."""
+"""The same on all architectures; mount_setattr needs Linux 5.12."""
 OPEN_TREE_CLONE, AT_RECURSIVE, AT_EMPTY_PATH, AT_FDCWD = 1, 0x8000, 0x1000, -100
 MOVE_MOUNT_F_EMPTY_PATH, MOUNT_ATTR_IDMAP = 4, 1 << 20
 
@@ -23,11 +23,11 @@ libc.syscall.restype = ctypes.c_long
 
 
 class StartError(Exception):
-    """The container cannot be started; the text says why."""
+    """The container cannot be started; the message gives the reason."""
 
 
 class MountAttributes(ctypes.Structure):
-    """What mount_setattr changes (struct mount_attr)."""
+    """The argument of mount_setattr (struct mount_attr)."""
 
     _fields_ = tuple((name, ctypes.c_uint64) for name in ("set", "clear", "propagation", "users"))
 
@@ -42,14 +42,14 @@ def call(name: str, *arguments: object) -> int:
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor that can be read once a process has ended; not every Python has that."""
+    """Return a descriptor that is readable once a process exits; some Pythons lack this."""
     return call("syscall", SYS_PIDFD_OPEN, pid, 0)
 
 
 def mount(
     source: str | None, target: str, kind: str | None, flags: int = 0, data: str = ""
 ) -> None:
-    """Mount, with the arguments of the system call."""
+    """Call mount(2). Raises StartError."""
     try:
         call(
             "mount",
@@ -66,13 +66,13 @@ def mount(
 
 
 def read_mounts() -> list[Mounted]:
-    """Return the path, kind and options of every mount that we see."""
+    """Return (path, type, options) of every mount in this namespace."""
     found = []
     with open("/proc/self/mountinfo", "rb") as file:
         for line in file:
             left, _, right = line.partition(b" - ")
             path, (kind, _, options) = left.split(b" ")[4], right.rstrip().split(b" ")
-            if b"\\" in path:  # bytes that would part the fields, as octal numbers
+            if b"\\" in path:  # separator characters are escaped as octal
                 path = path.decode("unicode_escape").encode("latin-1")
             found.append((os.fsdecode(path), kind.decode(), options.decode()))
     return found
@@ -87,10 +87,11 @@ def copy_mount(
     propagation: int = MS_PRIVATE,
     users: int = 0,
 ) -> int:
-    """Return a mount of what is at a path that is nowhere yet, with all below it if `deep`.
+    """Clone a path as a detached mount, including submounts if `deep`.
 
-    Attributes (MS_RDONLY to MS_NOEXEC) are added; those in `top` only to itself. With `users`, a
-    user namespace, its files belong there to the numbers that they have here.
+    `attributes` (MS_RDONLY to MS_NOEXEC) apply to the whole tree, `top` only to its top mount. If
+    `users` is a user namespace descriptor, the mount is ID-mapped so that files keep their IDs
+    there.
     """
     depth = AT_RECURSIVE if deep else 0
     try:
@@ -111,14 +112,14 @@ def copy_mount(
 
 
 def change_mount(tree: int, depth: int, **changes: int) -> None:
-    """Change attributes of a copied mount, and with AT_RECURSIVE those of all below it."""
+    """Set the attributes of a detached mount; recursively with AT_RECURSIVE."""
     wanted = MountAttributes(**changes)
     pointer, size = ctypes.byref(wanted), ctypes.sizeof(wanted)
     call("syscall", SYS_MOUNT_SETATTR, tree, b"", AT_EMPTY_PATH | depth, pointer, size)
 
 
 def put_mount(tree: int, target: str) -> None:
-    """Mount what `copy_mount` has returned."""
+    """Attach a mount returned by `copy_mount`, and close its descriptor."""
     try:
         path = os.fsencode(target)
         call("syscall", SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, path, MOVE_MOUNT_F_EMPTY_PATH)
@@ -128,13 +129,13 @@ def put_mount(tree: int, target: str) -> None:
 
 
 def set_owner(uid: int) -> None:
-    """Make files belong to a user from now on, with its group, who may make them."""
+    """Set the file system UID and GID, which own new files and determine access."""
     libc.setfsgid(uid)
     libc.setfsuid(uid)
 
 
 def pivot_root(root: str) -> int:
-    """Make a mounted directory the root; return the old one, which is still there, unseen."""
+    """Pivot into a mounted directory; return a descriptor of the still mounted old root."""
     number = SYS_PIVOT_ROOT.get(os.uname().machine)
     if number is None:
         raise StartError(f"the process runtime does not support architecture {os.uname().machine}")

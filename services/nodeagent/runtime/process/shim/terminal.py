@@ -6,18 +6,18 @@ import struct
 import termios
 
 TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
-"""Requests to a terminal's device, of Linux: (un)lock the other side, and open it."""
+"""Linux ioctls on a PTY master: unlock the peer, and open it."""
 
 
 def make_terminal(device: str) -> tuple[int, int]:
-    """Return both sides of a new terminal, made by a device such as /dev/ptmx."""
+    """Open a new PTY through a device such as /dev/ptmx; return (master, peer)."""
     ours = os.open(device, os.O_RDWR | os.O_NOCTTY)
     fcntl.ioctl(ours, TIOCSPTLCK, struct.pack("i", 0))
     return ours, fcntl.ioctl(ours, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
 
 
 def control() -> None:
-    """Make our standard input the terminal that controls us."""
+    """Make standard input the controlling terminal."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
 

@@ -5,8 +5,8 @@ from typing import Any
 Spec = dict[str, Any]
 """A `spec.json`, a part of it, or a request."""
 Streams = tuple[int, int, int]
-"""What a program gets for its input, output and errors."""
+"""The descriptors of a program's stdin, stdout and stderr."""
 Mounted = tuple[str, str, str]
-"""Path, kind and options of a mount."""
+"""The path, file system type and options of a mount."""
 Device = tuple[str, int, int]
-"""Path, kind and number of a device."""
+"""The path, mode and number of a device."""
