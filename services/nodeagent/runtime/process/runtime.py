@@ -120,8 +120,8 @@ class ProcessRuntime(ContainerRuntime):
             os.close(descriptor)
         self._watched.clear()
         for uid in [*self._mounted]:
-            for held in self._mounted.pop(uid).values():
-                held.close()
+            for locks in self._mounted.pop(uid).values():
+                locks.close()
         await self._shims.close()
 
     async def pods(self) -> set[str]:
@@ -139,8 +139,8 @@ class ProcessRuntime(ContainerRuntime):
         files = PodFiles(self._root / config.uid)
         if files.sandbox() is not None:
             return
-        if why := refused(config, has_namespaces=self._privileged):
-            raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {why}")
+        if message := refused(config, has_namespaces=self._privileged):
+            raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, 0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
@@ -171,9 +171,9 @@ class ProcessRuntime(ContainerRuntime):
         await in_thread(remove_shared, files)
         if not config.host_users:
             first = first_user(config.ip)
-            said = await finish(self._shims.make_users(files.path, first))
-            if said != "ok":
-                text = f"Failed to create pod sandbox: hostUsers: {said}"
+            response = await finish(self._shims.make_users(files.path, first))
+            if response != "ok":
+                text = f"Failed to create pod sandbox: hostUsers: {response}"
                 raise StartError("FailedCreatePodSandBox", text)
             shared |= {"userns": str(files.userns), "first_user": first}
         if not config.host_network:
@@ -207,10 +207,10 @@ class ProcessRuntime(ContainerRuntime):
         if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
             tell("SharedHostNetwork", warning)
         restriction, image = await self._restriction(), None
-        with ExitStack() as held:
+        with ExitStack() as locks:
             if self._images.is_needed(config):
                 refuse("images", restriction)
-                image = await self._images.root_of(config, held, tell)
+                image = await self._images.root_of(config, locks, tell)
             target_pid = target["pid"] if target else None
             spec = spec_of(
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
@@ -245,17 +245,17 @@ class ProcessRuntime(ContainerRuntime):
         """Start a shim, wait until its process runs, and watch for its exit."""
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
-                said = await self._shims.run(run.path)
+                response = await self._shims.run(run.path)
         except TimeoutError:
-            said = ""
+            response = ""
         # The shim opens the log once the process runs. It must then not be started again, even if
         # the response was lost because this agent was paused or the shim was killed.
-        if not said and not run.log.exists():
+        if not response and not run.log.exists():
             await end_run(run.path)
             remove(run.path)
             raise StartError("RunContainerError", "the container did not start in time")
-        if said not in ("ok", ""):
-            message = f"failed to start container: {said}"
+        if response not in ("ok", ""):
+            message = f"failed to start container: {response}"
             run.record_start_error(message, self._clock.now())
             raise StartError("RunContainerError", message)
         if not self._watch(uid, run):
@@ -295,8 +295,8 @@ class ProcessRuntime(ContainerRuntime):
             await self.stop_container(uid, run.path.parent.name, 0)
             self._unwatch(run.path)
         await self.release_network(uid)
-        for held in self._mounted.pop(uid, {}).values():
-            held.close()
+        for locks in self._mounted.pop(uid, {}).values():
+            locks.close()
         if files.path.exists():
             await in_thread(remove, files.path)
 
@@ -315,12 +315,12 @@ class ProcessRuntime(ContainerRuntime):
     ) -> Sequence[Path]:
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
         refuse("volumes", await self._restriction())
-        with ExitStack() as held:
-            found = await self._images.layers_of(config, held, tell)
-            kept = self._mounted.setdefault(uid, {})
-            before, kept[config.name] = kept.get(config.name), held.pop_all()
-        if before is not None:
-            before.close()
+        with ExitStack() as locks:
+            found = await self._images.layers_of(config, locks, tell)
+            volumes = self._mounted.setdefault(uid, {})
+            previous, volumes[config.name] = volumes.get(config.name), locks.pop_all()
+        if previous is not None:
+            previous.close()
         return found
 
     def logs(
@@ -382,12 +382,12 @@ class ProcessRuntime(ContainerRuntime):
         except ProcessLookupError:
             return False
 
-        def ended() -> None:
+        def on_exit() -> None:
             self._unwatch(files.path)
             self._on_change(uid)
 
         self._watched[files.path] = descriptor
-        asyncio.get_running_loop().add_reader(descriptor, ended)
+        asyncio.get_running_loop().add_reader(descriptor, on_exit)
         return True
 
     def _unwatch(self, path: Path) -> None:

@@ -65,7 +65,7 @@ DENIED = {
 """Syscalls that RuntimeDefault denies without a capability; those under `""` always."""
 NAMESPACES = [1 << bit for bit in (17, 25, 26, 27, 28, 29, 30)]
 """The clone flags that create a namespace."""
-QUESTION = 1 << 31
+PERSONALITY_QUERY = 1 << 31
 """Set in the argument -1, which queries the personality, and in no real personality."""
 OTHER_PERSONALITIES = [1 << bit for bit in range(31) if bit not in (3, 17)]
 """The bits of personalities other than Linux and 32-bit Linux."""
@@ -79,15 +79,15 @@ def runtime_default(capabilities: Collection[str]) -> dict[str, Any]:
         if capability not in capabilities
     ]
     for bit in OTHER_PERSONALITIES:
-        rules.append(_refusal("personality", bit | QUESTION, bit))
+        rules.append(_deny_rule("personality", bit | PERSONALITY_QUERY, bit))
     if "SYS_ADMIN" not in capabilities:
-        rules += [_refusal("clone", flag, flag) for flag in NAMESPACES]
+        rules += [_deny_rule("clone", flag, flag) for flag in NAMESPACES]
         # Seccomp cannot inspect clone3's flags. On ENOSYS, programs fall back to clone.
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS})
     return {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules}
 
 
-def _refusal(name: str, mask: int, bits: int) -> dict[str, Any]:
+def _deny_rule(name: str, mask: int, bits: int) -> dict[str, Any]:
     """Return a rule that denies a syscall if its first argument, masked, equals `bits`."""
     test = {"index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": mask, "valueTwo": bits}
     return {"names": [name], "action": "SCMP_ACT_ERRNO", "args": [test]}
@@ -148,7 +148,7 @@ def _names(rule: dict[str, Any]) -> list[str]:
 
 def _alternatives(comparisons: Sequence[dict[str, Any]]) -> list[list[bytes]]:
     """Return the comparisons of each rule to add; as in runc, repeated arguments are ORed."""
-    tests = [_test(each) for each in comparisons]
+    tests = [_comparison(each) for each in comparisons]
     is_repeated = len({each["index"] for each in comparisons}) < len(tests)
     return [[each] for each in tests] if is_repeated else [tests]
 
@@ -178,14 +178,14 @@ def _newer_calls_guard(library: ctypes.CDLL, profile: dict[str, Any]) -> bytes:
 
 
 def _applies(rule: dict[str, Any], machine: str, capabilities: frozenset[str]) -> bool:
-    only, never = rule.get("includes") or {}, rule.get("excludes") or {}
-    named = {each.removeprefix("CAP_") for each in only.get("caps") or ()}
-    unnamed = {each.removeprefix("CAP_") for each in never.get("caps") or ()}
+    includes, excludes = rule.get("includes") or {}, rule.get("excludes") or {}
+    required = {each.removeprefix("CAP_") for each in includes.get("caps") or ()}
+    excluded = {each.removeprefix("CAP_") for each in excludes.get("caps") or ()}
     return (
-        machine in (only.get("arches") or [machine])
-        and machine not in (never.get("arches") or ())
-        and named <= capabilities
-        and not unnamed & capabilities
+        machine in (includes.get("arches") or [machine])
+        and machine not in (excludes.get("arches") or ())
+        and required <= capabilities
+        and not excluded & capabilities
     )
 
 
@@ -195,10 +195,12 @@ def _action(name: str, error: int) -> int:
     return ACTIONS[name] | (error if name == "SCMP_ACT_ERRNO" else 0)
 
 
-def _test(given: dict[str, Any]) -> bytes:
+def _comparison(comparison: dict[str, Any]) -> bytes:
     """Pack an argument comparison (struct scmp_arg_cmp)."""
-    operation = COMPARISONS.index(given["op"].removeprefix("SCMP_CMP_"))
-    return struct.pack("IIQQ", given["index"], operation, given["value"], given.get("valueTwo", 0))
+    operation = COMPARISONS.index(comparison["op"].removeprefix("SCMP_CMP_"))
+    return struct.pack(
+        "IIQQ", comparison["index"], operation, comparison["value"], comparison.get("valueTwo", 0)
+    )
 
 
 def _exported(library: ctypes.CDLL, context: ctypes.c_void_p) -> bytes:

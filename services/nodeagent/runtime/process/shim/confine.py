@@ -30,16 +30,16 @@ class Filter(ctypes.Structure):
 def confine(spec: Spec) -> None:
     """Apply the restrictions that need privileges; `finish` applies the rest."""
     if spec.get("apparmor"):
-        own = "/proc/self/attr/apparmor/exec"  # the per-LSM path, for stacked modules
-        with open(own if os.path.exists(own) else "/proc/self/attr/exec", "w") as file:
+        lsm_path = "/proc/self/attr/apparmor/exec"  # the per-LSM path, for stacked modules
+        with open(lsm_path if os.path.exists(lsm_path) else "/proc/self/attr/exec", "w") as file:
             file.write(f"exec {spec['apparmor']}")
-    if spec.get("seccomp") and not is_late(spec):
+    if spec.get("seccomp") and not loads_seccomp_late(spec):
         load(spec["seccomp"])
     if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
         keep(spec["capabilities"])
     if "capabilities" in spec and spec["mode"] == "plain" and os.geteuid() == 0:
         # An unprivileged container may lack CAP_SETPCAP.
-        if host.is_isolated(spec) or has_bound(CAP_SETPCAP):
+        if host.is_isolated(spec) or in_bounding_set(CAP_SETPCAP):
             keep(spec["capabilities"])
         may_inspect = {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.intersection(spec["capabilities"])
         if host.is_isolated(spec) and not may_inspect:  # or root could look behind the masks
@@ -53,11 +53,11 @@ def finish(spec: Spec) -> None:
     # Without a user namespace, loading a seccomp filter requires no_new_privs.
     if spec.get("no_new_privileges") or (spec.get("seccomp") and spec["mode"] == "plain"):
         call("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    if spec.get("seccomp") and is_late(spec):
+    if spec.get("seccomp") and loads_seccomp_late(spec):
         load(spec["seccomp"])
 
 
-def is_late(spec: Spec) -> bool:
+def loads_seccomp_late(spec: Spec) -> bool:
     """Return whether the seccomp filter can be loaded after switching users.
 
     An earlier filter must allow more syscalls, but without no_new_privs, loading needs privileges.
@@ -65,11 +65,11 @@ def is_late(spec: Spec) -> bool:
     return bool(spec.get("no_new_privileges") or spec["mode"] != "root" or spec.get("users"))
 
 
-def keep(wanted: Container[int]) -> None:
+def keep(allowed: Container[int]) -> None:
     """Permanently drop all capabilities except those in `allowed`."""
     number = 0
-    while (has := has_bound(number)) is not None:
-        if has and number not in wanted:
+    while (is_bounded := in_bounding_set(number)) is not None:
+        if is_bounded and number not in allowed:
             call("prctl", PR_CAPBSET_DROP, number, 0, 0, 0)
         number += 1
     call("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
@@ -80,7 +80,7 @@ def keep(wanted: Container[int]) -> None:
     call("capset", header, data)
 
 
-def has_bound(number: int) -> bool | None:
+def in_bounding_set(number: int) -> bool | None:
     """Return whether a capability is in the bounding set; None if the number is invalid."""
     try:
         return bool(call("prctl", PR_CAPBSET_READ, number, 0, 0, 0))

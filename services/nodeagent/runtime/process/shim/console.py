@@ -25,11 +25,11 @@ and columns, two bytes each.
 HEAD = struct.Struct(">BI")
 SIZE = struct.Struct(">HH")
 READ_BYTES = 65536
-BEHIND_BYTES_MAX = 256 << 10
+BACKLOG_BYTES_MAX = 256 << 10
 """Output buffered per client before backpressure blocks the container."""
-STALL_S = 30.0
+STALL_TIMEOUT_S = 30.0
 """A client that reads nothing for this long is dropped, which unblocks the container."""
-BEHIND_MS, OTHERS_MS = 1000, 100
+BACKLOG_POLL_MS, EXIT_POLL_MS = 1000, 100
 """Poll timeouts while a client lags, and while a container's remaining processes exit."""
 CLIENTS_MAX = 64
 FRAME_BYTES_MAX = 1 << 20
@@ -44,9 +44,9 @@ class Client:
         connection.setblocking(False)
         self.connection = connection
         self.received = b""
-        self.waiting = b""
-        self.since = time.monotonic()
-        self.types = False
+        self.pending_output = b""
+        self.last_sent_s = time.monotonic()
+        self.sends_input = False
 
     def frames(self) -> Iterator[tuple[int, bytes]]:
         """Yield the complete frames received. Raises OSError on a protocol violation."""
@@ -60,20 +60,20 @@ class Client:
             self.received = self.received[HEAD.size + size :]
             yield kind, content
 
-    def tell(self, kind: int, data: bytes) -> None:
+    def send_frame(self, kind: int, data: bytes) -> None:
         """Queue a frame and send as much as possible without blocking."""
-        self.waiting += HEAD.pack(kind, len(data)) + data
+        self.pending_output += HEAD.pack(kind, len(data)) + data
         self.flush()
 
     def flush(self) -> None:
         """Send buffered data. Raises OSError if the client has disconnected."""
         try:
-            sent = self.connection.send(self.waiting)
+            sent = self.connection.send(self.pending_output)
         except BlockingIOError:
             return
         if sent:
-            self.since = time.monotonic()
-            self.waiting = self.waiting[sent:]
+            self.last_sent_s = time.monotonic()
+            self.pending_output = self.pending_output[sent:]
 
 
 class Console:
@@ -95,71 +95,75 @@ class Console:
         self.terminal = terminal
         self.stdin_once = bool(spec.get("stdin_once"))
         self.clients: dict[int, Client] = {}
-        self.typed = b""
+        self.pending_input = b""
         self.is_closing = False
         if stdin is not None:
             os.set_blocking(stdin, False)
         listener.setblocking(False)
 
-    def run(self, end: int, end_others: Callable[[], None]) -> None:
+    def run(self, exit_fd: int, kill_remaining: Callable[[], None]) -> None:
         """Copy until all output streams are closed and flushed to the clients.
 
         `exit_fd` becomes readable when the container's first process exits; the others are then
         killed.
         """
-        is_over = False
+        has_exited = False
         while self.outputs:
-            is_over = is_over or self.turn(end)
-            if is_over:
-                end_others()
-                self.turn(None)
+            has_exited = has_exited or self.poll_once(exit_fd)
+            if has_exited:
+                kill_remaining()
+                self.poll_once(None)
         self.listener.close()
         for client in list(self.clients.values()):
-            client.connection.settimeout(STALL_S)
+            client.connection.settimeout(STALL_TIMEOUT_S)
             with suppress(OSError):
-                client.connection.sendall(client.waiting)
+                client.connection.sendall(client.pending_output)
             client.connection.close()
 
-    def turn(self, end: int | None) -> bool:
+    def poll_once(self, exit_fd: int | None) -> bool:
         """Handle one batch of events; return whether `exit_fd` is readable.
 
         Without `exit_fd`, the poll has a timeout.
         """
         poll = select.poll()
-        behind = [one for one in self.clients.values() if len(one.waiting) > BEHIND_BYTES_MAX]
-        if end is not None:
-            poll.register(end, select.POLLIN)
-        if not behind:
+        lagging = [
+            one for one in self.clients.values() if len(one.pending_output) > BACKLOG_BYTES_MAX
+        ]
+        if exit_fd is not None:
+            poll.register(exit_fd, select.POLLIN)
+        if not lagging:
             for descriptor in self.outputs:
                 poll.register(descriptor, select.POLLIN)
         if len(self.clients) < CLIENTS_MAX:
             poll.register(self.listener, select.POLLIN)
         for descriptor, client in self.clients.items():
-            wanted = select.POLLOUT if client.waiting else 0
-            if len(self.typed) < READ_BYTES:
-                wanted |= select.POLLIN
-            poll.register(descriptor, wanted)
-        if self.typed and self.stdin is not None and self.stdin not in self.outputs:
+            event_mask = select.POLLOUT if client.pending_output else 0
+            if len(self.pending_input) < READ_BYTES:
+                event_mask |= select.POLLIN
+            poll.register(descriptor, event_mask)
+        if self.pending_input and self.stdin is not None and self.stdin not in self.outputs:
             poll.register(self.stdin, select.POLLOUT)
-        elif self.typed and self.stdin is not None and not behind:
+        elif self.pending_input and self.stdin is not None and not lagging:
             poll.register(self.stdin, select.POLLIN | select.POLLOUT)
-        ready = poll.poll(BEHIND_MS if behind else None if end is not None else OTHERS_MS)
+        ready = poll.poll(
+            BACKLOG_POLL_MS if lagging else None if exit_fd is not None else EXIT_POLL_MS
+        )
         for descriptor, events in ready:
             if descriptor == self.stdin and events & (select.POLLOUT | select.POLLERR):
                 self.feed()
             if descriptor in self.outputs:
                 if events & ~select.POLLOUT:
-                    self.say(descriptor)
+                    self.forward_output(descriptor)
             elif descriptor == self.listener.fileno():
                 self.accept()
             elif descriptor in self.clients:
                 self.serve(descriptor, events)
-        for client in behind:
-            if time.monotonic() - client.since > STALL_S:
+        for client in lagging:
+            if time.monotonic() - client.last_sent_s > STALL_TIMEOUT_S:
                 self.drop(client)
-        return any(descriptor == end for descriptor, _ in ready)
+        return any(descriptor == exit_fd for descriptor, _ in ready)
 
-    def say(self, descriptor: int) -> None:
+    def forward_output(self, descriptor: int) -> None:
         """Forward container output to the log and the clients."""
         stream = self.outputs[descriptor]
         try:
@@ -178,7 +182,7 @@ class Console:
         self.log.feed(stream, data)
         for client in list(self.clients.values()):
             try:
-                client.tell(STDOUT if stream == "stdout" else STDERR, data)
+                client.send_frame(STDOUT if stream == "stdout" else STDERR, data)
             except OSError:
                 self.drop(client)
 
@@ -203,20 +207,20 @@ class Console:
                     return
                 client.received += data
                 for kind, content in client.frames():
-                    self.obey(client, kind, content)
+                    self.handle_frame(client, kind, content)
         except BlockingIOError:
             return
         except OSError:
             self.drop(client)
 
-    def obey(self, client: Client, kind: int, content: bytes) -> None:
+    def handle_frame(self, client: Client, kind: int, content: bytes) -> None:
         """Handle one frame."""
         if kind == HELLO:
-            client.types = content == b"1"
-        elif kind == STDIN and client.types and not self.is_closing:
-            self.typed += content
+            client.sends_input = content == b"1"
+        elif kind == STDIN and client.sends_input and not self.is_closing:
+            self.pending_input += content
             self.feed()
-        elif kind == CLOSE and client.types and self.stdin is not None:
+        elif kind == CLOSE and client.sends_input and self.stdin is not None:
             if self.stdin_once and self.terminal is None:
                 self.finish_input(client)  # stays attached to receive further output
             else:
@@ -232,24 +236,24 @@ class Console:
 
     def finish_input(self, client: Client) -> None:
         """With `stdinOnce`, close the container's stdin when its first writer detaches."""
-        if client.types and self.stdin_once and not self.is_closing:
+        if client.sends_input and self.stdin_once and not self.is_closing:
             self.is_closing = self.terminal is None
             self.feed()
-        client.types = False
+        client.sends_input = False
 
     def feed(self) -> None:
         """Write buffered input to the container's stdin without blocking."""
-        while self.typed and self.stdin is not None:
+        while self.pending_input and self.stdin is not None:
             try:
-                written = os.write(self.stdin, self.typed)
+                written = os.write(self.stdin, self.pending_input)
             except BlockingIOError:
                 return
             except OSError:  # the container has closed its stdin
-                self.typed = b""
+                self.pending_input = b""
                 break
-            self.typed = self.typed[written:]
+            self.pending_input = self.pending_input[written:]
         if self.stdin is None:
-            self.typed = b""
+            self.pending_input = b""
         elif self.is_closing and self.stdin not in self.outputs:
             os.close(self.stdin)
             self.stdin = None
@@ -257,12 +261,12 @@ class Console:
 
 def listen(directory: str) -> socket.socket:
     """Listen on `attach` in a directory whose path may be too long for a socket address."""
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     os.chdir(directory)
-    made.bind("attach")
+    listener.bind("attach")
     os.chdir("/")
-    made.listen(CLIENTS_MAX)
-    return made
+    listener.listen(CLIENTS_MAX)
+    return listener
 
 
 def streams(spec: Spec) -> tuple[Streams | None, dict[int, str], int | None]:

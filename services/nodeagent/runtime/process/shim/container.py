@@ -19,7 +19,7 @@ from .system import (
     call,
     libc,
 )
-from .terminal import control, make_terminal
+from .terminal import make_terminal, set_controlling_terminal
 from .types import Spec, Streams
 
 FILE_MODE_MASK = 0o022
@@ -41,14 +41,14 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
         elif host.is_isolated(spec):
             host.isolate(spec["masked"])
         if streams is None:
-            ours, theirs = make_terminal("/dev/ptmx")
-            socket.send_fds(shim, [TERMINAL], [ours])
-            streams = (theirs, theirs, theirs)
+            master, peer = make_terminal("/dev/ptmx")
+            socket.send_fds(shim, [TERMINAL], [master])
+            streams = (peer, peer, peer)
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
         if spec.get("tty"):
-            control()
-        become(spec)
+            set_controlling_terminal()
+        apply_identity(spec)
         if shim.recv(1):  # the shim has written state.json
             execute(spec["argv"], spec["env"])
     except (StartError, OSError) as error:
@@ -82,15 +82,15 @@ def enter_namespaces(spec: Spec) -> None:
         if spec.get(key):
             with open(spec[key]) as file:
                 call("setns", file.fileno(), kind)
-    own = CLONE_NEWNS | CLONE_NEWUTS
-    own |= 0 if spec.get("ipcns") or spec.get("host_ipc") else CLONE_NEWIPC
-    own |= 0 if spec.get("privileged") else CLONE_NEWCGROUP
-    call("unshare", own)
+    flags = CLONE_NEWNS | CLONE_NEWUTS
+    flags |= 0 if spec.get("ipcns") or spec.get("host_ipc") else CLONE_NEWIPC
+    flags |= 0 if spec.get("privileged") else CLONE_NEWCGROUP
+    call("unshare", flags)
     hostname = spec["hostname"].encode()
     call("sethostname", hostname, len(hostname))
 
 
-def become(spec: Spec) -> None:
+def apply_identity(spec: Spec) -> None:
     """Switch to the container's user, working directory and restrictions."""
     identity.complete(spec)
     confine.confine(spec)
@@ -104,7 +104,7 @@ def execute(argv: list[str], env: Mapping[str, str]) -> NoReturn:
     """Exec the program, searching PATH; never returns. Raises StartError."""
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
         signal.signal(number, signal.SIG_DFL)  # the agent may have inherited ignored signals
-    program, refused = argv[0], None
+    program, denied = argv[0], None
     names = [program]
     if "/" not in program:
         names = [f"{each or '.'}/{program}" for each in env.get("PATH", STANDARD_PATH).split(":")]
@@ -114,9 +114,9 @@ def execute(argv: list[str], env: Mapping[str, str]) -> NoReturn:
         except (FileNotFoundError, NotADirectoryError):
             continue
         except PermissionError as error:
-            refused = error
+            denied = error
         except OSError as error:
             raise StartError(f'exec: "{program}": {error.strerror}') from error
-    if refused is not None:
-        raise StartError(f'exec: "{program}": {refused.strerror}') from refused
+    if denied is not None:
+        raise StartError(f'exec: "{program}": {denied.strerror}') from denied
     raise StartError(f'exec: "{program}": No such file or directory')

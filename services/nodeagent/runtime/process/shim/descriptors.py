@@ -3,7 +3,7 @@
 import socket
 import struct
 
-ONE = struct.Struct("i")
+DESCRIPTOR = struct.Struct("i")
 
 
 def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple[bytes, list[int]]:
@@ -11,6 +11,6 @@ def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple
 
     `socket.recv_fds` is not used because it ignores its flags.
     """
-    room = socket.CMSG_SPACE(descriptors_max * ONE.size)
-    data, more, _, _ = connection.recvmsg(size, room, socket.MSG_CMSG_CLOEXEC)
-    return data, [found for _, _, each in more for (found,) in ONE.iter_unpack(each)]
+    ancillary_size = socket.CMSG_SPACE(descriptors_max * DESCRIPTOR.size)
+    data, ancillary, _, _ = connection.recvmsg(size, ancillary_size, socket.MSG_CMSG_CLOEXEC)
+    return data, [found for _, _, each in ancillary for (found,) in DESCRIPTOR.iter_unpack(each)]

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from . import host
-from .container import become, execute, join
+from .container import apply_identity, execute, join
 from .system import (
     CLONE_NEWPID,
     CLONE_NEWUSER,
@@ -21,56 +21,56 @@ from .system import (
     libc,
     pidfd_open,
 )
-from .terminal import control
+from .terminal import set_controlling_terminal
 from .types import Spec
 
-SPACES = ("cgroup", "ipc", "uts", "net", "mnt")
+NAMESPACES = ("cgroup", "ipc", "uts", "net", "mnt")
 NS_GET_USERNS = 0xB701
 """The ioctl that returns a namespace's owning user namespace."""
 NOT_ALLOWED, NOT_FOUND = 126, 127
 """The shell's exit codes for a command that cannot be started."""
 
 
-def enter(request: Spec, streams: Sequence[int], asker: socket.socket) -> int:
+def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     """Run a command on three streams and send its exit code; kill it on disconnect."""
     with open(f"{request['directory']}/spec.json") as file:
         spec = json.load(file)
     with open(f"{request['directory']}/state.json") as file:
-        inside = json.load(file)["pid"]
-    spaces = []
+        container_pid = json.load(file)["pid"]
+    namespaces = []
     try:
         # Otherwise it has no namespaces, and those of another user's process cannot be read.
         if spec["mode"] != "plain" or host.can_isolate():
-            enter_users(inside)
-            spaces = others(inside)
-            if not is_ours(inside, "pid"):
-                with open(f"/proc/{inside}/ns/pid") as file:
+            enter_user_namespace(container_pid)
+            namespaces = open_namespaces(container_pid)
+            if not shares_namespace(container_pid, "pid"):
+                with open(f"/proc/{container_pid}/ns/pid") as file:
                     call("setns", file.fileno(), CLONE_NEWPID)
     except OSError as error:  # the container has just exited
         os.write(streams[2], f"cannot enter the container: {error}\n".encode())
-        asker.sendall(str(NOT_ALLOWED).encode())
+        client.sendall(str(NOT_ALLOWED).encode())
         return 1
     pid = os.fork()
     if pid == 0:
         for number, descriptor in enumerate(streams):
             os.dup2(descriptor, number)
-        os._exit(command(spec, request, spaces))
-    for descriptor in [*streams, *spaces]:
+        os._exit(command(spec, request, namespaces))
+    for descriptor in [*streams, *namespaces]:
         os.close(descriptor)
     poll = select.poll()
-    poll.register(asker, select.POLLIN)
+    poll.register(client, select.POLLIN)
     poll.register(pidfd_open(pid), select.POLLIN)
-    if any(descriptor == asker.fileno() for descriptor, _ in poll.poll()):
+    if any(descriptor == client.fileno() for descriptor, _ in poll.poll()):
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
     _, status = os.waitpid(pid, 0)
     code = os.waitstatus_to_exitcode(status)
     with suppress(BrokenPipeError):
-        asker.sendall(str(code if code >= 0 else 128 - code).encode())
+        client.sendall(str(code if code >= 0 else 128 - code).encode())
     return 0
 
 
-def enter_users(pid: int) -> None:
+def enter_user_namespace(pid: int) -> None:
     """Enter the user namespace that owns a container's mounts; its process may be in another."""
     with open(f"/proc/{pid}/ns/mnt") as files:
         owner = fcntl.ioctl(files.fileno(), NS_GET_USERNS)
@@ -79,30 +79,30 @@ def enter_users(pid: int) -> None:
     os.close(owner)
 
 
-def others(pid: int) -> list[int]:
+def open_namespaces(pid: int) -> list[int]:
     """Open those namespaces of a process that differ from ours, except the PID namespace."""
-    names = [name for name in SPACES if not is_ours(pid, name)]
+    names = [name for name in NAMESPACES if not shares_namespace(pid, name)]
     return [os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY) for name in names]
 
 
-def is_ours(pid: int, name: str) -> bool:
+def shares_namespace(pid: int, name: str) -> bool:
     """Return whether a process is in the same namespace as this one."""
     return os.path.samefile(f"/proc/{pid}/ns/{name}", f"/proc/self/ns/{name}")
 
 
-def command(spec: Spec, request: Spec, spaces: Sequence[int]) -> int:
+def command(spec: Spec, request: Spec, namespaces: Sequence[int]) -> int:
     """Exec the command; return an exit code if that fails."""
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     os.setsid()
     try:
         join(spec)
         sys.meta_path.clear()  # from here on an import would run the image's code, as root
-        for descriptor in spaces:
+        for descriptor in namespaces:
             call("setns", descriptor, 0)
         if request["tty"]:
-            control()
+            set_controlling_terminal()
             spec["env"].setdefault("TERM", "xterm")
-        become(spec)
+        apply_identity(spec)
         execute(request["argv"], spec["env"])
     except (StartError, OSError) as error:
         os.write(2, f"{error}\n".encode())

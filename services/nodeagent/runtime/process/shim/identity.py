@@ -17,24 +17,24 @@ def complete(spec: Spec) -> None:
     """
     if not spec.get("layers"):
         return
-    wanted, _, group = (spec.get("user") or "0").partition(":")
+    user, _, group = (spec.get("user") or "0").partition(":")
     if spec["uid"] is not None:
-        wanted, group = str(spec["uid"]), ""
-    known = table("/etc/passwd")
-    found = next((each for each in known if each[0] == wanted), None)
-    found = found or next((each for each in known if each[2] == wanted), None)
-    name, _, uid, gid, *rest = found or ("", "", wanted, "0")
+        user, group = str(spec["uid"]), ""
+    passwd = table("/etc/passwd")
+    found = next((each for each in passwd if each[0] == user), None)
+    found = found or next((each for each in passwd if each[2] == user), None)
+    name, _, uid, gid, *rest = found or ("", "", user, "0")
     groups = table("/etc/group")
     gid = next((each[2] for each in groups if group and group in (each[0], each[2])), group or gid)
     if not uid.isdigit():
-        raise StartError(f"unable to find user {wanted}: no matching entries in passwd file")
+        raise StartError(f"unable to find user {user}: no matching entries in passwd file")
     if not gid.isdigit():
         raise StartError(f"unable to find group {group}: no matching entries in group file")
-    others = [int(each[2]) for each in groups if name and name in each[3].split(",")]
+    member_of = [int(each[2]) for each in groups if name and name in each[3].split(",")]
     spec["uid"] = int(uid)
     spec["gid"] = int(gid) if spec["gid"] is None else spec["gid"]
     if not spec.get("strict_groups"):
-        spec["groups"] = sorted({*(spec["groups"] or ()), *others})
+        spec["groups"] = sorted({*(spec["groups"] or ()), *member_of})
     spec["env"].setdefault("HOME", rest[1] if len(rest) > 1 and rest[1] else "/")
 
 
@@ -49,10 +49,10 @@ def take(spec: Spec) -> None:
     """Switch to the container's user and groups, dropping all other groups."""
     uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
     if spec["mode"] == "root":
-        give_streams((uid or 0) + spec.get("first_user", 0))
+        chown_streams((uid or 0) + spec.get("first_user", 0))
     elif spec["mode"] == "plain" and uid and os.geteuid() == 0:
         with suppress(PermissionError):  # without CAP_CHOWN only /dev/stdout cannot be opened
-            give_streams(uid)
+            chown_streams(uid)
     if spec.get("users"):  # from here on, IDs are those of the pod's user namespace
         call("setns", spec["users"], CLONE_NEWUSER)
         uid, gid = uid or 0, gid or 0
@@ -69,7 +69,7 @@ def take(spec: Spec) -> None:
         os.setresuid(uid, uid, uid)
 
 
-def give_streams(uid: int) -> None:
+def chown_streams(uid: int) -> None:
     """Chown the standard streams, so that the user can reopen them, as with /dev/stdout."""
     for descriptor in (0, 1, 2):
         if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):

@@ -22,24 +22,24 @@ from .system import (
 NOBODY = 65535
 
 
-def pause(asker: socket.socket) -> int:
+def pause(client: socket.socket) -> int:
     """Fork the pause process, send its PID to the client, and wait for it to exit."""
     call("unshare", CLONE_NEWPID)
     pid = os.fork()
     if pid == 0:
-        asker.close()
+        client.close()
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-        be_nobody()
+        drop_privileges()
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps adopted orphans
         while True:
             signal.pause()
-    asker.sendall(b'{"first": %d, "shim": %d}' % (pid, os.getpid()))
-    asker.close()
+    client.sendall(b'{"first": %d, "shim": %d}' % (pid, os.getpid()))
+    client.close()
     os.waitpid(pid, 0)
     return 0
 
 
-def be_nobody() -> None:
+def drop_privileges() -> None:
     """Drop all mounts and privileges, which containers could otherwise reach through /proc."""
     call("unshare", CLONE_NEWNS)
     mount(None, "/", None, MS_REC | MS_PRIVATE)

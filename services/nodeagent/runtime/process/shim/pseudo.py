@@ -20,7 +20,7 @@ from .system import (
 )
 from .types import Device, Mounted, Spec
 
-QUIET = MS_NOSUID | MS_NODEV | MS_NOEXEC
+NOSUID_NODEV_NOEXEC = MS_NOSUID | MS_NODEV | MS_NOEXEC
 MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
     *("/proc/latency_stats", "/proc/sched_debug", "/proc/scsi", "/proc/timer_list"),
@@ -37,7 +37,7 @@ LINKS = {
     "stderr": "/proc/self/fd/2",
     "ptmx": "pts/ptmx",
 }
-OWN_DEVICES = [f"/dev/{name}" for name in ("pts", "shm", "mqueue", "console", *DEVICES, *LINKS)]
+PRIVATE_DEVICES = [f"/dev/{name}" for name in ("pts", "shm", "mqueue", "console", *DEVICES, *LINKS)]
 """The /dev entries that are private to a container even if it is privileged."""
 TTY = 5
 """The `tty` group ID in every distribution."""
@@ -46,7 +46,7 @@ IGNORED = ("rw", "ro", "release_agent=")
 """Cgroup mount options that are omitted when the hierarchy is mounted again."""
 
 
-def make_own(path: str) -> None:
+def make_mount_point(path: str) -> None:
     """Create a mount point for a kernel file system, rejecting a symlink."""
     if os.path.islink(path):
         raise StartError(f"the image's {path} is a symlink")
@@ -55,16 +55,16 @@ def make_own(path: str) -> None:
 
 def make_sys(groups: Sequence[Mounted], *, privileged: bool) -> None:
     """Mount /sys, and below it the hierarchies that `cgroup_mounts` returned."""
-    flags = QUIET | (0 if privileged else MS_RDONLY)
-    make_own("/sys")
+    flags = NOSUID_NODEV_NOEXEC | (0 if privileged else MS_RDONLY)
+    make_mount_point("/sys")
     mount("sysfs", "/sys", "sysfs", flags)
-    is_divided = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
-    if is_divided:
-        mount("tmpfs", CGROUPS, "tmpfs", QUIET, "mode=755,size=64k")
+    is_v1 = bool(groups) and groups[0][0] != CGROUPS  # cgroup v1: one directory per hierarchy
+    if is_v1:
+        mount("tmpfs", CGROUPS, "tmpfs", NOSUID_NODEV_NOEXEC, "mode=755,size=64k")
     for path, kind, options in groups:
         os.makedirs(path, exist_ok=True)
         mount(kind, path, kind, flags, options)
-    if is_divided:
+    if is_v1:
         mount(None, CGROUPS, None, MS_BIND | MS_REMOUNT | flags)
 
 
@@ -72,21 +72,21 @@ def mask() -> None:
     """Mask sensitive paths and make the protected ones read-only."""
     for path in filter(os.path.exists, PROTECTED):
         mount(path, path, None, MS_BIND | MS_REC)
-        mount(None, path, None, MS_BIND | MS_REMOUNT | MS_RDONLY | QUIET)
+        mount(None, path, None, MS_BIND | MS_REMOUNT | MS_RDONLY | NOSUID_NODEV_NOEXEC)
     for path in filter(os.path.exists, MASKED):
         if os.path.isdir(path):
-            mount("tmpfs", path, "tmpfs", QUIET | MS_RDONLY, "size=4k")
+            mount("tmpfs", path, "tmpfs", NOSUID_NODEV_NOEXEC | MS_RDONLY, "size=4k")
         else:
             mount("/dev/null", path, None, MS_BIND)
 
 
-def control_groups(mounted: Sequence[Mounted]) -> list[Mounted]:
+def cgroup_mounts(mounted: Sequence[Mounted]) -> list[Mounted]:
     """Return (path, type, options) of each hierarchy of the cgroup version in use, as runc."""
     found = []
     for path, kind, options in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
-            kept = [each for each in options.split(",") if not each.startswith(IGNORED)]
-            found.append((path, kind, ",".join(kept)))
+            valid = [each for each in options.split(",") if not each.startswith(IGNORED)]
+            found.append((path, kind, ",".join(valid)))
     # On a hybrid host, programs that find a cgroup2 mount would look for their limits there.
     unified = [each for each in found if each[0] == CGROUPS]
     return unified or [each for each in found if each[1] == "cgroup"]
@@ -98,11 +98,11 @@ def devices(spec: Spec) -> dict[str, int]:
     Where possible they are new device nodes, since root in a container may change their owner and
     mode.
     """
-    named = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
-    named.update(spec.get("devices") or {})
+    sources = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
+    sources.update(spec.get("devices") or {})
     mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
     found = {}
-    for number, (target, source) in enumerate(named.items()):
+    for number, (target, source) in enumerate(sources.items()):
         path, device = f"{spec['scratch']}/{number}", os.stat(source)
         if not (stat.S_ISCHR(device.st_mode) or stat.S_ISBLK(device.st_mode)):
             found[target] = copy_mount(source)
@@ -119,22 +119,24 @@ def devices(spec: Spec) -> dict[str, int]:
     return found
 
 
-def machine_devices() -> list[Device]:
+def host_devices() -> list[Device]:
     """Return (path, mode, device number) of all host devices."""
     found = []
     for directory, names, files in os.walk("/dev"):
-        names[:] = [each for each in names if f"{directory}/{each}" not in OWN_DEVICES]
+        names[:] = [each for each in names if f"{directory}/{each}" not in PRIVATE_DEVICES]
         for name in files:
             path = f"{directory}/{name}"
-            said = os.lstat(path)
-            if path not in OWN_DEVICES and stat.S_ISCHR(said.st_mode) | stat.S_ISBLK(said.st_mode):
-                found.append((path, said.st_mode, said.st_rdev))
+            info = os.lstat(path)
+            if path not in PRIVATE_DEVICES and stat.S_ISCHR(info.st_mode) | stat.S_ISBLK(
+                info.st_mode
+            ):
+                found.append((path, info.st_mode, info.st_rdev))
     return found
 
 
-def make_devices(spec: Spec, more: Sequence[Device]) -> None:
+def make_devices(spec: Spec, extra: Sequence[Device]) -> None:
     """Populate /dev with symlinks, private file systems, and the `extra` host devices."""
-    make_own("/dev")
+    make_mount_point("/dev")
     flags = MS_NOSUID | (0 if spec.get("privileged") else MS_NODEV)
     owner = spec.get("first_user", 0)
     mount("tmpfs", "/dev", "tmpfs", flags, f"mode=755,size=64k,uid={owner},gid={owner}")
@@ -145,9 +147,9 @@ def make_devices(spec: Spec, more: Sequence[Device]) -> None:
     group = "" if spec["mode"] == "user" else f",gid={owner + TTY}"
     options = f"newinstance,ptmxmode=0666,mode=0620{group}"
     mount("devpts", "/dev/pts", "devpts", MS_NOSUID | MS_NOEXEC, options)
-    mount("mqueue", "/dev/mqueue", "mqueue", QUIET)
+    mount("mqueue", "/dev/mqueue", "mqueue", NOSUID_NODEV_NOEXEC)
     if not spec.get("shm"):
-        mount("tmpfs", "/dev/shm", "tmpfs", QUIET, "mode=1777,size=64m")
-    for path, kind, number in more:
+        mount("tmpfs", "/dev/shm", "tmpfs", NOSUID_NODEV_NOEXEC, "mode=1777,size=64m")
+    for path, kind, number in extra:
         os.makedirs(os.path.dirname(path), exist_ok=True)
         os.mknod(path, kind, number)

@@ -13,12 +13,12 @@ from contextlib import suppress
 from . import host
 from .pseudo import (
     CGROUPS,
-    QUIET,
-    control_groups,
+    NOSUID_NODEV_NOEXEC,
+    cgroup_mounts,
     devices,
-    machine_devices,
+    host_devices,
     make_devices,
-    make_own,
+    make_mount_point,
     make_sys,
     mask,
 )
@@ -44,13 +44,13 @@ from .system import (
 )
 from .types import Mounted, Spec
 
-KERNELS = """
+PSEUDO_NAMES = """
 autofs binfmt_misc bpf cgroup cgroup2 configfs debugfs devpts devtmpfs efivarfs fusectl hugetlbfs
 mqueue nsfs overlay proc pstore rpc_pipefs securityfs sysfs tmpfs tracefs
 """
-PSEUDO = frozenset(KERNELS.split())
+PSEUDO = frozenset(PSEUDO_NAMES.split())
 """File system types that a container does not inherit from the host."""
-MACHINE = "/.machine"
+HOST_ORIGINALS = "/.machine"
 """Holds the original contents of the host directories that `make_writable` replaced."""
 TEMPORARY = ("/tmp", "/run", "/var/tmp")
 Tree = int | str
@@ -64,16 +64,16 @@ def make_root(spec: Spec) -> None:
     is_root, mounted = spec["mode"] == "root", read_mounts()
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
-    groups, given = control_groups(mounted) if is_root else [], {}
-    others = machine_devices() if is_privileged else []
+    groups, trees = cgroup_mounts(mounted) if is_root else [], {}
+    extra_devices = host_devices() if is_privileged else []
     if not is_root:  # /sys shows the host's network, and only root may mount that
-        given["/sys"] = copy_mount("/sys", MS_RDONLY)
+        trees["/sys"] = copy_mount("/sys", MS_RDONLY)
         if spec.get("cgroups"):  # where programs look for their limits
-            given[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
+            trees[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
     if spec.get("shm"):
-        given["/dev/shm"] = copy_mount(spec["shm"])
+        trees["/dev/shm"] = copy_mount(spec["shm"])
     mount(None, "/", None, MS_REC | MS_PRIVATE)
-    given |= devices(spec)
+    trees |= devices(spec)
     overlay(spec)
     mounts = host_mounts(mounted, spec) if is_on_host and is_root else {}
     shared = shared_trees(spec) if is_on_host else {}
@@ -81,12 +81,12 @@ def make_root(spec: Spec) -> None:
     old = pivot_root(f"{spec['scratch']}/root")
     empty = fill_with_host(mounts, shared, spec) if is_on_host else []
     writable = ["/", *(each for each in empty if not is_below(each, dict(volumes)))]
-    make_own("/proc")
-    mount("proc", "/proc", "proc", QUIET)
+    make_mount_point("/proc")
+    mount("proc", "/proc", "proc", NOSUID_NODEV_NOEXEC)
     if is_root:
         make_sys(groups, privileged=is_privileged)
-    make_devices(spec, others)
-    for target, tree in given.items():
+    make_devices(spec, extra_devices)
+    for target, tree in trees.items():
         put(tree, target)
     if spec.get("masked_proc", True) and not is_privileged:
         mask()
@@ -153,18 +153,18 @@ def overlay(spec: Spec) -> None:
             mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # pivot_root needs a mount point
             overlay_each(base, options)
         return
-    together = os.path.commonpath([os.path.dirname(each) for each in layers])
+    common_dir = os.path.commonpath([os.path.dirname(each) for each in layers])
     # relative names, since the options must fit into one page
-    os.chdir(mapped(together, base, spec))
-    lower = ":".join(escaped(os.path.relpath(each, together)) for each in layers)
-    places = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
+    os.chdir(mapped(common_dir, base, spec))
+    lower = ":".join(escaped(os.path.relpath(each, common_dir)) for each in layers)
+    dirs = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
     if not spec.get("has_others"):  # files of other UIDs could not be removed from the disk
         make_scratch(spec)
         with suppress(StartError):  # not every file system can be an overlay's upper layer
-            mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
+            mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
             return
     mount_scratch(spec)
-    mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
+    mount("overlay", f"{base}/root", "overlay", flags, f"{options},{dirs}")
 
 
 def overlay_options(spec: Spec) -> str:
@@ -172,13 +172,13 @@ def overlay_options(spec: Spec) -> str:
     return "volatile" if spec["mode"] == "root" else "volatile,userxattr"
 
 
-def mapped(path: str, place: str, spec: Spec) -> str:
+def mapped(path: str, work_dir: str, spec: Spec) -> str:
     """Return an ID-mapped mount of a directory if the pod has a user namespace."""
     if not spec.get("users"):
         return path
-    os.makedirs(f"{place}/lower")
-    put_mount(copy_mount(path, deep=False, users=spec["users"]), f"{place}/lower")
-    return f"{place}/lower"
+    os.makedirs(f"{work_dir}/lower")
+    put_mount(copy_mount(path, deep=False, users=spec["users"]), f"{work_dir}/lower")
+    return f"{work_dir}/lower"
 
 
 def mount_scratch(spec: Spec) -> None:
@@ -222,19 +222,19 @@ def escaped(path: str) -> str:
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
     """Clone the host's mounts of real file systems non-recursively, parents first."""
-    unseen = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
+    excluded = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
     kinds = {target: kind for target, kind, _ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
     for number, target in enumerate(sorted(kinds)):
         # Skip mounts that even root cannot access, such as some users' own mounts.
-        if is_below(target, unseen) or not os.access(target, os.F_OK):
+        if is_below(target, excluded) or not os.access(target, os.F_OK):
             continue
-        place, source = f"{spec['scratch']}/mounts/{number}", target
+        work_dir, source = f"{spec['scratch']}/mounts/{number}", target
         if os.path.isdir(target):
-            source = mapped_if_possible(target, place, spec)
+            source = mapped_if_possible(target, work_dir, spec)
             if spec["public_only"] and kinds[target] != "squashfs":  # packages, and often many
                 with suppress(StartError):  # not every file system can be a layer: masks remain
-                    source = host.mount_public(source, place)
+                    source = host.mount_public(source, work_dir)
         elif spec["public_only"] and not os.stat(target).st_mode & stat.S_IROTH:
             continue
         copies[target] = copy_mount(source, MS_RDONLY, deep=False)
@@ -245,26 +245,28 @@ def shared_trees(spec: Spec) -> dict[str, Tree]:
     """Clone the paths that stay visible inside hidden directories; writes stay private."""
     trees: dict[str, Tree] = {}
     for number, path in enumerate(spec["shared"]):
-        place = f"{spec['scratch']}/shared/{number}"
+        work_dir = f"{spec['scratch']}/shared/{number}"
         if os.path.islink(path):
             trees[path] = os.readlink(path)
         elif os.path.isfile(path):
             trees[path] = copy_mount(path, MS_RDONLY)
         elif os.path.isdir(path):
-            lower, options = mapped_if_possible(path, place, spec), overlay_options(spec)
+            lower, options = mapped_if_possible(path, work_dir, spec), overlay_options(spec)
             try:
                 public_only = spec["public_only"]
-                top = host.mount_writable(lower, place, MS_NODEV, options, public_only=public_only)
+                top = host.mount_writable(
+                    lower, work_dir, MS_NODEV, options, public_only=public_only
+                )
                 trees[path] = copy_mount(top)
             except StartError:  # rootless, a directory with mounts below it cannot be a layer
                 trees[path] = copy_mount(path, MS_RDONLY | MS_NODEV)
     return trees
 
 
-def mapped_if_possible(path: str, place: str, spec: Spec) -> str:
+def mapped_if_possible(path: str, work_dir: str, spec: Spec) -> str:
     """Like `mapped`; without ID-mapping support, the files appear owned by `nobody`."""
     try:
-        return mapped(path, place, spec)
+        return mapped(path, work_dir, spec)
     except StartError:
         return path
 
@@ -274,14 +276,14 @@ def in_order(mounts: Sequence[Spec]) -> list[Spec]:
     return sorted(mounts, key=lambda each: os.path.normpath(each["target"]).count("/"))
 
 
-def volume(wanted: Spec, spec: Spec) -> int:
+def volume(mount_spec: Spec, spec: Spec) -> int:
     """Clone a volume's host path with the container's mount attributes."""
     attributes = 0 if spec.get("privileged") else MS_NODEV
-    propagation = PROPAGATION[wanted.get("propagation", "")]
-    top = MS_RDONLY if wanted["read_only"] else 0
-    attributes |= top if wanted.get("recursive_read_only") else 0
+    propagation = PROPAGATION[mount_spec.get("propagation", "")]
+    top = MS_RDONLY if mount_spec["read_only"] else 0
+    attributes |= top if mount_spec.get("recursive_read_only") else 0
     return copy_mount(
-        wanted["source"],
+        mount_spec["source"],
         attributes,
         top=top,
         propagation=propagation,
@@ -305,7 +307,7 @@ def replace_file(path: str, text: str) -> None:
     directory = os.path.realpath(os.path.dirname(path))
     make_directory(directory)
     if os.statvfs(directory).f_flag & os.ST_RDONLY:  # rootless, /etc with mounts below it
-        open_up(directory)
+        make_writable(directory)
     path = f"{directory}/{os.path.basename(path)}"
     if os.path.lexists(path):
         os.unlink(path)
@@ -321,21 +323,21 @@ def make_directory(path: str) -> None:
     except PermissionError:
         while not os.path.exists(path):
             path, below = os.path.dirname(path), path
-        open_up(path)
+        make_writable(path)
         make_directory(below)
 
 
-def open_up(directory: str) -> None:
+def make_writable(directory: str) -> None:
     """Make a root-owned directory writable: cover it with a tmpfs of links to its entries."""
-    kept = f"{MACHINE}{directory}"
-    os.makedirs(kept, exist_ok=True)
+    original = f"{HOST_ORIGINALS}{directory}"
+    os.makedirs(original, exist_ok=True)
     names = []
     with suppress(PermissionError):  # it is private: the container gets an empty one
         names = os.listdir(directory)
-    mount(directory, kept, None, MS_BIND | MS_REC)
+    mount(directory, original, None, MS_BIND | MS_REC)
     mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
     for name in names:
-        entry = f"{kept}/{name}"
+        entry = f"{original}/{name}"
         os.symlink(os.readlink(entry) if os.path.islink(entry) else entry, f"{directory}/{name}")
 
 

@@ -21,11 +21,11 @@ from .system import CLONE_NEWPID, StartError, call, pidfd_open
 from .types import Spec
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
-SAFE_FROM_MEMORY_PRESSURE = "-999"
+SHIM_OOM_SCORE_ADJ = "-999"
 """As for other engines' shims, since a container dies with its shim."""
 
 
-def run(directory: str, asker: socket.socket) -> int:
+def run(directory: str, client: socket.socket) -> int:
     """Run the container in `directory` until it exits; return the shim's exit code.
 
     `client` receives `ok` once the program runs, or else the error.
@@ -33,34 +33,34 @@ def run(directory: str, asker: socket.socket) -> int:
     with open(f"{directory}/spec.json") as file:
         spec = json.load(file)
     os.umask(0o077)  # the logs must be private
-    hold(spec.get("layers") or ())
+    lock_layers(spec.get("layers") or ())
     listener = listen(directory)
-    theirs, outputs, stdin = streams(spec)
-    ours, its = socket.socketpair()
+    child_streams, outputs, stdin = streams(spec)
+    shim_socket, child_socket = socket.socketpair()
     if spec.get("cluster_userns"):
         spec["has_others"] = users.join(spec["cluster_userns"])
     elif spec["mode"] == "user":
         spec["has_others"] = users.enter_own()
-    enter_processes(spec)
+    enter_pid_namespace(spec)
     started = now()
     pid = os.fork()
     if pid == 0:
-        ours.close()
-        container(spec, theirs, its)
-    its.close()
-    for descriptor in set(theirs or ()):
+        shim_socket.close()
+        container(spec, child_streams, child_socket)
+    child_socket.close()
+    for descriptor in set(child_streams or ()):
         os.close(descriptor)
-    end = pidfd_open(pid)
+    exit_fd = pidfd_open(pid)
     # Record the process before it execs, so that this agent or the next can find it.
-    note_start(directory, pid, started)
-    terminal, why = until_it_runs(ours)
-    if why:
+    record_start(directory, pid, started)
+    terminal, error_text = wait_for_exec(shim_socket)
+    if error_text:
         os.waitpid(pid, 0)
         os.unlink(f"{directory}/state.json")
-        raise StartError(why.decode(errors="replace"))
+        raise StartError(error_text.decode(errors="replace"))
     with suppress(BrokenPipeError):  # the agent has exited; the next one finds this shim
-        asker.sendall(b"ok")
-    asker.close()
+        client.sendall(b"ok")
+    client.close()
     if terminal is not None:
         outputs, stdin = {terminal: "stdout"}, terminal if spec.get("stdin") else None
     log = Log(
@@ -70,22 +70,22 @@ def run(directory: str, asker: socket.socket) -> int:
         spec.get("log_link", ""),
     )
     console = Console(log, outputs, stdin, listener, spec, terminal)
-    del theirs, ours, its
+    del child_streams, shim_socket, child_socket
     gc.freeze()
     gc.enable()
-    console.run(end, lambda: end_others(spec, pid))
+    console.run(exit_fd, lambda: kill_remaining(spec, pid))
     _, status = os.waitpid(pid, 0)
-    note_end(directory, spec, os.waitstatus_to_exitcode(status))
+    record_exit(directory, spec, os.waitstatus_to_exitcode(status))
     return 0
 
 
-def hold(layers: Sequence[str]) -> None:
+def lock_layers(layers: Sequence[str]) -> None:
     """Lock an image's layers until this process exits, which prevents their removal."""
     for each in layers:
         fcntl.flock(os.open(each, os.O_RDONLY | os.O_DIRECTORY), fcntl.LOCK_SH)
 
 
-def enter_processes(spec: Spec) -> None:
+def enter_pid_namespace(spec: Spec) -> None:
     """Set the child's PID namespace: a new one, the pod's, or that of a target container."""
     if spec.get("target_pid") or spec.get("pidns"):
         with open(spec.get("pidns") or f"/proc/{spec['target_pid']}/ns/pid") as file:
@@ -94,53 +94,53 @@ def enter_processes(spec: Spec) -> None:
         call("unshare", CLONE_NEWPID)
 
 
-def until_it_runs(child: socket.socket) -> tuple[int | None, bytes]:
+def wait_for_exec(child: socket.socket) -> tuple[int | None, bytes]:
     """Let the container exec; return the PTY master, if any, and the error message."""
-    terminal, why = None, b""
+    terminal, error_text = None, b""
     with suppress(BrokenPipeError):  # the child has failed; its error follows
         child.sendall(b"1")
     while True:
         try:
-            said, descriptors = receive(child, READ_BYTES, 1)
+            data, descriptors = receive(child, READ_BYTES, 1)
         except ConnectionResetError:  # the child exited before reading
-            said = b""
-        if not said:
-            return terminal, why
+            data = b""
+        if not data:
+            return terminal, error_text
         terminal = descriptors[0] if descriptors else terminal
-        why += said.removeprefix(TERMINAL)
+        error_text += data.removeprefix(TERMINAL)
 
 
-def note_start(directory: str, pid: int, started: str) -> None:
+def record_start(directory: str, pid: int, started: str) -> None:
     """Write `state.json`."""
     with open("/proc/self/stat") as file:
-        ours = file.read().rpartition(")")[2].split()[19]
+        shim_socket = file.read().rpartition(")")[2].split()[19]
     with open("/proc/sys/kernel/random/boot_id") as file:
         boot = file.read().strip()
-    state = {"pid": pid, "shim": os.getpid(), "shim_started": ours, "started_at": started}
+    state = {"pid": pid, "shim": os.getpid(), "shim_started": shim_socket, "started_at": started}
     state["boot"] = boot  # PIDs and start times may repeat after a reboot
     write_json(f"{directory}/state.json", state)
     with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
-        file.write(SAFE_FROM_MEMORY_PRESSURE)
+        file.write(SHIM_OOM_SCORE_ADJ)
 
 
-def note_end(directory: str, spec: Spec, code: int) -> None:
+def record_exit(directory: str, spec: Spec, code: int) -> None:
     """Write `exit.json`."""
-    end = {
+    exit_info = {
         "code": code if code >= 0 else 128 - code,
         "signal": max(0, -code),
         "finished_at": now(),
-        "oom_killed": bool(spec.get("oom")) and kills(spec["oom"]) > 0,
+        "oom_killed": bool(spec.get("oom")) and oom_kills(spec["oom"]) > 0,
     }
-    write_json(f"{directory}/exit.json", end)
+    write_json(f"{directory}/exit.json", exit_info)
 
 
-def end_others(spec: Spec, pid: int) -> None:
+def kill_remaining(spec: Spec, pid: int) -> None:
     """Kill the processes that outlive a container's first one, if the kernel does not."""
     if spec.get("cgroups"):
-        left = []
+        pids = []
         with suppress(OSError), open(spec["cgroups"][0]) as file:  # the cgroup may be gone
-            left = [int(each) for each in file]
-        for each in filter(None, left):  # 0: a process in another PID namespace
+            pids = [int(each) for each in file]
+        for each in filter(None, pids):  # 0: a process in another PID namespace
             with suppress(ProcessLookupError):
                 os.kill(each, signal.SIGKILL)
     else:
@@ -148,7 +148,7 @@ def end_others(spec: Spec, pid: int) -> None:
             os.killpg(pid, signal.SIGKILL)
 
 
-def kills(path: str) -> int:
+def oom_kills(path: str) -> int:
     """Return a cgroup's OOM kill count."""
     with suppress(OSError), open(path) as file:  # the cgroup may be gone
         return next((int(line.split()[1]) for line in file if line.startswith("oom_kill ")), 0)

@@ -40,16 +40,16 @@ def serve() -> int:
     gc.collect()
     gc.freeze()
     while True:
-        said, descriptors = receive(control, 1, 1)
-        if not said:
+        data, descriptors = receive(control, 1, 1)
+        if not data:
             return 0
         if os.fork() == 0:
             control.close()
-            os._exit(answer(socket.socket(fileno=descriptors[0])))
+            os._exit(handle(socket.socket(fileno=descriptors[0])))
         os.close(descriptors[0])
 
 
-def answer(asker: socket.socket) -> int:
+def handle(client: socket.socket) -> int:
     """Handle the request on one socket; return the exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     os.setsid()
@@ -57,36 +57,36 @@ def answer(asker: socket.socket) -> int:
     for descriptor in (0, 1, 2):  # inherited from the server and its agent
         os.dup2(null, descriptor)
     os.close(null)
-    request, descriptors = question(asker)
+    request, descriptors = read_request(client)
     name_process(request["verb"], request["directory"])
     try:
         match request["verb"]:
             case "run":
-                return run(request["directory"], asker)
+                return run(request["directory"], client)
             case "pause":
-                return pause(asker)
+                return pause(client)
             case "users":
-                return users.hold(request["directory"], request["first"], asker)
+                return users.hold(request["directory"], request["first"], client)
             case "probe":
-                asker.sendall(b"%d" % probe(is_root=request["is_root"]))
+                client.sendall(b"%d" % probe(is_root=request["is_root"]))
                 return 0
             case "enter":
-                return enter(request, descriptors, asker)
+                return enter(request, descriptors, client)
     except (StartError, OSError) as error:
         with suppress(OSError):  # the client has disconnected
-            asker.sendall(str(error).encode())
+            client.sendall(str(error).encode())
     except Exception as error:  # a bug; only the agent can report it
         with suppress(OSError):
-            asker.sendall(f"{type(error).__name__}: {error}".encode())
+            client.sendall(f"{type(error).__name__}: {error}".encode())
     return 1
 
 
-def question(asker: socket.socket) -> tuple[Spec, list[int]]:
+def read_request(client: socket.socket) -> tuple[Spec, list[int]]:
     """Read a request and the descriptors sent with it."""
-    head, descriptors = receive(asker, LENGTH.size, DESCRIPTORS_MAX)
-    (left,), text = LENGTH.unpack(head), b""
-    while len(text) < left:
-        text += asker.recv(left - len(text))
+    head, descriptors = receive(client, LENGTH.size, DESCRIPTORS_MAX)
+    (size,), text = LENGTH.unpack(head), b""
+    while len(text) < size:
+        text += client.recv(size - len(text))
     return json.loads(text), descriptors
 
 
@@ -96,6 +96,6 @@ def name_process(verb: str, directory: str) -> None:
         begin, end = map(int, file.read().rpartition(")")[2].split()[ARGUMENTS])
     with open("/proc/self/cmdline", "rb") as file:
         offset = file.read().index(b"\0serve\0") + 1
-    room = end - begin - offset
-    words = f"{verb}\0{directory}".encode()[: room - 1]
-    ctypes.memmove(begin + offset, words.ljust(room, b"\0"), room)
+    capacity = end - begin - offset
+    arguments = f"{verb}\0{directory}".encode()[: capacity - 1]
+    ctypes.memmove(begin + offset, arguments.ljust(capacity, b"\0"), capacity)

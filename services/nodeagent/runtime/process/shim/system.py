@@ -113,8 +113,8 @@ def copy_mount(
 
 def change_mount(tree: int, depth: int, **changes: int) -> None:
     """Set the attributes of a detached mount; recursively with AT_RECURSIVE."""
-    wanted = MountAttributes(**changes)
-    pointer, size = ctypes.byref(wanted), ctypes.sizeof(wanted)
+    attributes = MountAttributes(**changes)
+    pointer, size = ctypes.byref(attributes), ctypes.sizeof(attributes)
     call("syscall", SYS_MOUNT_SETATTR, tree, b"", AT_EMPTY_PATH | depth, pointer, size)
 
 

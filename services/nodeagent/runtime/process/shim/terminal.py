@@ -11,12 +11,12 @@ TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
 
 def make_terminal(device: str) -> tuple[int, int]:
     """Open a new PTY through a device such as /dev/ptmx; return (master, peer)."""
-    ours = os.open(device, os.O_RDWR | os.O_NOCTTY)
-    fcntl.ioctl(ours, TIOCSPTLCK, struct.pack("i", 0))
-    return ours, fcntl.ioctl(ours, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
+    master = os.open(device, os.O_RDWR | os.O_NOCTTY)
+    fcntl.ioctl(master, TIOCSPTLCK, struct.pack("i", 0))
+    return master, fcntl.ioctl(master, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
 
 
-def control() -> None:
+def set_controlling_terminal() -> None:
     """Make standard input the controlling terminal."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
