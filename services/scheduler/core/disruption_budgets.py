@@ -12,7 +12,7 @@ from .pod_needs import KNOWN_MAX
 
 
 class Budgets(MutableMapping[str, PodDisruptionBudget]):
-    """All budgets by namespace/name; kept by event."""
+    """All PDBs by namespace/name, updated by watch events."""
 
     def __init__(self) -> None:
         self._all: dict[str, PodDisruptionBudget] = {}
@@ -42,7 +42,7 @@ class Budgets(MutableMapping[str, PodDisruptionBudget]):
         return len(self._all)
 
     def of(self, pod: PodInfo) -> Iterable[str]:
-        """Return which budgets keep a pod, without those that have let it go already."""
+        """Return the PDBs that select a pod, except those that list it in disruptedPods."""
         meta = pod.pod.metadata
         there = self._selectors.get(meta.namespace)
         if not there:
@@ -58,9 +58,9 @@ class Budgets(MutableMapping[str, PodDisruptionBudget]):
         return [key for key in found if meta.name not in self._all[key].status.disrupted_pods]
 
     def broken_by(self, pods: Sequence[PodInfo], leaving: Counter[str]) -> set[str]:
-        """Return the uids of those whose budgets do not let them go, if all have to.
+        """Return the uids of the pods whose eviction would violate a PDB if all were evicted.
 
-        `leaving`: pods that go already, and that the budgets have not counted yet.
+        `terminating` counts the evictions per PDB that its status does not reflect yet.
         """
         gone, kept = leaving.copy(), set()
         for pod in pods if self._all else ():

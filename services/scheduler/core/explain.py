@@ -1,6 +1,6 @@
 """Explains a pod's placement, or why it is pending: each plugin's current result for each node.
 
-It is the decision once more, but no node is left out for being quick. Nothing changes.
+It repeats the scheduling decision on all nodes, without sampling and without side effects.
 """
 
 from collections.abc import Mapping, Sequence
@@ -23,26 +23,26 @@ IN_QUEUE = "is in the scheduling queue"
 
 @dataclass(frozen=True, slots=True)
 class Scored:
-    """How well a node would do."""
+    """A feasible node's scores."""
 
     node: str
     total: int
     scores: Sequence[int]
-    """Of each plugin that scores, before it is weighted."""
+    """Each score plugin's score, before weighting."""
 
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """What would be decided on a pod."""
+    """The result of a dry-run scheduling of a pod."""
 
     refusals: Mapping[str, Rejection]
     """By node."""
     candidates: Sequence[Scored] = ()
-    """The best first."""
+    """The feasible nodes, best first."""
     scorers: Sequence[tuple[str, int]] = ()
-    """Plugins that score, with their weights."""
+    """The score plugins and their weights."""
     eviction: Preemption | Declined | None = None
-    """What is done if no node can run the pod."""
+    """The preemption result, if no node is feasible."""
 
 
 def explain(
@@ -52,7 +52,7 @@ def explain(
     nominations: Nominations,
     preempting: Preempting,
 ) -> Explanation:
-    """Return what would be decided now; a pod that has its place is taken off it for that.
+    """Schedule a pod as a dry run; an assigned pod is removed from its node meanwhile.
 
     Raises PluginError.
     """
@@ -99,7 +99,7 @@ def _explain(
 def judge(
     pod: PodInfo, profile: Profile, nodes: Sequence[NodeInfo], nominations: Nominations
 ) -> tuple[dict[str, Rejection], list[str], list[list[int]]]:
-    """Return why nodes are refused, the others, and what each plugin gives to these."""
+    """Return the rejections, the feasible nodes, and each plugin's scores for those."""
     refusals = {
         node.name: why for node in nodes if (why := nominations.rejection(pod, node, profile))
     }
@@ -117,7 +117,7 @@ def judge(
 
 
 def unasked(pod: Pod, profiles: Mapping[str, Profile]) -> str:
-    """Return why a pod is none that we decide on; empty if it is, or was."""
+    """Return why this scheduler ignores a pod; empty if it schedules or has scheduled it."""
     if pod.status.phase in ("Succeeded", "Failed"):
         return f"has terminated: {pod.status.phase}"
     if pod.metadata.deletion_timestamp is not None:
@@ -132,7 +132,7 @@ def unasked(pod: Pod, profiles: Mapping[str, Profile]) -> str:
 
 
 def waits(queued: Queued, now_s: float) -> str:
-    """Return what a pod without a node waits for."""
+    """Describe the queue state of a pending pod."""
     due_s = max(0.0, queued.due_s - now_s)
     match queued.state:
         case State.ACTIVE:

@@ -1,7 +1,7 @@
 """Builds requests to scheduler extenders, and interprets their responses. Pure.
 
-Source: Kubernetes pkg/scheduler/extender.go, staging/src/k8s.io/kube-scheduler/extender/v1. Names
-are as Go writes and reads them: capitalised, and in any case.
+Source: Kubernetes pkg/scheduler/extender.go, staging/src/k8s.io/kube-scheduler/extender/v1. As in
+Go, field names are written capitalised and read case-insensitively.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,19 +16,19 @@ from .preemption import Preemption
 from .settings.extenders import Extender
 
 EXTENDER_SCORE_MAX: Final = 10
-"""Theirs are brought to ours."""
+"""Extender scores are scaled from this maximum to SCORE_MAX."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExtenderResult:
-    """What is left of the nodes that could run a pod once extenders have been asked."""
+    """The feasible nodes' scores and the rejections, after the extenders have run."""
 
     totals: Mapping[str, int]
     refused: Mapping[str, Rejection]
 
 
 def concerns(extender: Extender, pod: Pod) -> bool:
-    """Whether an extender is to be asked about a pod."""
+    """Whether an extender manages any of a pod's resources, or applies to all pods."""
     managed = extender.managed
     return not managed or any(
         not managed.isdisjoint((*each.resources.requests, *each.resources.limits))
@@ -37,7 +37,7 @@ def concerns(extender: Extender, pod: Pod) -> bool:
 
 
 def question(extender: Extender, pod: Pod, nodes: Sequence[NodeInfo]) -> Json:
-    """Return what is sent to filter or to prioritize."""
+    """Return the ExtenderArgs for a filter or prioritize request."""
     names = [node.name for node in nodes]
     if extender.node_cache_capable:
         return {"Pod": pod, "Nodes": None, "NodeNames": names}
@@ -49,7 +49,7 @@ def _listed(nodes: Sequence[NodeInfo]) -> Json:
 
 
 def refusals(extender: Extender, answer: Any, asked: Sequence[NodeInfo]) -> dict[str, Rejection]:
-    """Return the nodes that an extender does not want. Raises ValueError."""
+    """Parse a filter response into the rejected nodes. Raises ValueError."""
     found = _fields(answer)
     if error := found.get("error"):
         raise ValueError(str(error))
@@ -80,7 +80,7 @@ def scores(extender: Extender, answer: Any) -> dict[str, int]:
 
 
 def preemption_question(extender: Extender, pod: Pod, found: Sequence[Preemption]) -> Json:
-    """Return what is sent to preempt."""
+    """Return the ExtenderPreemptionArgs for a preempt request."""
 
     def victims(each: Preemption) -> Json:
         pods: list[Any] = [victim.pod for victim in each.victims]
@@ -100,7 +100,7 @@ def preemption_question(extender: Extender, pod: Pod, found: Sequence[Preemption
 def preemptions(
     extender: Extender, answer: Any, pods: Mapping[str, Mapping[str, PodInfo]]
 ) -> list[Preemption]:
-    """Return whom an extender would evict; `pods` are those that are there, by node and uid.
+    """Parse a preempt response into victims; `pods` are the current pods by node and uid.
 
     Raises ValueError.
     """
@@ -121,7 +121,7 @@ def preemptions(
 
 
 def _fields(answer: Any) -> Json:
-    """Return an object's fields, their names in small letters: Go reads them in any case."""
+    """Return a JSON object with lowercased keys: Go matches field names case-insensitively."""
     if not isinstance(answer, dict):
         raise ValueError(f"{answer!r} is not a JSON object")
     return {str(key).lower(): value for key, value in answer.items()}

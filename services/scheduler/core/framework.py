@@ -71,7 +71,6 @@ class PodInfo:
     pod: Pod
     uid: str
     priority: int
-    """The pod's priority."""
     alike: Likeness
     """The properties by which other pods' terms can match it."""
     requests: Amounts
@@ -87,7 +86,6 @@ class PodInfo:
 
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
-        """Return what plugins need to know about `pod`."""
         needs = needs_of(pod.spec)
         return cls(
             pod,
@@ -108,7 +106,7 @@ class PodInfo:
 
     @property
     def size(self) -> Size:
-        """Equal for all pods that need the same resources."""
+        """The pod's priority and requests, as a hashable value."""
         return Size(self.priority, frozenset(self.requests.items()))
 
     def weighs_like(self, other: "PodInfo") -> bool:
@@ -154,7 +152,7 @@ class NodeInfo:
             self.ports[port] += 1
 
     def remove(self, uid: str) -> None:
-        """Take a pod off the node, if it is there."""
+        """Remove a pod from the node, if present."""
         pod = self.pods.pop(uid, None)
         if pod is not None:
             alike = self.priorities[pod.priority]
@@ -180,7 +178,6 @@ class NodeInfo:
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """The node's labels."""
         return self.node.metadata.labels if self.node is not None else {}
 
 
@@ -284,7 +281,7 @@ class Profile:
 
 
 def scheduler_of(pod: Pod) -> str:
-    """Return the name of the profile that a pod wants."""
+    """Return the pod's schedulerName, or the default."""
     return pod.spec.scheduler_name or DEFAULT_NAME
 
 

@@ -1,6 +1,7 @@
 """Nominated pods: pending pods for which preemption is making room on a node.
 
-Nobody of the same or of lower priority takes it meanwhile.
+Pods of the same or lower priority cannot take the reserved resources meanwhile.
+
 Source: kube-scheduler backend/queue/nominator.go, framework/runtime/framework.go.
 """
 
@@ -12,21 +13,21 @@ from .schedule import first_rejection
 
 
 class Nominations:
-    """Which pod is promised room on which node."""
+    """The nominated node of each nominated pod."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._pods: dict[str, dict[str, PodInfo]] = {}  # by node, then uid
         self._nodes: dict[str, str] = {}  # by uid
         self.revision = 0
-        """Grows with every change."""
+        """Incremented on every change."""
 
     def node_of(self, uid: str) -> str:
-        """Return where a pod is promised room; empty if nowhere."""
+        """Return a pod's nominated node; empty if it has none."""
         return self._nodes.get(uid, "")
 
     def set(self, pod: PodInfo, node: str) -> None:
-        """Promise a pod room on a node; on none if `node` is empty."""
+        """Nominate a pod for a node; an empty `node` clears the nomination."""
         self.remove(pod.uid)
         if node:
             self.revision += 1
@@ -34,7 +35,7 @@ class Nominations:
             self._pods.setdefault(node, {})[pod.uid] = pod
 
     def remove(self, uid: str) -> None:
-        """Take a promise back, or forget it because it was kept."""
+        """Clear a pod's nomination."""
         node = self._nodes.pop(uid, None)
         if node is not None:
             self.revision += 1
@@ -43,11 +44,11 @@ class Nominations:
                 del self._pods[node]
 
     def behind(self, pod: PodInfo, node: str) -> list[PodInfo]:
-        """Return the pods of lower priority that are promised room on a node."""
+        """Return the lower-priority pods nominated for a node."""
         return [each for each in self._waiting(node) if each.priority < pod.priority]
 
     def ahead_of(self, pod: PodInfo) -> list[str]:
-        """Return the nodes where others, of at least its priority, are promised room."""
+        """Return the nodes for which other pods of equal or higher priority are nominated."""
         return [
             node
             for node, pods in self._pods.items()
@@ -55,7 +56,7 @@ class Nominations:
         ]
 
     def ahead(self, pod: PodInfo, node: NodeInfo) -> list[PodInfo]:
-        """Return the other pods, of at least the priority of one, that are promised room there."""
+        """Return the other pods of equal or higher priority that are nominated for a node."""
         return [
             each
             for each in self._waiting(node.name)
@@ -63,13 +64,13 @@ class Nominations:
         ]
 
     def _waiting(self, node: str) -> Iterator[PodInfo]:
-        """Yield those who are promised room on a node and have none yet, not even assumed."""
+        """Yield the pods nominated for a node that are neither bound nor assumed."""
         for each in self._pods.get(node, {}).values():
             if self._cluster.node_of(each.uid) is None:
                 yield each
 
     def rejection(self, pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:
-        """Return the first objection to a pod, whether those before it come or do not."""
+        """Return the first rejection, filtering both with and without the nominated pods."""
         if ahead := self.ahead(pod, node):
             with self._cluster.with_pods(ahead, node.name):
                 if why := first_rejection(pod, node, profile):

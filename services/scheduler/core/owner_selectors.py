@@ -11,18 +11,18 @@ from pybernetes.machinery.labels import Selector
 
 
 class OwnerSelectors:
-    """Selectors of Services, and of the controllers that make pods, by event."""
+    """The selectors of Services and of pod controllers, updated by watch events."""
 
     def __init__(self) -> None:
         self.revision = 0
-        """Grows with every change."""
+        """Incremented on every change."""
         self._services: dict[str, dict[str, Selector]] = {}  # by namespace, then name
         self._controllers: dict[tuple[str, str, str], Selector] = {}  # kind, namespace, name
 
     def set_service(self, namespace: str, name: str, selector: Mapping[str, str]) -> bool:
-        """Take a Service; return whether that changes who belongs together.
+        """Update a Service's selector; return whether it changed.
 
-        An empty selector means that it has gone, or selects nothing.
+        An empty selector means that the Service was deleted or selects nothing.
         """
         services = self._services.setdefault(namespace, {})
         wanted = labels.from_map(selector) if selector else None
@@ -36,7 +36,7 @@ class OwnerSelectors:
         return True
 
     def set_controller(self, kind: str, namespace: str, name: str, selector: Selector) -> bool:
-        """Take a ReplicaSet, StatefulSet or ReplicationController; return whether that is news."""
+        """Update a ReplicaSet's, StatefulSet's or RC's selector; return whether it changed."""
         key = kind, namespace, name
         if self._controllers.get(key) == selector:
             return False
@@ -45,12 +45,13 @@ class OwnerSelectors:
         return True
 
     def remove_controller(self, kind: str, namespace: str, name: str) -> None:
-        """Take one away."""
         self.revision += 1
         self._controllers.pop((kind, namespace, name), None)
 
     def selector_of(self, pod: Pod) -> Selector:
-        """Return what selects a pod and its like; `EVERYTHING` if nothing is known of them."""
+        """Return the merged selector of a pod's Services and controller; `EVERYTHING`
+        without any.
+        """
         meta = pod.metadata
         found = [
             service

@@ -1,6 +1,7 @@
 """The scheduler's view of DRA devices and ResourceClaims.
 
-What has been decided for one pod counts at once for the next: a promised device is not free.
+An assumed allocation counts immediately, so the next pod does not see its devices as free.
+
 Source: kube-scheduler plugins/dynamicresources.
 """
 
@@ -27,12 +28,12 @@ from .results import allocation
 from .usage import Usage
 
 CONSUMERS_MAX = 256
-"""Pods that can use one claim."""
+"""The most pods that can reserve one ResourceClaim."""
 ELSEWHERE = "resourceclaim not available on the node"
 
 
 class Devices:
-    """All claims, classes and slices, by event."""
+    """All ResourceClaims, DeviceClasses and ResourceSlices, updated by watch events."""
 
     def __init__(self) -> None:
         self.claims: dict[str, ResourceClaim] = {}
@@ -41,12 +42,13 @@ class Devices:
         self.extended = ExtendedResources()
         self._pools = Pools()
         self._usage = Usage()
-        self._counted: dict[str, AllocationResult] = {}  # by uid of the claim
-        self._promised: dict[str, tuple[str, AllocationResult]] = {}  # likewise, with the pod's uid
-        self._to_make: dict[str, PendingClaim] = {}  # by uid of the pod
+        self._counted: dict[str, AllocationResult] = {}  # by ResourceClaim uid
+        # by ResourceClaim uid, with the pod's uid
+        self._promised: dict[str, tuple[str, AllocationResult]] = {}
+        self._to_make: dict[str, PendingClaim] = {}  # by pod uid
 
     def set_claim(self, claim: ResourceClaim) -> None:
-        """Take a claim that appeared or changed, unless what is known of it is newer."""
+        """Add or update a ResourceClaim, unless the cached version is newer."""
         key, uid = _key(claim), claim.metadata.uid
         if (old := self.claims.get(key)) is not None:
             if old.metadata.uid != uid:
@@ -63,36 +65,33 @@ class Devices:
             self._count(uid, None)
 
     def written(self, claim: ResourceClaim) -> None:
-        """Take a claim as the API server says it wrote it, unless it has gone since then."""
+        """Update a ResourceClaim from a write response, unless it has been deleted since."""
         known = self.claims.get(_key(claim))
         if known is not None and known.metadata.uid == claim.metadata.uid:
             self.set_claim(claim)
 
     def remove_claim(self, claim: ResourceClaim) -> None:
-        """Take a claim away."""
         if (old := self.claims.pop(_key(claim), None)) is not None:
             self._promised.pop(old.metadata.uid, None)
             self._count(old.metadata.uid, None)
 
     def set_class(self, found: DeviceClass) -> None:
-        """Take a class that appeared or changed."""
+        """Add or update a DeviceClass."""
         self.extended.set(self.classes.get(found.metadata.name), found)
         self.classes[found.metadata.name] = found
 
     def remove_class(self, found: DeviceClass) -> None:
-        """Take a class away."""
         self.extended.set(self.classes.pop(found.metadata.name, None), None)
 
     def set_slice(self, found: ResourceSlice) -> None:
-        """Take a slice of a pool that appeared or changed."""
+        """Add or update a ResourceSlice."""
         self._pools.set(found)
 
     def remove_slice(self, found: ResourceSlice) -> None:
-        """Take a slice away."""
         self._pools.remove(found.metadata.name)
 
     def objection(self, pod: Pod) -> str:
-        """Return why a pod cannot have its claims; empty if they are there."""
+        """Return why a pod's ResourceClaims are not usable; empty if they are."""
         meta = pod.metadata
         for entry in pod.spec.resource_claims:
             name = device_claims.claim_name(pod, entry)
@@ -111,11 +110,11 @@ class Devices:
         return ""
 
     def concerns(self, info: PodInfo) -> bool:
-        """Whether a pod needs devices, or may."""
+        """Whether a pod has ResourceClaims or DRA-backed extended resources."""
         return bool(info.device_claims or self.extended.wanted(info.requests))
 
     def needs(self, info: PodInfo) -> Needs | str:
-        """Return what a pod needs, or why it cannot run anywhere now."""
+        """Return a pod's device needs, or the reason why it is unschedulable on every node."""
         pod = info.pod
         if why := self.objection(pod):
             return why
@@ -140,11 +139,11 @@ class Devices:
 
     @property
     def nodes(self) -> Collection[str] | None:
-        """The nodes that have devices; None if that is not known without asking each."""
+        """The nodes that have devices; None if each node must be checked."""
         return self._pools.nodes
 
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
-        """Return the devices that a node has for all claims without any, or why it has none."""
+        """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""
         found: list[list[AllocatedDevice]] | str = []
         if wanted := needs.at(node):
             found = allocate(wanted, node, self._pools, self._usage, needs.effort)
@@ -153,7 +152,7 @@ class Devices:
         return found
 
     def assume(self, info: PodInfo, node: NodeInfo) -> None:
-        """Count a pod's devices as given away from now on."""
+        """Assume the allocation of a pod's devices on a node."""
         needs = self.needs(info)
         found = self.find(needs, node) if isinstance(needs, Needs) else needs
         if isinstance(needs, str) or isinstance(found, str):
@@ -166,7 +165,7 @@ class Devices:
                 self._to_make[info.uid] = each
 
     def forget(self, pod_uid: str) -> bool:
-        """Take back what was promised to a pod; return whether anything was."""
+        """Drop a pod's assumed allocations; return whether it had any."""
         self._to_make.pop(pod_uid, None)
         uids = [uid for uid, (owner, _) in self._promised.items() if owner == pod_uid]
         for uid in uids:
@@ -175,16 +174,16 @@ class Devices:
         return bool(uids)
 
     def promised(self, uid: str) -> AllocationResult | None:
-        """Return what was decided on a claim and is not written yet."""
+        """Return a ResourceClaim's assumed allocation that is not written yet."""
         _, found = self._promised.get(uid, ("", None))
         return found
 
     def to_make(self, pod_uid: str) -> PendingClaim | None:
-        """Return the claim that is to be made for a pod's extended resources, if one is."""
+        """Return the ResourceClaim to create for a pod's extended resources, if any."""
         return self._to_make.get(pod_uid)
 
     def made(self, pod_uid: str, claim: ResourceClaim) -> None:
-        """Take the claim that was made: what was promised is its own."""
+        """Move the assumed allocation to the newly created ResourceClaim."""
         uid = self._to_make[pod_uid].claim.metadata.uid
         if (promised := self._promised.pop(uid, None)) is not None:
             self._count(uid, None)
@@ -192,15 +191,17 @@ class Devices:
             self._count(claim.metadata.uid, promised[1])
 
     def settled(self, pod_uid: str) -> None:
-        """A pod knows the claim that was made for it."""
+        """Record that the pod's status now names its extended resource claim."""
         self._to_make.pop(pod_uid, None)
 
     def leftover(self, pod: Pod) -> ResourceClaim | None:
-        """Return a claim for extended resources from an attempt that failed."""
+        """Return a pod's extended resource claim; before binding, it is left from a failed
+        attempt.
+        """
         return self.claims.get(f"{pod.metadata.namespace}/{claim_name(pod)}")
 
     def takes_time(self, info: PodInfo) -> bool:
-        """Whether some of a pod's devices are not ready, or will not be at once."""
+        """Whether any of a pod's devices has binding conditions."""
         promised = (found for owner, found in self._promised.values() if owner == info.uid)
         given = (claim.status.allocation for claim in self.held_by(info.pod))
         return any(
@@ -211,12 +212,12 @@ class Devices:
         )
 
     def held_by(self, pod: Pod) -> list[ResourceClaim]:
-        """Return a pod's claims, that for extended resources included."""
+        """Return a pod's ResourceClaims, including the one for extended resources."""
         extended = self.leftover(pod)
         return [*self._of(pod), *([extended] if extended is not None else [])]
 
     def stuck(self, pod: Pod, nodes: Iterable[NodeInfo]) -> ResourceClaim | None:
-        """Return a claim that keeps a pod from one of the nodes, and that nobody else uses."""
+        """Return an unshared ResourceClaim whose allocation excludes one of the nodes."""
         for claim in self._of(pod):
             users = {each.uid for each in claim.status.reserved_for}
             if users <= {pod.metadata.uid} and not all(reaches(claim, node) for node in nodes):
@@ -230,7 +231,7 @@ class Devices:
                 yield claim
 
     def _count(self, uid: str, given: AllocationResult | None) -> None:
-        """Count what a claim has, instead of what it had."""
+        """Replace a ResourceClaim's allocation in the usage counts."""
         old = self._counted.pop(uid, None)
         if old is not None:
             self._usage.remove(old)
@@ -244,7 +245,7 @@ class Devices:
 
 
 def reaches(claim: ResourceClaim, node: NodeInfo) -> bool:
-    """Whether what a claim was given is to be had at a node."""
+    """Whether a ResourceClaim's allocation is available on a node."""
     given = claim.status.allocation
     selector = given.node_selector if given is not None else None
     return selector is None or any(matches(term, node) for term in selector.node_selector_terms)

@@ -15,19 +15,19 @@ from .requests import PendingClaim, asked
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """Found once for a decision."""
+    """A pod's device needs, computed once per scheduling cycle."""
 
     pod: Pod
     allocated: tuple[ResourceClaim, ...] = ()
     asked: tuple[PendingClaim, ...] = ()
     extended: Mapping[str, DeviceClass] = field(default_factory=dict)
-    """Resources that devices of a class stand for at nodes that do not have them."""
+    """Extended resources that a DeviceClass backs on nodes that do not advertise them."""
     effort: SearchBudget = field(default_factory=SearchBudget)
     _claims: dict[tuple[str, ...], PendingClaim] = field(default_factory=dict)
-    """For such resources, by which of them a node lacks."""
+    """The claims for those resources, by the set of resources that a node lacks."""
 
     def at(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
-        """Return the claims that need devices of a node."""
+        """Return the ResourceClaims that must be allocated on a node."""
         lacking = tuple(name for name in self.extended if not node.allocatable.get(name))
         if not lacking:
             return self.asked

@@ -1,7 +1,7 @@
 """Device pools, which DRA drivers publish as ResourceSlices, one generation at a time.
 
-Source: structured/internal/incubating/pools_incubating.go. Differs: whether a pool is right is
-judged for all of it, not for what is to be had at one node.
+Source: structured/internal/incubating/pools_incubating.go. Differs: a pool is validated as a whole,
+not only the part that one node can access.
 """
 
 from collections import Counter
@@ -19,21 +19,21 @@ from .slices import Part, Slice
 from .usage import PoolId, Usage
 
 Counters = dict[tuple[str, str], Decimal]
-"""By set and name."""
+"""By counter set and counter name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What the newest generation of a pool says."""
+    """The devices and counters of a pool's newest generation."""
 
     parts: tuple[Part, ...] = ()
     devices: Mapping[str, Device] = field(default_factory=dict)
     counters: Counters = field(default_factory=dict)
     is_incomplete: bool = False
-    """Whether slices are still to come."""
+    """Whether some of the generation's ResourceSlices are missing."""
     is_invalid: bool = False
     is_last: bool = False
-    """Whether others are tried first: its devices take time to be ready."""
+    """Whether the pool is tried last, because its devices have binding conditions."""
 
 
 class Pool:
@@ -47,7 +47,7 @@ class Pool:
 
     @property
     def content(self) -> Content:
-        """What there is now."""
+        """The content of the newest generation; cached."""
         if self._content is None:
             newest = max(each.spec.pool.generation for each in self.slices.values())
             self._content = _content(
@@ -60,18 +60,18 @@ class Pool:
         return self._content
 
     def change(self) -> None:
-        """Look again at the slices."""
+        """Invalidate the cached content after a ResourceSlice changed."""
         self._content = self._left = None
 
     def touch(self) -> None:
-        """Look again at who has the devices."""
+        """Invalidate the cached availability after an allocation changed."""
         self._left = None
         if self._content is not None:
             for part in self._content.parts:
                 part.touch()
 
     def left(self, usage: Usage) -> Counters:
-        """Return what is left of the counters that devices share."""
+        """Return the remaining amounts of the shared counters."""
         if self._left is None:
             content = self.content
             self._left = dict(content.counters)
@@ -83,15 +83,15 @@ class Pool:
 
 
 class Pools:
-    """All pools, by event, and which of them a node may reach."""
+    """All pools, updated by watch events and indexed by node."""
 
     def __init__(self) -> None:
         self._pools: dict[PoolId, Pool] = {}
         self._slices: dict[str, Pool] = {}
-        self._places: dict[str, Counter[PoolId]] = {}  # by node; empty: not at a single one
+        self._places: dict[str, Counter[PoolId]] = {}  # by node name; "" for multi-node slices
 
     def set(self, found: ResourceSlice) -> None:
-        """Take a slice that appeared or changed."""
+        """Add or update a ResourceSlice."""
         self.remove(found.metadata.name)
         made = Slice(found)
         pool_id = (found.spec.driver, found.spec.pool.name)
@@ -102,7 +102,7 @@ class Pools:
         self._places.setdefault(made.spec.node_name or "", Counter())[pool_id] += 1
 
     def remove(self, name: str) -> None:
-        """Take a slice away."""
+        """Remove a ResourceSlice."""
         pool = self._slices.pop(name, None)
         if pool is None:
             return
@@ -118,15 +118,14 @@ class Pools:
 
     @property
     def nodes(self) -> Collection[str] | None:
-        """The nodes that have devices of their own; None if there are some for several nodes."""
+        """The nodes that have local devices; None if some devices are not node-local."""
         return None if "" in self._places else self._places.keys()
 
     def get(self, pool: PoolId) -> Pool | None:
-        """Return a pool."""
         return self._pools.get(pool)
 
     def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[Part]]]:
-        """Return the pools that a node reaches, in the order in which they are tried."""
+        """Return the pools that a node can access, in allocation order."""
         found: list[tuple[Pool, Sequence[Part]]] = []
         for pool_id in {**self._places.get("", {}), **self._places.get(node.name, {})}:
             pool = self._pools[pool_id]
@@ -138,7 +137,7 @@ class Pools:
 
 
 def consumed(device: Device) -> Counters:
-    """Return what a device takes of counters as soon as somebody has it."""
+    """Return the shared counters that a device consumes once it is allocated."""
     return {
         (each.counter_set, name): quantity.parse(counter.value)
         for each in device.consumes_counters

@@ -4,7 +4,7 @@ from pybernetes.api.resource_v1 import AllocatedDeviceStatus, ResourceClaim
 
 
 def readiness(claim: ResourceClaim) -> str | None:
-    """Return "" once pods may use a claim's devices, or why they never will. None: not yet."""
+    """Return "" if a ResourceClaim's devices are ready, the failure, or None while pending."""
     given = claim.status.allocation
     told = {(each.driver, each.pool, each.device): each for each in claim.status.devices}
     is_ready = True

@@ -17,52 +17,51 @@ from pybernetes.machinery.dataclass import dataclass
 ALL = "All"
 
 Selectors = tuple[tuple[str, ...], tuple[str, ...]]
-"""Expressions of a class, and of a request."""
+"""The CEL expressions of the DeviceClass, and those of the request."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClassRequest:
-    """Devices of one class: a request, or one of its alternatives."""
+    """A request or firstAvailable subrequest for devices of one DeviceClass."""
 
     name: str
     """`gpu`, or `gpu/large`."""
     of: DeviceClass
     selectors: Selectors
     count: int | None
-    """None: all that there are."""
+    """None for allocationMode All."""
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: Mapping[str, str] | None = None
     is_admin: bool = False
-    """Whether it is to watch over devices, which others may have."""
+    """Whether the request has adminAccess, which ignores other allocations."""
 
     def is_among(self, names: tuple[str, ...]) -> bool:
-        """Whether one of the names means this; none mean everything."""
+        """Whether `names` includes this request or its parent; empty `names` include all."""
         return not names or self.name in names or self.name.partition("/")[0] in names
 
 
 @dataclass(frozen=True, slots=True)
 class PendingClaim:
-    """A claim that has no devices yet."""
+    """An unallocated ResourceClaim."""
 
     claim: ResourceClaim
     requests: tuple[tuple[ClassRequest, ...], ...]
-    """Each with its alternatives, the best first."""
+    """Each request's alternatives, in order of preference."""
     mappings: tuple[ContainerExtendedResourceRequest, ...] = ()
-    """If the claim is still to be made, for extended resources: which request is for whom."""
+    """The container request mappings, for an extended resource claim that is not created yet."""
 
     @property
     def constraints(self) -> tuple[DeviceConstraint, ...]:
-        """What must hold for the devices together."""
         return self.claim.spec.devices.constraints
 
     @property
     def key(self) -> str:
-        """Namespace/name."""
+        """The ResourceClaim's namespace/name."""
         return f"{self.claim.metadata.namespace}/{self.claim.metadata.name}"
 
 
 def asked(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> PendingClaim | str:
-    """Return what a claim asks for, or which class it needs that is not there."""
+    """Resolve a ResourceClaim's requests; return an error if a DeviceClass is missing."""
     requests = []
     for request in claim.spec.devices.requests:
         wanted = []

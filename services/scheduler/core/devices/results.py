@@ -15,13 +15,13 @@ from pybernetes.api.resource_v1 import (
 from .chosen import AllocatedDevice
 
 _SHARES = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
-"""Ids of shares are made from this and from what they are a share of."""
+"""The UUID namespace for share IDs."""
 
 
 def allocation(
     claim: ResourceClaim, given: Sequence[AllocatedDevice], node: str
 ) -> AllocationResult:
-    """Return what a claim gets when its devices are for a pod on a node."""
+    """Build the AllocationResult for devices allocated on a node."""
     return AllocationResult(
         devices=DeviceAllocationResult(
             results=tuple(_result(claim, number, each) for number, each in enumerate(given)),
@@ -53,7 +53,7 @@ def _result(
 
 
 def _of_classes(given: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
-    """Yield what each class says, once for all requests that name it."""
+    """Yield each DeviceClass's configuration, once for all requests that use the class."""
     wanted = {each.wanted.name: each.wanted.of for each in given}
     for found in {each.metadata.name: each for each in wanted.values()}.values():
         names = tuple(name for name, of in wanted.items() if of is found)
@@ -66,7 +66,7 @@ def _of_classes(given: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationCo
 def _of_claim(
     claim: ResourceClaim, given: Sequence[AllocatedDevice]
 ) -> Iterator[DeviceAllocationConfiguration]:
-    """Yield what the claim itself says, but for alternatives that were not taken."""
+    """Yield the ResourceClaim's configuration, except that of unselected subrequests."""
     for config in claim.spec.devices.config:
         if any(each.wanted.is_among(config.requests) for each in given):
             yield DeviceAllocationConfiguration(
@@ -75,7 +75,7 @@ def _of_claim(
 
 
 def _selector(given: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
-    """Return the nodes at which all devices are to be had; None if that is everywhere."""
+    """Return the selector of the nodes that can access all devices; None for all nodes."""
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []
     for each in given:

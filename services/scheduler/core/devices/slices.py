@@ -12,15 +12,15 @@ from .requests import Selectors
 from .usage import DeviceId, Usage
 
 SELECTORS_MAX = 64
-"""Of so many kinds of requests a slice remembers which devices they mean."""
+"""The most selector sets whose results a slice caches."""
 
 Place = tuple[str | None, bool | None, NodeSelector | None]
-"""Name of a node, or whether it is all, or a selector."""
+"""The nodeName, allNodes and nodeSelector of a slice or device."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Candidate:
-    """A device that may be given away."""
+    """A device that can be allocated."""
 
     id: DeviceId
     device: Device
@@ -28,22 +28,22 @@ class Candidate:
 
     @property
     def place(self) -> Place:
-        """Where it is to be had."""
+        """The nodes that can access the device."""
         found = self.device if self.spec.per_device_node_selection else self.spec
         return found.node_name, found.all_nodes, found.node_selector
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A device of which a selector does not say whether it means it."""
+    """A selector that failed to evaluate for a device."""
 
     is_of_class: bool
-    """Whether the selector is that of the class, not of the claim."""
+    """Whether the selector is the DeviceClass's rather than the ResourceClaim's."""
     text: str
 
 
 class Slice:
-    """What a ResourceSlice says."""
+    """A ResourceSlice, with cached selector results."""
 
     def __init__(self, found: ResourceSlice) -> None:
         self.name = found.metadata.name
@@ -54,14 +54,14 @@ class Slice:
 
     @property
     def place(self) -> Place | None:
-        """Where all its devices are to be had; None if each says so itself."""
+        """The nodes that can access all its devices; None with perDeviceNodeSelection."""
         spec = self.spec
         if spec.per_device_node_selection:
             return None
         return spec.node_name, spec.all_nodes, spec.node_selector
 
     def selected(self, selectors: Selectors) -> Sequence[Candidate | Fault]:
-        """Return the devices that all selectors mean, as long as they can tell."""
+        """Return the devices that match all selectors, and an error for each failed evaluation."""
         if not any(selectors):
             return self.candidates
         if selectors not in self._selected:
@@ -72,7 +72,7 @@ class Slice:
 
 
 class Part:
-    """Slices of one pool, next to each other, that are to be had at the same nodes."""
+    """Consecutive slices of one pool that have the same node selection."""
 
     def __init__(self, place: Place | None, slices: Sequence[Slice]) -> None:
         self._place = place
@@ -80,17 +80,17 @@ class Part:
         self._free: dict[Selectors, Sequence[Candidate | Fault]] = {}
 
     def touch(self) -> None:
-        """Look again at who has the devices."""
+        """Invalidate the cached free devices after an allocation changed."""
         self._free.clear()
 
     def reaches(self, node: NodeInfo) -> bool:
-        """Whether any device is to be had at a node."""
+        """Whether a node can access any of the devices."""
         if self._place is not None:
             return reaches(self._place, node)
         return any(reaches(each.place, node) for found in self._slices for each in found.candidates)
 
     def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | Fault]:
-        """Return the devices that a request means, whoever has them."""
+        """Return the matching devices on a node, whether or not they are allocated."""
         return self._at(
             node, [each for found in self._slices for each in found.selected(selectors)]
         )
@@ -98,7 +98,7 @@ class Part:
     def free(
         self, selectors: Selectors, node: NodeInfo, usage: Usage
     ) -> Sequence[Candidate | Fault]:
-        """Return those that nobody has for himself."""
+        """Return the matching devices on a node that are not allocated exclusively."""
         if selectors not in self._free:
             self._free[selectors] = [
                 each
@@ -117,7 +117,7 @@ class Part:
 
 
 def reaches(place: Place, node: NodeInfo) -> bool:
-    """Whether something is to be had at a node."""
+    """Whether a node selection includes a node."""
     name, is_everywhere, selector = place
     if name:
         return name == node.name
@@ -136,7 +136,7 @@ def _selected(candidates: Sequence[Candidate], selectors: Selectors) -> Iterator
 
 
 def _judged(candidate: Candidate, selectors: Selectors) -> bool | Fault:
-    from pybernetes.cel import device_selectors as cel  # with the first expression
+    from pybernetes.cel import device_selectors as cel  # imported lazily
     from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 
     device = None

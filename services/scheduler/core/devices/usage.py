@@ -13,7 +13,7 @@ PoolId = tuple[str, str]
 
 
 class Usage:
-    """What claims hold, by event. Whoever only watches over a device holds nothing."""
+    """The devices allocated to ResourceClaims; adminAccess allocations are not counted."""
 
     def __init__(self) -> None:
         self._exclusive: Counter[DeviceId] = Counter()
@@ -22,25 +22,23 @@ class Usage:
         self._by_pool: dict[PoolId, Counter[str]] = {}
 
     def is_exclusive(self, device: DeviceId) -> bool:
-        """Whether somebody has the whole device."""
+        """Whether the device is allocated exclusively."""
         return device in self._exclusive
 
     def consumed(self, device: DeviceId) -> dict[str, Decimal] | None:
-        """Return how much of a shared device is given away; None if nobody has a share."""
+        """Return the consumed capacity of a shared device; None if it is unallocated."""
         return self._consumed.get(device)
 
     def in_pool(self, pool: PoolId) -> list[str]:
-        """Return the names of devices that somebody has, or has a share of."""
+        """Return the names of a pool's allocated devices, exclusive or shared."""
         return [*self._by_pool.get(pool, ())]
 
     def add(self, allocation: AllocationResult) -> None:
-        """Count what a claim was given."""
         for given in allocation.devices.results:
             if not given.admin_access:
                 self._count(given, 1)
 
     def remove(self, allocation: AllocationResult) -> None:
-        """Count it no more."""
         for given in allocation.devices.results:
             if not given.admin_access:
                 self._count(given, -1)

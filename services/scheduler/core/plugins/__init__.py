@@ -64,7 +64,7 @@ POINTS: Final[Mapping[str, str]] = {
     "ImageLocality": "score",
     "DefaultBinder": "bind",
 }
-"""Where Kubernetes' plugins do something. Not all of that needs a method here."""
+"""The extension points of the in-tree plugins; not all of them need a method here."""
 
 METHODS: Final[Mapping[str, str]] = {
     "pre_enqueue": "preenqueue",
@@ -73,14 +73,14 @@ METHODS: Final[Mapping[str, str]] = {
     "pre_score": "prescore",
     "score": "score",
 }
-"""What a plugin has to have for an extension point."""
+"""The method that a plugin must have for each extension point."""
 
 _NEEDED: Final = {"queue_sort": "PrioritySort", "bind": "DefaultBinder"}
-"""What no other plugin does."""
+"""The plugins that cannot be disabled, since no other implements their extension point."""
 
 
 def default_profile(cluster: Cluster) -> Profile:
-    """Return the profile that kube-scheduler has without a file."""
+    """Return kube-scheduler's default profile."""
     return profile_of(cluster, ProfileSettings())
 
 
@@ -90,9 +90,9 @@ def profile_of(
     out_of_tree: Mapping[str, OutOfTreePlugin] = {},
     ignored: frozenset[str] = frozenset(),
 ) -> Profile:
-    """Return a profile as settings want it. Raises ValueError with the field that is wrong.
+    """Build a profile from its settings. Raises ValueError naming the invalid field.
 
-    `out_of_tree` are plugins of the user's, by name; `ignored` resources that extenders look after.
+    `out_of_tree` are the user's plugins by name; `ignored` are resources managed by extenders.
     """
     plugins = {**_built_in(cluster, settings, ignored), **out_of_tree}
 
@@ -142,7 +142,7 @@ def profile_of(
 def _built_in(
     cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str]
 ) -> dict[str, Any]:
-    """Return those of Kubernetes' plugins that have methods here, by name."""
+    """Return the in-tree plugins that are implemented as classes, by name."""
     of = settings.args_of
     made = (
         *(SchedulingGates(), NodeUnschedulable(), NodeName(), NodePorts(), TaintToleration()),
@@ -166,7 +166,7 @@ def _check(
     out_of_tree: Mapping[str, OutOfTreePlugin],
     does: Callable[[str, str], bool],
 ) -> None:
-    """Refuse names that nobody has, and plugins where they do nothing."""
+    """Reject unknown plugins, and plugins enabled at a point that they do not implement."""
     for name, point, path in settings.plugins.named():
         if name not in POINTS and name not in out_of_tree:
             raise ValueError(f'plugins.{path}: Not found: "{name}": there is no such plugin')

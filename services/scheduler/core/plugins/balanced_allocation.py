@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class BalancedAllocation:
-    """Prefers nodes whose CPU and memory would be allocated to like shares."""
+    """Prefers nodes whose CPU and memory utilization would be similar."""
 
     name = "NodeResourcesBalancedAllocation"
 
@@ -41,18 +41,18 @@ class BalancedAllocation:
         return int((1 - _deviation(shares)) * SCORE_MAX)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores: they are on the common scale already."""
         return scores
 
     def columnar(self) -> "BalancedForm":
-        """Return the same for all nodes at once."""
         from ..columns.resources import BalancedForm
 
         return BalancedForm(self._resources)
 
 
 def _deviation(shares: Sequence[float]) -> float:
-    """Return the standard deviation, as Kubernetes computes it: other ways round otherwise."""
+    """Return the standard deviation, in Kubernetes' order of operations so that it rounds
+    the same.
+    """
     if len(shares) <= 2:
         return abs(shares[0] - shares[-1]) / 2 if shares else 0.0
     total = squares = 0.0

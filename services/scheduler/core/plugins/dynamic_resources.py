@@ -1,7 +1,7 @@
 """DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
-Source: kube-scheduler plugin of the same name. Differs: a selector that fails keeps the pod from
-the nodes whose devices it was to judge, not from all.
+Source: kube-scheduler plugin of the same name. Differs: a selector that fails to evaluate rejects
+only the nodes with the affected devices, not all nodes.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from ..columns.devices import DynamicResourcesForm
 
 ALTERNATIVES_MAX = 8
-"""Of one request: the first counts so much, the last nothing but one."""
+"""The most subrequests of one request: the first scores this much, the last scores 1."""
 
 
 class DynamicResources:
-    """Rejects nodes that a pod's devices cannot reach, or that have none left for it.
+    """Rejects nodes that cannot access a pod's allocated devices, or lack free ones.
 
-    Prefers those that have what its requests name first.
+    Prefers nodes that satisfy earlier firstAvailable subrequests.
     """
 
     name = "DynamicResources"
@@ -37,15 +37,14 @@ class DynamicResources:
 
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
-        self._needs: tuple[str, Needs | str] = "", ""  # of the pod that is being decided on
-        self._ranks: dict[str, int] = {}  # how early its alternatives come, by node
+        self._needs: tuple[str, Needs | str] = "", ""  # of the pod in the current scheduling cycle
+        self._ranks: dict[str, int] = {}  # the subrequest score, by node
 
     def preenqueue(self, pod: Pod) -> str:
-        """Return why a pod is not to be decided on yet: its claims are still to come."""
+        """Hold a pod back until its ResourceClaims exist and are usable."""
         return self._devices.objection(pod)
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
-        """Return why a pod cannot run anywhere; None if it depends on the node."""
         if not pod.pod.spec.resource_claims and not self.concerns(pod):
             return None
         needs = self._devices.needs(pod)
@@ -54,7 +53,6 @@ class DynamicResources:
         return Rejection(self.name, (needs,)) if isinstance(needs, str) else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if not self.concerns(pod):
             return None
         needs = self._of(pod)
@@ -71,31 +69,29 @@ class DynamicResources:
         return None
 
     def concerns(self, pod: PodInfo) -> bool:
-        """Whether a pod needs devices, or may."""
+        """Whether a pod has ResourceClaims or DRA-backed extended resources."""
         return self._devices.concerns(pod)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return how early the alternatives come that the pod would get there."""
+        """Score a node by how early in firstAvailable its allocated subrequests are."""
         return self.ranks(pod).get(node.name, 0)
 
     def ranks(self, pod: PodInfo) -> Mapping[str, int]:
-        """Return that for the nodes that the pod may run on, as far as it was found out."""
+        """Return the subrequest scores of the nodes that have passed the filter so far."""
         return self._ranks if self._needs[0] == pod.uid else {}
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores, the best as 100."""
         return scaled(scores)
 
     def columnar(self) -> "DynamicResourcesForm":
-        """Return the same for all nodes at once."""
         from ..columns.devices import DynamicResourcesForm
 
         return DynamicResourcesForm(self)
 
     def without(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
-        """Return which nodes have devices, and which resources let a pod do without.
+        """Return the nodes that have devices, and the extended resources that can replace devices.
 
-        All other nodes give one answer. None: each has to be asked.
+        All other nodes get the same result. Return None if each node must be checked.
         """
         needs, nodes = self._of(pod), self._devices.nodes
         if nodes is None or isinstance(needs, str) or not (needs.asked or needs.extended):

@@ -13,14 +13,14 @@ if TYPE_CHECKING:
     from ..columns.images import ImageLocalityForm
 
 SIZE_MIN = 23 << 20
-"""Bytes of images below which it does not matter."""
+"""Total image sizes below this score 0."""
 
 SIZE_MAX = 1000 << 20
-"""Bytes for each container beyond which it matters no more."""
+"""The total image size, per container, that gets the maximum score."""
 
 
 class ImageLocality:
-    """Prefers nodes with large images of the pod, the more so the more nodes have them."""
+    """Prefers nodes that have the pod's large images, weighted by how many nodes have them."""
 
     name = "ImageLocality"
 
@@ -28,7 +28,6 @@ class ImageLocality:
         self._images = images
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return how much of the pod's images is there, 0 to 100."""
         size = sum(
             int(self._images.size_on(node.name, name) * share)
             for name, share in shares(pod, self._images).items()
@@ -37,20 +36,18 @@ class ImageLocality:
         return SCORE_MAX * (min(max(size, SIZE_MIN), most) - SIZE_MIN) // (most - SIZE_MIN)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores: they are on the common scale already."""
         return scores
 
     def columnar(self) -> "ImageLocalityForm":
-        """Return the same for all nodes at once."""
         from ..columns.images import ImageLocalityForm
 
         return ImageLocalityForm(self._images)
 
 
 def shares(pod: PodInfo, images: Images) -> dict[str, float]:
-    """Return which share of the nodes has each image of a pod, without those that none has.
+    """Return the fraction of nodes that have each of a pod's images, omitting zeros.
 
-    One node alone that has an image shall not get all pods.
+    This weighting keeps a single node with an image from attracting all pods.
     """
     spec = pod.pod.spec
     wanted = [each.image for each in (*spec.init_containers, *spec.containers)]
@@ -63,7 +60,7 @@ def shares(pod: PodInfo, images: Images) -> dict[str, float]:
 
 
 def most_of(pod: PodInfo) -> int:
-    """Return the bytes of a pod's images beyond which it matters no more."""
+    """Return the total image size at which a pod's score reaches its maximum."""
     return SIZE_MAX * (len(pod.pod.spec.init_containers) + len(pod.pod.spec.containers))
 
 

@@ -25,29 +25,29 @@ NOT_APART = Rejection(NAME, ("node(s) didn't match pod anti-affinity rules",))
 KEPT_APART = Rejection(NAME, ("node(s) didn't satisfy existing pods anti-affinity rules",))
 
 Place = tuple[Term, Tally]
-"""What pods are meant, or mean others, and the number of them by place."""
+"""An affinity term, and its pod counts by topology domain."""
 
 
 @dataclass(frozen=True, slots=True)
 class AffinityCounts:
-    """What is known about the pods that matter to one that is being decided on."""
+    """The PreFilter state: the counts of existing pods that matter to the incoming pod."""
 
     pod: PodInfo
     revision: int
     near: tuple[Place, ...]
     may_begin: bool
-    """Whether the pod is one of those that it wants to be near to: then it may be the first."""
+    """Whether the pod matches its own affinity terms, and so may be the first of its group."""
     apart: tuple[Place, ...]
     kept_apart: tuple[Place, ...]
-    """Where others want no such pod."""
+    """The anti-affinity terms of existing pods that match the incoming pod."""
     wishes: tuple[tuple[str, Tally, int], ...]
 
     meant: Mapping[Term | None, PodMatcher]
-    """Whom each term means from whom the pod stays apart; None: those it must be near to."""
+    """A matcher for each anti-affinity term; the key None is for all affinity terms together."""
 
     @property
     def is_first(self) -> bool:
-        """Whether nobody is there to be near to, and the pod may begin."""
+        """Whether no pod matches the affinity terms yet, and the pod itself does."""
         return self.may_begin and not any(tally for _, tally in self.near)
 
 
@@ -68,7 +68,6 @@ class InterPodAffinity:
         self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         known, labels = self.answers(pod), node.labels
         for term, tally in known.near:
             value = labels.get(term.topology_key)
@@ -81,7 +80,7 @@ class InterPodAffinity:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield how many pods are too near, on either side's account."""
+        """Yield the violated terms, each with the number of pods that preemption must remove."""
         known, labels = self.answers(pod), node.labels
         if known.near and not self._is_near(known, node, lower):
             yield Excess(NOT_NEAR, 1, nothing)
@@ -93,7 +92,7 @@ class InterPodAffinity:
                 yield Excess(KEPT_APART, count, partial(_says, term))
 
     def _is_near(self, known: AffinityCounts, node: NodeInfo, lower: Sequence[PodInfo]) -> bool:
-        """Whether enough pods that the pod must be near to are left when `lower` have gone."""
+        """Whether the required affinity still holds after the `lower` pods are evicted."""
         gone = sum(map(known.meant[None], lower))
         values = [node.labels.get(term.topology_key) for term, _ in known.near]
         if None in values:
@@ -108,7 +107,7 @@ class InterPodAffinity:
         return all(term.means(other, namespace) for term in terms)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the sum of the weights of all preferences that the node fulfils."""
+        """Return the summed weights of the preferred terms that the node meets."""
         labels = node.labels
         return sum(
             weight * counts.get(labels.get(key, ""), 0)
@@ -117,7 +116,7 @@ class InterPodAffinity:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores on the common scale: the worst is 0, the best 100."""
+        """Scale scores linearly so that the lowest is 0 and the highest 100."""
         least = min(scores.values())
         spread = max(scores.values()) - least
         if not spread:
@@ -125,13 +124,12 @@ class InterPodAffinity:
         return {name: SCORE_MAX * (score - least) // spread for name, score in scores.items()}
 
     def columnar(self) -> "InterPodAffinityForm":
-        """Return the same for all nodes at once."""
         from ..columns.affinity import InterPodAffinityForm
 
         return InterPodAffinityForm(self)
 
     def answers(self, pod: PodInfo) -> AffinityCounts:
-        """Return what is known now; it is the same for all nodes."""
+        """Return the pod's counts, which are the same for all nodes; cached."""
         last = self._last
         if last is None or last.pod is not pod or last.revision != self._counts.revision:
             last = self._last = self._ask(pod)
@@ -159,7 +157,7 @@ class InterPodAffinity:
         )
 
     def _wishes(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
-        """Return what is preferred, by the pod and by those that have their place."""
+        """Return the weighted preferred terms of the pod and of existing pods."""
         args, counts = self._args, self._counts
         if args.ignore_preferred_terms_of_existing_pods and not pod.terms.preferences:
             return ()

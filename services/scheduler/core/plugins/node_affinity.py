@@ -32,7 +32,6 @@ class NodeAffinity:
         self._added = args.added_affinity if args is not None else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if self._added is not None and not _holds(self._added, node):
             return NOT_ALLOWED
         if _is_required_here(pod.pod, node):
@@ -40,7 +39,7 @@ class NodeAffinity:
         return ELSEWHERE
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the weights of the preferences that the node fulfils."""
+        """Return the summed weights of the preferred terms that the node matches."""
         return sum(
             preferred.weight
             for affinity in (self._added, affinity_of(pod.pod))
@@ -50,11 +49,9 @@ class NodeAffinity:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores on the common scale."""
         return scaled(scores)
 
     def columnar(self) -> "NodeAffinityForm":
-        """Return the same for all nodes at once."""
         from ..columns.nodes import NodeAffinityForm
 
         return NodeAffinityForm(self._added)
@@ -76,17 +73,16 @@ def _holds(affinity: NodeAffinitySpec, node: NodeInfo) -> bool:
 
 
 def affinity_of(pod: Pod) -> NodeAffinitySpec | None:
-    """Return what a pod says about nodes."""
     return pod.spec.affinity.node_affinity if pod.spec.affinity is not None else None
 
 
 def picks_nodes(pod: PodInfo) -> bool:
-    """Whether a pod says where it must run."""
+    """Whether a pod has a nodeSelector or a required node affinity."""
     affinity = affinity_of(pod.pod)
     required = affinity and affinity.required_during_scheduling_ignored_during_execution
     return bool(pod.pod.spec.node_selector) or required is not None
 
 
 def _matches_preference(term: NodeSelectorTerm, node: NodeInfo) -> bool:
-    """Whether a preference holds; unlike a required term, an empty one holds everywhere."""
+    """Whether a node matches a preferred term; unlike a required term, an empty one matches all."""
     return not (term.match_expressions or term.match_fields) or matches(term, node)

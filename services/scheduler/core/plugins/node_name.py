@@ -21,14 +21,12 @@ class NodeName:
     wakes_on = frozenset({Change.NODE_ADDED})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         wanted = pod.pod.spec.node_name
         if wanted and wanted != node.name:
             return OTHER_NODE
         return None
 
     def columnar(self) -> "NodeNameForm":
-        """Return the same for all nodes at once."""
         from ..columns.nodes import NodeNameForm
 
         return NodeNameForm()

@@ -15,13 +15,12 @@ TAKEN = Rejection(NAME, ("node(s) didn't have free ports for the requested pod p
 
 
 class NodePorts:
-    """Rejects nodes where another pod holds a host port that the pod wants."""
+    """Rejects nodes on which another pod uses one of the pod's hostPorts."""
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED, Change.POD_REMOVED})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if not pod.host_ports:
             return None
         if collide(pod.host_ports, node.ports):
@@ -29,7 +28,7 @@ class NodePorts:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield how many pods hold a port that the pod wants."""
+        """Yield the number of pods with a conflicting hostPort."""
 
         def holds(other: PodInfo) -> int:
             return collide(pod.host_ports, other.host_ports)
@@ -38,9 +37,9 @@ class NodePorts:
             yield Excess(TAKEN, count, holds)
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return the ports that a pod wants."""
+        """Return the pod's hostPorts."""
         return pod.host_ports or None
 
     def kind(self, node: NodeInfo) -> Hashable:
-        """Return the ports that are taken."""
+        """Return the node's hostPorts in use."""
         return frozenset(node.ports)

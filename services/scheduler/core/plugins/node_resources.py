@@ -1,6 +1,7 @@
 """NodeResourcesFit: a node must fit a pod's requests; the least allocated one scores best.
 
-Or the one with the least, or as a shape says, if a KubeSchedulerConfiguration wants that.
+A KubeSchedulerConfiguration can select MostAllocated or RequestedToCapacityRatio instead.
+
 Source: kube-scheduler plugins/noderesources.
 """
 
@@ -23,7 +24,7 @@ SCALE = SCORE_MAX // 10
 
 
 class NodeResourcesFit:
-    """Rejects nodes where something requested is short; prefers the least allocated, or as told."""
+    """Rejects nodes with insufficient resources, and scores by the configured strategy."""
 
     name = NAME
     wakes_on = frozenset(
@@ -36,9 +37,9 @@ class NodeResourcesFit:
         ignored: frozenset[str] = frozenset(),
         devices: Container[str] = (),
     ) -> None:
-        """`ignored`: further resources of which nodes need not have enough.
+        """`ignored` are additional resources that the filter skips.
 
-        `devices`: those that nodes need not have at all, for devices stand for them.
+        `devices` are extended resources that DRA can provide on nodes that do not advertise them.
         """
         self.devices = devices
         args = args or NodeResourcesFitArgs()
@@ -49,7 +50,7 @@ class NodeResourcesFit:
         self._shape = None if ratio is None else ratio.shape
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not, with everything that is short; None if the pod may run there."""
+        """Return a rejection that lists every insufficient resource; None if the pod fits."""
         reasons = tuple(self._shortages(pod, node))
         if not reasons:
             return None
@@ -78,7 +79,7 @@ class NodeResourcesFit:
         return total // weights if self._shape is None else (2 * total + weights) // (2 * weights)
 
     def _rate(self, used: int, allocatable: int) -> int:
-        """Return the score for what would be used of one resource."""
+        """Return the score for one resource's usage with the pod added."""
         if self._shape is not None:
             return on_line(self._shape, used * SCORE_MAX // allocatable)
         is_packing = self._strategy.type == "MostAllocated"
@@ -93,7 +94,7 @@ class NodeResourcesFit:
                 yield _reason(name)
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield what is short, and by how much."""
+        """Yield each insufficient resource, with the missing amount."""
         over = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
         if over > 0:
             yield Excess(_short(PODS), over, lambda other: 1, is_told_with_others=True)
@@ -103,22 +104,20 @@ class NodeResourcesFit:
                 yield Excess(_short(name), over, _holding(name), is_told_with_others=True)
 
     def _minds(self, name: str, node: NodeInfo) -> bool:
-        """Whether a node has to have enough of a resource."""
+        """Whether the filter checks this resource on this node."""
         if not node.allocatable.get(name) and name in self.devices:
             return False
         return not self.ignores(name)
 
     def ignores(self, name: str) -> bool:
-        """Whether nodes need not have enough of a resource; only extended ones can be ignored."""
+        """Whether the filter ignores a resource; only extended resources can be ignored."""
         group, slash, _ = name.partition("/")
         return bool(slash) and (name in self._ignored or group in self._ignored_groups)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores: they are on the common scale already."""
         return scores
 
     def columnar(self) -> "FitForm":
-        """Return the same for all nodes at once."""
         from ..columns.resources import FitForm
 
         return FitForm(self, self._strategy)
@@ -139,7 +138,7 @@ def _holding(resource: str) -> Callable[[PodInfo], int]:
 
 
 def on_line(shape: Sequence[Point], used: int) -> int:
-    """Return the score for a share in use, in percent: between two points it is on their line."""
+    """Return the score for a utilization percentage, interpolated linearly on the shape."""
     before = shape[0]
     for point in shape:
         if used <= point.utilization:

@@ -14,13 +14,12 @@ TAINT = Taint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
 
 
 class NodeUnschedulable:
-    """Rejects cordoned nodes, except for pods that tolerate the taint cordoning stands for."""
+    """Rejects cordoned nodes, unless the pod tolerates the unschedulable taint."""
 
     name = "NodeUnschedulable"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if node.node is None or not node.node.spec.unschedulable:
             return None
         if tolerates(pod.pod.spec.tolerations, TAINT):
@@ -28,7 +27,7 @@ class NodeUnschedulable:
         return Rejection(self.name, ("node(s) were unschedulable",), is_final=True)
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return what a pod tolerates."""
+        """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
     def kind(self, node: NodeInfo) -> Hashable:

@@ -26,7 +26,6 @@ class NodeVolumeLimits:
         self._attachments = attachments
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         limits = self._attachments.limits_of(node.name) if pod.claims else {}
         wanted = self._volumes.drivers_of(pod.pod) if limits else {}
         if limits.keys().isdisjoint(wanted.values()):
@@ -42,5 +41,5 @@ class NodeVolumeLimits:
         return None
 
     def concerns(self, pod: PodInfo) -> bool:
-        """Whether a pod has volumes."""
+        """Whether a pod has PVCs."""
         return bool(pod.claims)
