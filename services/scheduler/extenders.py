@@ -80,7 +80,7 @@ class Extenders:
         """Whether any has a say in whom a pod drives out."""
         return any(each.settings.preempt_verb for each in self._of(pod))
 
-    async def judge(
+    async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
     ) -> ExtenderResult:
         """Return what is left of the nodes that could run a pod, with scores added.
@@ -113,7 +113,7 @@ class Extenders:
             verb = each.settings.preempt_verb
             if not verb or not found:
                 continue
-            question = core.preemption_question(each.settings, pod, found)
+            question = core.preemption_args(each.settings, pod, found)
 
             def read(answer: Any, extender: Extender = each.settings) -> Sequence[Preemption]:
                 return core.preemptions(extender, answer, pods)
@@ -151,9 +151,9 @@ class Extenders:
         settings = extender.settings
 
         def read(answer: Any) -> dict[str, Rejection]:
-            return core.refusals(settings, answer, nodes)
+            return core.parse_rejections(settings, answer, nodes)
 
-        question = core.question(settings, pod, nodes)
+        question = core.extender_args(settings, pod, nodes)
         found: dict[str, Rejection] = await self._unless_ignored(
             extender, settings.filter_verb, question, read, {}
         )
@@ -167,7 +167,7 @@ class Extenders:
         try:
             found: dict[str, int] = await extender.ask(
                 settings.prioritize_verb,
-                core.question(settings, pod, nodes),
+                core.extender_args(settings, pod, nodes),
                 lambda answer: core.scores(settings, answer),
             )
         except ExtenderError as error:

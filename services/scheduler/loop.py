@@ -191,7 +191,7 @@ class Scheduler:
         """Ask extenders about the nodes that could run a pod; others are decided on meanwhile."""
         nodes = [node for name in totals if (node := self._cluster.node(name)) is not None]
         try:
-            judged = await self._extenders.judge(pod.pod, nodes, totals)
+            judged = await self._extenders.evaluate(pod.pod, nodes, totals)
             work = self._resume(pod, judged, profile)
         except (ExtenderError, PluginError) as error:
             self._binding.discard(pod.uid)

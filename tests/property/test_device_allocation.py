@@ -115,7 +115,7 @@ def test_allocator_is_complete_and_never_allocates_a_device_twice(
         assert isinstance(found, str) != fits(free, claim_spec, left)
         if not isinstance(found, str):
             devices.assume(pod, node_info)
-            promised = devices.promised(name)
+            promised = devices.assumed_allocation(name)
             assert promised is not None
             allocated += [int(each.device) for each in promised.devices.results]
     assert len(set(allocated)) == len(allocated)

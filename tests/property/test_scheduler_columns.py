@@ -17,7 +17,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.columns.decide import Columns
-from pybernetes.services.scheduler.core.explain import judge
+from pybernetes.services.scheduler.core.explain import evaluate_nodes
 from pybernetes.services.scheduler.core.framework import (
     Change,
     NodeInfo,
@@ -287,8 +287,8 @@ def test_columnar_scheduling_matches_per_node_plugins(seed: int) -> None:
         actual = cluster.view(Columns).decide(info, profile, nominations, random.Random(1))
         if not any(each.prefilter(info) for each in profile.prefilters):
             explained = [
-                judge(info, profile, cluster.snapshot(), nominations),
-                cluster.view(Columns).judge(info, profile, nominations),
+                evaluate_nodes(info, profile, cluster.snapshot(), nominations),
+                cluster.view(Columns).evaluate(info, profile, nominations),
             ]
             assert explained[0][0].keys() == explained[1][0].keys()
             assert scores_by_name(*explained[0][1:]) == scores_by_name(*explained[1][1:])

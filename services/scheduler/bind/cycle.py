@@ -59,7 +59,7 @@ class BindingCycle:
     async def _bind_devices(
         self, pod: PodInfo, node: str, profile: Profile, slots: asyncio.Semaphore
     ) -> tuple[Outcome, str]:
-        if profile.devices is None or not self._cluster.devices.takes_time(pod):
+        if profile.devices is None or not self._cluster.devices.has_binding_conditions(pod):
             return Outcome.BOUND, ""
         self._reporter.waits(pod.pod, node)
         slots.release()

@@ -13,7 +13,7 @@ from pybernetes.machinery import device_claims, errors, timestamps
 from pybernetes.machinery.resource import Json
 
 from ..core.cluster import Cluster
-from ..core.devices.inventory import ELSEWHERE, reaches
+from ..core.devices.inventory import NOT_AVAILABLE, is_available_on
 from ..core.devices.readiness import readiness
 from ..core.framework import PodInfo
 from ..core.schedule import Unschedulable
@@ -40,16 +40,16 @@ class DeviceBinder:
             if name := device_claims.claim_name(pod, entry):
                 key = f"{pod.metadata.namespace}/{name}"
                 await self._bind(name, devices.claims.get(key), pod, node)
-        if (extended := devices.to_make(pod.metadata.uid)) is not None:
+        if (extended := devices.claim_to_create(pod.metadata.uid)) is not None:
             claim = await self._create_claim(extended.claim)
-            devices.made(pod.metadata.uid, claim)
+            devices.claim_created(pod.metadata.uid, claim)
             await self._bind(claim.metadata.name, claim, pod, node)
             meta, mappings = pod.metadata, msgspec.to_builtins(extended.mappings)
             claim_status = {"resourceClaimName": claim.metadata.name, "requestMappings": mappings}
             change: Json = {"metadata": {"uid": meta.uid}}
             change["status"] = {"extendedResourceClaimStatus": claim_status}
             await self._client.patch(Pod, meta.name, change, meta.namespace, subresource="status")
-            devices.settled(meta.uid)
+            devices.claim_recorded(meta.uid)
 
     async def bind_and_wait(self, pod: Pod, node: str, timeout_s: float) -> str:
         """Bind a pod's devices, and wait for their binding conditions.
@@ -61,7 +61,7 @@ class DeviceBinder:
         try:
             async with asyncio.timeout(timeout_s):
                 await self.bind(pod, node)
-                while (failure := _readiness(devices.held_by(pod))) is None:
+                while (failure := _readiness(devices.claims_of(pod))) is None:
                     if not self._cluster.is_assumed(uid):
                         return ""  # the pod was deleted, which the Binding will detect
                     await wakeup.wait()
@@ -72,7 +72,7 @@ class DeviceBinder:
             return error.message
         finally:
             del self._waiting[uid]
-        for claim in devices.held_by(pod) if failure else ():
+        for claim in devices.claims_of(pod) if failure else ():
             if {each.uid for each in claim.status.reserved_for} <= {uid}:
                 await self._deallocate(claim)
         return failure
@@ -92,11 +92,11 @@ class DeviceBinder:
         Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.
         """
         rejections = unschedulable.rejections.items() if pod.device_claims else ()
-        if (leftover := self._cluster.devices.leftover(pod.pod)) is not None:
+        if (leftover := self._cluster.devices.extended_claim(pod.pod)) is not None:
             return await self._discard(leftover, pod.uid)
-        names = [name for name, each in rejections if ELSEWHERE in each.reasons]
+        names = [name for name, each in rejections if NOT_AVAILABLE in each.reasons]
         nodes = [node for name in names if (node := self._cluster.node(name)) is not None]
-        claim = self._cluster.devices.stuck(pod.pod, nodes)
+        claim = self._cluster.devices.blocking_claim(pod.pod, nodes)
         if claim is None or await self._deallocate(claim):
             return frozenset()
         return frozenset({pod.uid})
@@ -145,7 +145,7 @@ class DeviceBinder:
     async def _write(self, claim: ResourceClaim, pod: Pod, node: str) -> None:
         change: Json = {}
         if claim.status.allocation is None:
-            allocation = self._cluster.devices.promised(claim.metadata.uid)
+            allocation = self._cluster.devices.assumed_allocation(claim.metadata.uid)
             if allocation is None:
                 raise errors.Invalid(f"claim {_key(claim)} got deallocated in the meantime")
             now = timestamps.format(self._clock.now())
@@ -153,7 +153,9 @@ class DeviceBinder:
             if FINALIZER not in claim.metadata.finalizers:
                 finalizers = [*claim.metadata.finalizers, FINALIZER]
                 claim = await self._patch(claim, {"metadata": {"finalizers": finalizers}})
-        elif (node_info := self._cluster.node(node)) is None or not reaches(claim, node_info):
+        elif (node_info := self._cluster.node(node)) is None or not is_available_on(
+            claim, node_info
+        ):
             raise errors.Invalid(f"claim {_key(claim)} got allocated elsewhere in the meantime")
         if change or not device_claims.is_reserved(claim, pod):
             change |= device_claims.reservation(claim, pod)["status"]

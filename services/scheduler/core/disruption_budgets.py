@@ -11,29 +11,29 @@ from .framework import PodInfo
 from .pod_needs import KNOWN_MAX
 
 
-class Budgets(MutableMapping[str, PodDisruptionBudget]):
+class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     """All PDBs by namespace/name, updated by watch events."""
 
     def __init__(self) -> None:
         self._all: dict[str, PodDisruptionBudget] = {}
         self._selectors: dict[str, dict[str, Selector]] = {}  # by namespace, then namespace/name
-        self._found: dict[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = {}
+        self._matches: dict[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = {}
 
     def __getitem__(self, key: str) -> PodDisruptionBudget:
         return self._all[key]
 
-    def __setitem__(self, key: str, budget: PodDisruptionBudget) -> None:
+    def __setitem__(self, key: str, pdb: PodDisruptionBudget) -> None:
         old = self._all.get(key)
-        self._all[key] = budget
-        if old is None or old.spec.selector != budget.spec.selector:
-            selector = labels.from_label_selector(budget.spec.selector)
-            self._selectors.setdefault(budget.metadata.namespace, {})[key] = selector
-            self._found.clear()
+        self._all[key] = pdb
+        if old is None or old.spec.selector != pdb.spec.selector:
+            selector = labels.from_label_selector(pdb.spec.selector)
+            self._selectors.setdefault(pdb.metadata.namespace, {})[key] = selector
+            self._matches.clear()
 
     def __delitem__(self, key: str) -> None:
         namespace = self._all.pop(key).metadata.namespace
         del self._selectors[namespace][key]
-        self._found.clear()
+        self._matches.clear()
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._all)
@@ -44,28 +44,28 @@ class Budgets(MutableMapping[str, PodDisruptionBudget]):
     def of(self, pod: PodInfo) -> Iterable[str]:
         """Return the PDBs that select a pod, except those that list it in disruptedPods."""
         meta = pod.pod.metadata
-        there = self._selectors.get(meta.namespace)
-        if not there:
+        selectors = self._selectors.get(meta.namespace)
+        if not selectors:
             return ()
-        alike = meta.namespace, frozenset(meta.labels.items())
-        found = self._found.get(alike)
+        cache_key = meta.namespace, frozenset(meta.labels.items())
+        found = self._matches.get(cache_key)
         if found is None:
-            if len(self._found) >= KNOWN_MAX:
-                self._found.clear()
-            found = self._found[alike] = tuple(
-                key for key, selector in there.items() if selector.matches(meta.labels)
+            if len(self._matches) >= KNOWN_MAX:
+                self._matches.clear()
+            found = self._matches[cache_key] = tuple(
+                key for key, selector in selectors.items() if selector.matches(meta.labels)
             )
         return [key for key in found if meta.name not in self._all[key].status.disrupted_pods]
 
-    def broken_by(self, pods: Sequence[PodInfo], leaving: Counter[str]) -> set[str]:
+    def violating(self, pods: Sequence[PodInfo], terminating: Counter[str]) -> set[str]:
         """Return the uids of the pods whose eviction would violate a PDB if all were evicted.
 
         `terminating` counts the evictions per PDB that its status does not reflect yet.
         """
-        gone, kept = leaving.copy(), set()
+        disruptions, violating = terminating.copy(), set()
         for pod in pods if self._all else ():
             for key in self.of(pod):
-                gone[key] += 1
-                if gone[key] > self._all[key].status.disruptions_allowed:
-                    kept.add(pod.uid)
-        return kept
+                disruptions[key] += 1
+                if disruptions[key] > self._all[key].status.disruptions_allowed:
+                    violating.add(pod.uid)
+        return violating

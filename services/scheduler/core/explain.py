@@ -56,13 +56,13 @@ def explain(
 
     Raises PluginError.
     """
-    place = cluster.node_of(pod.uid)
-    if place is None:
+    node_name = cluster.node_of(pod.uid)
+    if node_name is None:
         return _explain(pod, profile, cluster, nominations, preempting)
-    free = msgspec.structs.replace(pod.pod.spec, node_name="")
-    without = PodInfo.of(msgspec.structs.replace(pod.pod, spec=free))
-    with cluster.without_pods([pod], place):
-        return _explain(without, profile, cluster, nominations, preempting)
+    unassigned_spec = msgspec.structs.replace(pod.pod.spec, node_name="")
+    unassigned = PodInfo.of(msgspec.structs.replace(pod.pod, spec=unassigned_spec))
+    with cluster.without_pods([pod], node_name):
+        return _explain(unassigned, profile, cluster, nominations, preempting)
 
 
 def _explain(
@@ -73,50 +73,52 @@ def _explain(
     preempting: Preempting,
 ) -> Explanation:
     for prefilter in profile.prefilters:
-        if why := prefilter.prefilter(pod):
-            return Explanation({node.name: why for node in cluster.snapshot()})
+        if rejection := prefilter.prefilter(pod):
+            return Explanation({node.name: rejection for node in cluster.snapshot()})
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 
-        refusals, names, scores = cluster.view(Columns).judge(pod, profile, nominations)
+        rejections, names, scores = cluster.view(Columns).evaluate(pod, profile, nominations)
     else:
-        refusals, names, scores = judge(pod, profile, cluster.snapshot(), nominations)
+        rejections, names, scores = evaluate_nodes(pod, profile, cluster.snapshot(), nominations)
     if not names:
-        found = preempting.choose(pod, Unschedulable(refusals), profile) if refusals else None
-        return Explanation(refusals, eviction=found)
+        found = preempting.choose(pod, Unschedulable(rejections), profile) if rejections else None
+        return Explanation(rejections, eviction=found)
     weights = [weight for _, weight in profile.scores]
     candidates = [
         Scored(name, sum(map(mul, weights, each)), each)
         for name, *each in zip(names, *scores, strict=True)
     ]
     return Explanation(
-        refusals,
+        rejections,
         sorted(candidates, key=lambda each: (-each.total, each.node)),
         [(plugin.name, weight) for plugin, weight in profile.scores],
     )
 
 
-def judge(
+def evaluate_nodes(
     pod: PodInfo, profile: Profile, nodes: Sequence[NodeInfo], nominations: Nominations
 ) -> tuple[dict[str, Rejection], list[str], list[list[int]]]:
     """Return the rejections, the feasible nodes, and each plugin's scores for those."""
-    refusals = {
-        node.name: why for node in nodes if (why := nominations.rejection(pod, node, profile))
+    rejections = {
+        node.name: rejection
+        for node in nodes
+        if (rejection := nominations.rejection(pod, node, profile))
     }
-    feasible = [node for node in nodes if node.name not in refusals]
+    feasible = [node for node in nodes if node.name not in rejections]
     names = [node.name for node in feasible]
     if not feasible:
-        return refusals, names, []
+        return rejections, names, []
     for prescore in profile.prescores:
         prescore.prescore(pod, feasible)
-    given = (
+    normalised = (
         plugin.normalise({node.name: plugin.score(pod, node) for node in feasible})
         for plugin, _ in profile.scores
     )
-    return refusals, names, [[each[name] for name in names] for each in given]
+    return rejections, names, [[each[name] for name in names] for each in normalised]
 
 
-def unasked(pod: Pod, profiles: Mapping[str, Profile]) -> str:
+def skip_reason(pod: Pod, profiles: Mapping[str, Profile]) -> str:
     """Return why this scheduler ignores a pod; empty if it schedules or has scheduled it."""
     if pod.status.phase in ("Succeeded", "Failed"):
         return f"has terminated: {pod.status.phase}"
@@ -124,14 +126,14 @@ def unasked(pod: Pod, profiles: Mapping[str, Profile]) -> str:
         return "is being deleted"
     profile = profiles.get(scheduler_of(pod))
     if profile is None:
-        here = ", ".join(profiles)
-        return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {here}"
+        names = ", ".join(profiles)
+        return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {names}"
     if not pod.spec.node_name and (delay := profile.delay(pod)):
         return f"is gated: {delay[1]} ({delay[0]})"
     return ""
 
 
-def waits(queued: Queued, now_s: float) -> str:
+def describe_queue_state(queued: Queued, now_s: float) -> str:
     """Describe the queue state of a pending pod."""
     due_s = max(0.0, queued.due_s - now_s)
     match queued.state:
@@ -142,9 +144,9 @@ def waits(queued: Queued, now_s: float) -> str:
         case State.BACKING_OFF:
             return f"failed {_times(queued.attempts)} and will be retried in {due_s:.1f} s"
         case State.REFUSED:
-            who = ", ".join(sorted(filter(None, queued.refused_by))) or "the lack of nodes"
-            told = f"is unschedulable because of {who}"
-            return f"{told}; it was rejected {_times(queued.attempts)}"
+            plugins = ", ".join(sorted(filter(None, queued.refused_by))) or "the lack of nodes"
+            text = f"is unschedulable because of {plugins}"
+            return f"{text}; it was rejected {_times(queued.attempts)}"
 
 
 def _times(count: int) -> str:

@@ -36,7 +36,7 @@ def concerns(extender: Extender, pod: Pod) -> bool:
     )
 
 
-def question(extender: Extender, pod: Pod, nodes: Sequence[NodeInfo]) -> Json:
+def extender_args(extender: Extender, pod: Pod, nodes: Sequence[NodeInfo]) -> Json:
     """Return the ExtenderArgs for a filter or prioritize request."""
     names = [node.name for node in nodes]
     if extender.node_cache_capable:
@@ -48,38 +48,42 @@ def _listed(nodes: Sequence[NodeInfo]) -> Json:
     return {"metadata": {}, "items": [node.node for node in nodes if node.node is not None]}
 
 
-def refusals(extender: Extender, answer: Any, asked: Sequence[NodeInfo]) -> dict[str, Rejection]:
+def parse_rejections(
+    extender: Extender, response: Any, sent: Sequence[NodeInfo]
+) -> dict[str, Rejection]:
     """Parse a filter response into the rejected nodes. Raises ValueError."""
-    found = _fields(answer)
+    found = _fields(response)
     if error := found.get("error"):
         raise ValueError(str(error))
     names = found.get("nodenames") if extender.node_cache_capable else None
     if names is None:
         listed = _fields(found.get("nodes") or {}).get("items") or ()
         names = [_fields(each)["metadata"]["name"] for each in listed]
-    left = [node.name for node in asked]
-    if strangers := sorted({*names} - {*left}):
-        raise ValueError(f'claims a filtered node "{strangers[0]}" which is not among those sent')
-    refused = {name: "node(s) were rejected by an extender" for name in left if name not in names}
+    sent_names = [node.name for node in sent]
+    if unknown := sorted({*names} - {*sent_names}):
+        raise ValueError(f'claims a filtered node "{unknown[0]}" which is not among those sent')
+    rejected = {
+        name: "node(s) were rejected by an extender" for name in sent_names if name not in names
+    }
     final = found.get("failedandunresolvablenodes") or {}
-    refused |= {**(found.get("failednodes") or {}), **final}
+    rejected |= {**(found.get("failednodes") or {}), **final}
     return {
-        name: Rejection(extender.url_prefix, (str(why),), is_final=name in final)
-        for name, why in refused.items()
-        if name in left
+        name: Rejection(extender.url_prefix, (str(reason),), is_final=name in final)
+        for name, reason in rejected.items()
+        if name in sent_names
     }
 
 
-def scores(extender: Extender, answer: Any) -> dict[str, int]:
+def scores(extender: Extender, response: Any) -> dict[str, int]:
     """Return an extender's weighted scores, by node. Raises ValueError."""
-    if not isinstance(answer, list):
+    if not isinstance(response, list):
         raise ValueError("the response is not a list of hosts and scores")
     weight = extender.weight * (SCORE_MAX // EXTENDER_SCORE_MAX)
-    given = map(_fields, answer)
-    return {str(each["host"]): int(each.get("score", 0)) * weight for each in given}
+    entries = map(_fields, response)
+    return {str(each["host"]): int(each.get("score", 0)) * weight for each in entries}
 
 
-def preemption_question(extender: Extender, pod: Pod, found: Sequence[Preemption]) -> Json:
+def preemption_args(extender: Extender, pod: Pod, found: Sequence[Preemption]) -> Json:
     """Return the ExtenderPreemptionArgs for a preempt request."""
 
     def victims(each: Preemption) -> Json:
@@ -89,39 +93,39 @@ def preemption_question(extender: Extender, pod: Pod, found: Sequence[Preemption
         return {"Pods": pods, "NumPDBViolations": each.violations}
 
     by_node = {each.node: victims(each) for each in found}
-    is_short = extender.node_cache_capable
+    uids_only = extender.node_cache_capable
     return {
         "Pod": pod,
-        "NodeNameToVictims": None if is_short else by_node,
-        "NodeNameToMetaVictims": by_node if is_short else None,
+        "NodeNameToVictims": None if uids_only else by_node,
+        "NodeNameToMetaVictims": by_node if uids_only else None,
     }
 
 
 def preemptions(
-    extender: Extender, answer: Any, pods: Mapping[str, Mapping[str, PodInfo]]
+    extender: Extender, response: Any, pods: Mapping[str, Mapping[str, PodInfo]]
 ) -> list[Preemption]:
     """Parse a preempt response into victims; `pods` are the current pods by node and uid.
 
     Raises ValueError.
     """
     found = []
-    for node, said in (_fields(answer).get("nodenametometavictims") or {}).items():
-        victims = _fields(said)
+    for node, entry in (_fields(response).get("nodenametometavictims") or {}).items():
+        victims = _fields(entry)
         uids = [str(_fields(each)["uid"]) for each in victims.get("pods") or ()]
         if not uids:
             if extender.ignorable:
                 continue
             raise ValueError(f'expected at least one victim pod on node "{node}"')
-        there = pods.get(node, {})
-        if missing := next((uid for uid in uids if uid not in there), ""):
+        on_node = pods.get(node, {})
+        if missing := next((uid for uid in uids if uid not in on_node), ""):
             raise ValueError(f"claims to preempt pod (UID: {missing}) which is not on node {node}")
         violations = int(victims.get("numpdbviolations") or 0)
-        found.append(Preemption(node, tuple(there[uid] for uid in uids), violations))
+        found.append(Preemption(node, tuple(on_node[uid] for uid in uids), violations))
     return found
 
 
-def _fields(answer: Any) -> Json:
+def _fields(response: Any) -> Json:
     """Return a JSON object with lowercased keys: Go matches field names case-insensitively."""
-    if not isinstance(answer, dict):
-        raise ValueError(f"{answer!r} is not a JSON object")
-    return {str(key).lower(): value for key, value in answer.items()}
+    if not isinstance(response, dict):
+        raise ValueError(f"{response!r} is not a JSON object")
+    return {str(key).lower(): value for key, value in response.items()}

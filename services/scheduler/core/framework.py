@@ -111,10 +111,10 @@ class PodInfo:
 
     def weighs_like(self, other: "PodInfo") -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
-        mine = self.priority, self.alike, self.requests, self.counted, self.host_ports
-        theirs = other.priority, other.alike, other.requests, other.counted, other.host_ports
-        asks = self.claims, self.device_claims, self.terms
-        return mine == theirs and asks == (other.claims, other.device_claims, other.terms)
+        own = self.priority, self.alike, self.requests, self.counted, self.host_ports
+        others = other.priority, other.alike, other.requests, other.counted, other.host_ports
+        references = self.claims, self.device_claims, self.terms
+        return own == others and references == (other.claims, other.device_claims, other.terms)
 
 
 @dataclass(slots=True)
@@ -270,8 +270,8 @@ class Profile:
     def delay(self, pod: Pod) -> tuple[str, str] | None:
         """Return the PreEnqueue plugin that holds a pod back, and its reason."""
         for plugin in self.preenqueues:
-            if why := plugin.preenqueue(pod):
-                return plugin.name, why
+            if reason := plugin.preenqueue(pod):
+                return plugin.name, reason
         return None
 
     def hints(self) -> dict[str, frozenset[Change]]:

@@ -73,6 +73,6 @@ class Nominations:
         """Return the first rejection, filtering both with and without the nominated pods."""
         if ahead := self.ahead(pod, node):
             with self._cluster.with_pods(ahead, node.name):
-                if why := first_rejection(pod, node, profile):
-                    return why
+                if rejection := first_rejection(pod, node, profile):
+                    return rejection
         return first_rejection(pod, node, profile)

@@ -25,12 +25,12 @@ class OwnerSelectors:
         An empty selector means that the Service was deleted or selects nothing.
         """
         services = self._services.setdefault(namespace, {})
-        wanted = labels.from_map(selector) if selector else None
-        if wanted == services.get(name):
+        parsed = labels.from_map(selector) if selector else None
+        if parsed == services.get(name):
             return False
         self.revision += 1
-        if wanted is not None:
-            services[name] = wanted
+        if parsed is not None:
+            services[name] = parsed
         else:
             del services[name]
         return True

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pybernetes.machinery.dataclass import dataclass
 
 from .cluster import Cluster
-from .disruption_budgets import Budgets
+from .disruption_budgets import PdbIndex
 from .framework import NodeInfo, PodInfo, Profile, Rejection
 from .nominations import Nominations
 from .pod_needs import Likeness
@@ -76,7 +76,7 @@ class Preempting:
         self._cluster = cluster
         self._nominations = nominations
         self._rng = rng
-        self.budgets = Budgets()
+        self.budgets = PdbIndex()
         self._declined: tuple[Unschedulable, Declined] | None = None
         self.evicted: set[str] = set()
         """Uids of victims whose deletion has not been seen yet."""
@@ -206,7 +206,7 @@ class Preempting:
         for each in node.pods.values():
             if each.priority < pod.priority:
                 if each.alike not in guarded:
-                    guarded[each.alike] = bool(self.budgets.broken_by([each], leaving))
+                    guarded[each.alike] = bool(self.budgets.violating([each], leaving))
                 if not guarded[each.alike]:
                     return True
         return False
@@ -227,7 +227,7 @@ class Preempting:
         kept = set()
         if self.budgets:
             staying = [each for each in lower if not self.is_leaving(each)]
-            kept = self.budgets.broken_by(staying, leaving)
+            kept = self.budgets.violating(staying, leaving)
             lower.sort(key=lambda each: each.uid not in kept)
         gone = victims.among(node, lower, excesses)
         gone = [each for each in gone if not self.is_leaving(each)]

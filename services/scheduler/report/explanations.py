@@ -14,7 +14,7 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 from ..core.cluster import Cluster
-from ..core.explain import IN_QUEUE, Explanation, explain, unasked, waits
+from ..core.explain import IN_QUEUE, Explanation, describe_queue_state, explain, skip_reason
 from ..core.framework import PluginError, PodInfo, Profile, scheduler_of
 from ..core.nominations import Nominations
 from ..core.preemption import Declined, Preempting, Preemption
@@ -53,14 +53,16 @@ class Explainer:
         pod = self._pods.get(namespace, name)
         if pod is None:
             raise NotFound(f'pods "{name}" not found')
-        if why := unasked(pod, self._profiles):
+        if why := skip_reason(pod, self._profiles):
             return pod.spec.node_name, why, None
         uid = pod.metadata.uid
         queued, place = self._queue.find(uid), self._cluster.node_of(uid) or ""
         if place:
             state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
         else:
-            state = "" if queued is None else waits(queued, self._clock.monotonic_s())
+            state = (
+                "" if queued is None else describe_queue_state(queued, self._clock.monotonic_s())
+            )
         if promised := self._nominations.node_of(uid):
             state = f"{state}; it is preempting pods on {promised}"
         if self._extenders.judges(pod):

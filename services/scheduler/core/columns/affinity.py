@@ -3,7 +3,12 @@
 import numpy as np
 
 from ..framework import SCORE_MAX, PodInfo
-from ..plugins.inter_pod_affinity import KEPT_APART, NOT_APART, NOT_NEAR, InterPodAffinity
+from ..plugins.inter_pod_affinity import (
+    AFFINITY_MISMATCH,
+    ANTI_AFFINITY_MISMATCH,
+    EXISTING_ANTI_AFFINITY,
+    InterPodAffinity,
+)
 from .counts import at_nodes
 from .results import FilterResults
 from .table import Ints, Table
@@ -15,19 +20,22 @@ class InterPodAffinityForm:
     def __init__(self, plugin: InterPodAffinity) -> None:
         self._plugin = plugin
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes that violate required pod affinity or anti-affinity."""
         state = self._plugin.answers(pod)
         is_first = state.is_first
         for term, tally in state.near:
             if is_first:
-                refusals.reject(table.places(term.topology_key)[0] == 0, NOT_NEAR)
+                filtered.reject(table.places(term.topology_key)[0] == 0, AFFINITY_MISMATCH)
             else:
-                refusals.reject(at_nodes(tally, term.topology_key, table) == 0, NOT_NEAR)
-        for terms, rejection in ((state.apart, NOT_APART), (state.kept_apart, KEPT_APART)):
+                filtered.reject(at_nodes(tally, term.topology_key, table) == 0, AFFINITY_MISMATCH)
+        for terms, rejection in (
+            (state.apart, ANTI_AFFINITY_MISMATCH),
+            (state.kept_apart, EXISTING_ANTI_AFFINITY),
+        ):
             for term, tally in terms:
                 if tally:
-                    refusals.reject(at_nodes(tally, term.topology_key, table) > 0, rejection)
+                    filtered.reject(at_nodes(tally, term.topology_key, table) > 0, rejection)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:

@@ -25,7 +25,7 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
         tally.copy_of = tally.touched = None
         counts = np.zeros(len(codes), np.int64)
         for domain, count in tally.items():
-            if (code := codes.known(domain)) > 0:
+            if (code := codes.lookup(domain)) > 0:
                 counts[code] = count
         return counts
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
@@ -33,7 +33,7 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
         copy = tally.copy_of = _Copy(codes, counts)
         touched = tally.touched = set(tally)
     for domain in touched or ():
-        if (code := codes.known(domain)) > 0:
+        if (code := codes.lookup(domain)) > 0:
             copy.counts[code] = tally.get(domain, 0)
     if touched:
         touched.clear()

@@ -59,11 +59,11 @@ class Columns:
         for prefilter in profile.prefilters:
             if rejection := prefilter.prefilter(pod):
                 return Unschedulable(SameForAll(table.names, rejection), is_for_all=True)
-        refusals = FilterResults(len(table))
-        per_node = self._filter_vectorised(pod, profile.filters, refusals)
-        vectorised_count = len(refusals.reasons)
-        self._filter_nominated(pod, profile, nominations, refusals)
-        rows = refusals.feasible
+        filtered = FilterResults(len(table))
+        per_node = self._filter_vectorised(pod, profile.filters, filtered)
+        vectorised_count = len(filtered.reasons)
+        self._filter_nominated(pod, profile, nominations, filtered)
+        rows = filtered.feasible
         nominated_row = table.row(nominated_node)
         if nominated_row in rows and not _first_rejection(
             pod, table.nodes[nominated_row], per_node
@@ -71,10 +71,10 @@ class Columns:
             rows = np.array([nominated_row])
         elif per_node or any(self._form(plugin) is None for plugin, _ in profile.scores):
             rows = self._candidate_order(pod, profile, rows, rng)
-            rows = self._filter_per_node(pod, rows, per_node, refusals, FEASIBLE_NODES_MIN)
+            rows = self._filter_per_node(pod, rows, per_node, filtered, FEASIBLE_NODES_MIN)
         if not len(rows):
-            self._fix_reason_order(pod, per_node, refusals, vectorised_count)
-            found = Unschedulable(Rejections(table.names, refusals))
+            self._fix_reason_order(pod, per_node, filtered, vectorised_count)
+            found = Unschedulable(Rejections(table.names, filtered))
             if not per_node and not nominated_node and all(map(self._form, profile.prefilters)):
                 self._cache.put(pod, profile, found)
             return found
@@ -83,7 +83,7 @@ class Columns:
         chosen = rows[best[rng.randrange(len(best))]]
         return Assigned(table.names[chosen], Totals(table.names, rows, totals))
 
-    def judge(
+    def evaluate(
         self, pod: PodInfo, profile: Profile, nominations: Nominations
     ) -> tuple[dict[str, Rejection], list[str], list[list[int]]]:
         """Return the rejections, the feasible nodes, and each plugin's scores for those.
@@ -91,31 +91,31 @@ class Columns:
         Unlike `decide`, this evaluates every node, even with per-node plugins.
         """
         self.table.refresh()
-        refusals = FilterResults(len(self.table))
-        per_node = self._filter_vectorised(pod, profile.filters, refusals)
-        vectorised_count = len(refusals.reasons)
-        self._filter_nominated(pod, profile, nominations, refusals)
-        rows = refusals.feasible
+        filtered = FilterResults(len(self.table))
+        per_node = self._filter_vectorised(pod, profile.filters, filtered)
+        vectorised_count = len(filtered.reasons)
+        self._filter_nominated(pod, profile, nominations, filtered)
+        rows = filtered.feasible
         if per_node:
-            rows = self._filter_per_node(pod, rows, per_node, refusals, len(rows))
-            self._fix_reason_order(pod, per_node, refusals, vectorised_count)
+            rows = self._filter_per_node(pod, rows, per_node, filtered, len(rows))
+            self._fix_reason_order(pod, per_node, filtered, vectorised_count)
         scores = [each.tolist() for each in self._scores(pod, profile, rows)] if len(rows) else []
-        return refusals.by_name(self.table.names), [self.table.names[row] for row in rows], scores
+        return filtered.by_name(self.table.names), [self.table.names[row] for row in rows], scores
 
     def _filter_vectorised(
-        self, pod: PodInfo, filters: Sequence[Filter], refusals: FilterResults
+        self, pod: PodInfo, filters: Sequence[Filter], filtered: FilterResults
     ) -> list[_PerNodeFilter]:
         """Run the vectorised filters; return the filters that must still run per node."""
         per_node = []
         for plugin in filters:
             form = self._form(plugin)
-            is_done = form is not None and form.reject(pod, self.table, refusals)
+            is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                per_node.append(_PerNodeFilter(plugin, len(refusals.reasons) - 1))
+                per_node.append(_PerNodeFilter(plugin, len(filtered.reasons) - 1))
         return per_node
 
     def _filter_nominated(
-        self, pod: PodInfo, profile: Profile, nominations: Nominations, refusals: FilterResults
+        self, pod: PodInfo, profile: Profile, nominations: Nominations, filtered: FilterResults
     ) -> None:
         """Reject nodes on which the pod would take resources reserved for nominated pods."""
         names = nominations.ahead_of(pod)
@@ -128,12 +128,12 @@ class Columns:
         reserved = nominated(pod, self.table, nominations)
         for plugin in profile.filters:
             if isinstance(form := self._form(plugin), FitForm):
-                form.reject_with_reserved(reserved, pod, self.table, refusals, check)
+                form.reject_with_reserved(reserved, pod, self.table, filtered, check)
         for row in map(self.table.row, names):
-            if row < 0 or refusals.codes[row]:
+            if row < 0 or filtered.codes[row]:
                 continue  # an already rejected node keeps its reason
             if rejection := check(pod, self.table.nodes[row]):
-                refusals.reject_one(row, rejection)
+                filtered.reject_one(row, rejection)
         self.table.refresh()  # the simulation added nominated pods temporarily
 
     def _candidate_order(
@@ -157,14 +157,14 @@ class Columns:
         pod: PodInfo,
         rows: Ints,
         per_node: Sequence[_PerNodeFilter],
-        refusals: FilterResults,
+        filtered: FilterResults,
         limit: int,
     ) -> Ints:
         """Run the per-node filters until `limit` feasible nodes are found."""
         found: list[int] = []
         for row in rows.tolist():
             if rejection := _first_rejection(pod, self.table.nodes[row], per_node):
-                refusals.reject_one(row, rejection)
+                filtered.reject_one(row, rejection)
                 continue
             found.append(row)
             if len(found) == limit:
@@ -175,17 +175,17 @@ class Columns:
         self,
         pod: PodInfo,
         per_node: Sequence[_PerNodeFilter],
-        refusals: FilterResults,
+        filtered: FilterResults,
         vectorised_count: int,
     ) -> None:
         """Run per-node filters on nodes that later filters rejected, so that the first
         reason wins.
         """
         for each in per_node:
-            later = (refusals.codes > each.after) & (refusals.codes < vectorised_count)
+            later = (filtered.codes > each.after) & (filtered.codes < vectorised_count)
             for row in np.flatnonzero(later).tolist():
                 if rejection := each.plugin.filter(pod, self.table.nodes[row]):
-                    refusals.reject_one(row, rejection)
+                    filtered.reject_one(row, rejection)
 
     def _totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
         """Return the weighted sum of all plugins' scores."""

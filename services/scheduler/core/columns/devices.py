@@ -14,11 +14,11 @@ class DynamicResourcesForm:
     def __init__(self, plugin: DynamicResources) -> None:
         self._plugin = plugin
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes without devices; the plugin checks the others if the pod needs devices."""
         if not self._plugin.concerns(pod):
             return True
-        if (found := self._plugin.without(pod)) is not None:
+        if (found := self._plugin.device_nodes(pod)) is not None:
             nodes, resources = found
             lacking = np.ones(len(table), np.bool_)
             lacking[[row for row in map(table.row, nodes) if row >= 0]] = False
@@ -26,7 +26,7 @@ class DynamicResourcesForm:
                 lacking &= table.allocatable(name) == 0
             for row in np.flatnonzero(lacking)[:1].tolist():
                 if rejection := self._plugin.filter(pod, table.nodes[row]):
-                    refusals.reject(lacking, rejection)
+                    filtered.reject(lacking, rejection)
         return False
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:

@@ -10,7 +10,7 @@ from .table import Ints, Table
 class ArrayFilter(Protocol):
     """A filter that handles all nodes at once."""
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes; return False if the plugin must still be called for each remaining node."""
         ...
 

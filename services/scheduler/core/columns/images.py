@@ -6,7 +6,7 @@ import numpy as np
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..images import Images
-from ..plugins.image_locality import SIZE_MIN, most_of, shares
+from ..plugins.image_locality import SIZE_MIN, max_size_of, shares
 from .table import Ints, Table
 
 
@@ -22,7 +22,7 @@ class ImageLocalityForm:
         for name, share in shares(pod, self._images).items():
             sizes = table.column(("image", name), partial(self._size, name))
             size += (sizes[rows] * share).astype(np.int64)
-        max_size = most_of(pod)
+        max_size = max_size_of(pod)
         scores: Ints = (
             SCORE_MAX * (np.clip(size, SIZE_MIN, max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
         )

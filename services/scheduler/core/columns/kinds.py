@@ -39,7 +39,7 @@ class Kinds:
         self._filter_results: OrderedDict[Hashable, _Results] = OrderedDict()
         self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes, calling the filter once per group."""
         pod_key = self._plugin.question(pod)
         if pod_key is not None:
@@ -51,7 +51,7 @@ class Kinds:
                 return len(results.reasons) - 1
 
             kinds, results = self._results(pod_key, table, self._filter_results)
-            refusals.reject_each(_evaluate(kinds, results, table, evaluate), results.reasons)
+            filtered.reject_each(_evaluate(kinds, results, table, evaluate), results.reasons)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:

@@ -6,7 +6,12 @@ from pybernetes.api.core_v1 import NodeAffinity, NodeSelectorRequirement, NodeSe
 from pybernetes.machinery.node_selectors import matches
 
 from ..framework import SCORE_MAX, PodInfo
-from ..plugins.node_affinity import ELSEWHERE, NOT_ALLOWED, affinity_of, picks_nodes
+from ..plugins.node_affinity import (
+    AFFINITY_MISMATCH,
+    ENFORCED_AFFINITY_MISMATCH,
+    affinity_of,
+    restricts_nodes,
+)
 from ..plugins.node_name import OTHER_NODE
 from ..pod_counts import NODE
 from .results import FilterResults
@@ -19,13 +24,13 @@ _NO_FIELD = ":"
 class NodeNameForm:
     """The vectorised form of NodeName."""
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject all other nodes if the pod sets spec.nodeName."""
         if node_name := pod.pod.spec.node_name:
             others = np.ones(len(table), np.bool_)
             if (row := table.row(node_name)) >= 0:
                 others[row] = False
-            refusals.reject(others, OTHER_NODE)
+            filtered.reject(others, OTHER_NODE)
         return True
 
 
@@ -36,12 +41,12 @@ class NodeAffinityForm:
         """`added` is the profile's addedAffinity, which applies to all pods."""
         self._added = added
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes that do not match the pod's node selector and affinity."""
         if self._added is not None:
-            refusals.reject(~allowed_by(self._added, table), NOT_ALLOWED)
-        if picks_nodes(pod):
-            refusals.reject(~selected_by(pod.pod, table), ELSEWHERE)
+            filtered.reject(~allowed_by(self._added, table), ENFORCED_AFFINITY_MISMATCH)
+        if restricts_nodes(pod):
+            filtered.reject(~selected_by(pod.pod, table), AFFINITY_MISMATCH)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -65,7 +70,7 @@ def selected_by(pod: Pod, table: Table) -> Flags:
     selected = np.ones(len(table), np.bool_)
     for key, value in pod.spec.node_selector.items():
         value_codes, codes = table.places(key)
-        selected &= value_codes == codes.known(value)
+        selected &= value_codes == codes.lookup(value)
     affinity = affinity_of(pod)
     return selected if affinity is None else selected & allowed_by(affinity, table)
 
@@ -105,7 +110,7 @@ def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Ta
         case "In" | "NotIn":
             inside = np.zeros(len(table), np.bool_)
             for value in requirement.values:
-                inside |= value_codes == codes.known(value)
+                inside |= value_codes == codes.lookup(value)
             return inside if requirement.operator == "In" else ~inside
         case "Exists" | "DoesNotExist":
             has_label: Flags = value_codes > 0

@@ -8,7 +8,7 @@ import numpy as np
 from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
-from ..plugins.node_resources import NodeResourcesFit, on_line
+from ..plugins.node_resources import NodeResourcesFit, interpolate
 from ..settings.arguments import ScoringStrategy
 from .nominated import none_nominated
 from .results import FilterResults
@@ -27,12 +27,12 @@ class FitForm:
         self._rates: Ints | None = None
         """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
-            rates = [on_line(ratio.shape, used) for used in range(SCORE_MAX + 1)]
+            rates = [interpolate(ratio.shape, used) for used in range(SCORE_MAX + 1)]
             self._rates = np.array(rates, np.int64)
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes with insufficient resources."""
-        self.reject_with_reserved(none_nominated, pod, table, refusals, self._plugin.filter)
+        self.reject_with_reserved(none_nominated, pod, table, filtered, self._plugin.filter)
         return True
 
     def reject_with_reserved(
@@ -40,7 +40,7 @@ class FitForm:
         reserved: Callable[[str], Ints | int],
         pod: PodInfo,
         table: Table,
-        refusals: FilterResults,
+        filtered: FilterResults,
         check: Callable[[PodInfo, NodeInfo], Rejection | None],
     ) -> None:
         """Reject nodes with insufficient resources after subtracting `reserved`.
@@ -59,11 +59,11 @@ class FitForm:
                 if short.any():
                     insufficient |= short.astype(np.int64) << min(bit, _LAST_BIT)
                     insufficient |= short & (amount > allocatable)
-        insufficient[refusals.codes > 0] = 0
+        insufficient[filtered.codes > 0] = 0
         if insufficient.any():
             kinds, first, codes = np.unique(insufficient, return_index=True, return_inverse=True)
             reasons = [check(pod, table.nodes[row]) for row in first[kinds > 0].tolist()]
-            refusals.reject_each(codes + (kinds[0] > 0), [None, *reasons])
+            filtered.reject_each(codes + (kinds[0] > 0), [None, *reasons])
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Return the weighted average of the resources' scores."""

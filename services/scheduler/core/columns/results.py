@@ -55,9 +55,9 @@ class FilterResults:
 class Rejections(ByNode[Rejection]):
     """Each node's rejection, as a mapping by node name."""
 
-    def __init__(self, names: Sequence[str], refusals: FilterResults) -> None:
+    def __init__(self, names: Sequence[str], filtered: FilterResults) -> None:
         super().__init__(names)
-        self._codes, self._reasons = refusals.codes, refusals.reasons
+        self._codes, self._reasons = filtered.codes, filtered.reasons
 
     def at(self, index: int) -> Rejection:
         rejection = self._reasons[int(self._codes[index])]

@@ -7,7 +7,7 @@ import numpy as np
 from pybernetes.machinery.dataclass import dataclass
 
 from ..framework import SCORE_MAX, PodInfo
-from ..plugins.node_affinity import picks_nodes
+from ..plugins.node_affinity import restricts_nodes
 from ..plugins.pod_topology_spread import (
     HOSTNAME,
     NOWHERE,
@@ -33,7 +33,7 @@ class _DomainCounts:
     counts: Ints
 
     def get(self, domain: str, default: int, /) -> int:
-        code = self.codes.known(domain)
+        code = self.codes.lookup(domain)
         return int(self.counts[code]) if 0 < code < len(self.counts) else default
 
 
@@ -44,7 +44,7 @@ class PodTopologySpreadForm:
         self._plugin = plugin
         self._taints = Kinds(taints)
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes on which the pod would exceed maxSkew."""
         if not self._plugin.needs_labels(pod):
             return True
@@ -57,8 +57,8 @@ class PodTopologySpreadForm:
             has_min_domains = len(counts) >= (each.said.min_domains or 1)
             minimum = int(counts.min()) if has_min_domains else 0
             self_match = each.selector.matches(pod.pod.metadata.labels)
-            refusals.reject(domains == 0, NOWHERE)
-            refusals.reject(pods[domains] > each.said.max_skew + minimum - self_match, TOO_MANY)
+            filtered.reject(domains == 0, NOWHERE)
+            filtered.reject(pods[domains] > each.said.max_skew + minimum - self_match, TOO_MANY)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -105,12 +105,12 @@ class PodTopologySpreadForm:
         counted: Flags = domains > 0
         for key in keys - {spec.topology_key}:
             counted = counted & (table.places(key)[0] > 0)
-        if spec.node_affinity_policy != "Ignore" and picks_nodes(pod):
+        if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
             counted = counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
-            refusals = FilterResults(len(table))
-            self._taints.reject(pod, table, refusals)
-            counted = counted & (refusals.codes == 0)
+            filtered = FilterResults(len(table))
+            self._taints.reject(pod, table, filtered)
+            counted = counted & (filtered.codes == 0)
         is_eligible = np.bincount(domains[counted], minlength=len(codes)) > 0
         if not self._plugin.is_limited(pod, constraint, keys):
             tally = self._plugin.count(pod, constraint.selector, spec.topology_key)

@@ -39,7 +39,7 @@ class Codes:
         """Return a value's code, assigning a new one if needed."""
         return self._by_value.setdefault(value, len(self._by_value))
 
-    def known(self, value: Hashable) -> int:
+    def lookup(self, value: Hashable) -> int:
         """Return a value's code; -1 if no node has it."""
         return self._by_value.get(value, -1)
 
@@ -50,7 +50,7 @@ class Codes:
 @dataclass(slots=True)
 class _Column:
     rows: Ints
-    seen: int
+    position: int
     """The change log position up to which the column is current."""
 
 
@@ -129,17 +129,17 @@ class Table:
         """Like `column`, but vectorised: `compute` takes an array of rows."""
         changes = self._pod_changes if with_pods else self._node_changes
         found = self._columns.get(key)
-        if found is None or found.seen < changes.start:
+        if found is None or found.position < changes.start:
             found = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
             if len(self._columns) > COLUMNS_MAX:
                 self._codes.pop(self._columns.popitem(last=False)[0], None)
-        elif found.seen < changes.end:
+        elif found.position < changes.end:
             if len(found.rows) < len(self):
                 found.rows = _grow(found.rows, len(self))
-            changed = set(changes.rows[found.seen - changes.start :])
+            changed = set(changes.rows[found.position - changes.start :])
             rows = np.array([row for row in changed if row < len(self)], np.int64)
             found.rows[rows] = compute(rows)
-            found.seen = changes.end
+            found.position = changes.end
         self._columns.move_to_end(key)
         return found.rows[: len(self)]
 

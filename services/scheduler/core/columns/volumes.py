@@ -19,16 +19,16 @@ class VolumeBindingForm:
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
 
-    def reject(self, pod: PodInfo, table: Table, refusals: FilterResults) -> bool:
+    def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes outside a bound PV's node affinity; unbound PVCs are checked per node."""
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):
             if volume is None:
-                refusals.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
+                filtered.reject(np.ones(len(table), np.bool_), _MISSING_VOLUME)
                 return True
             affinity = volume.spec.node_affinity
             if affinity is not None and affinity.required is not None:
                 is_match = match_any_term(affinity.required.node_selector_terms, table)
-                refusals.reject(~is_match, _AFFINITY_CONFLICT)
+                filtered.reject(~is_match, _AFFINITY_CONFLICT)
         return not self._volumes.has_unbound(pod.pod)

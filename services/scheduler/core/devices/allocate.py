@@ -15,7 +15,7 @@ from . import capacity
 from .chosen import AllocatedDevice, Chosen
 from .pools import Pools
 from .requests import ClassRequest, PendingClaim
-from .slices import Candidate, Fault, Part
+from .slices import Candidate, Part, SelectorError
 from .usage import DeviceId, Usage
 
 RESULTS_MAX = 32
@@ -68,7 +68,7 @@ class _Search:
         self._usage = usage
         self._pools = pools.at(node)
         self.backtracks_left = 0
-        self._found: dict[tuple[int, str], Sequence[Candidate | Fault]] = {}
+        self._found: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
         self._selected_ids: Sequence[frozenset[DeviceId]] | None = None
         self._equivalence_keys: dict[DeviceId, tuple[object, ...]] = {}
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
@@ -135,7 +135,7 @@ class _Search:
             candidate = self._checked(claim, class_request, found[index])
             if failed and self._equivalence_key(candidate) in failed:
                 continue
-            allocated = self.chosen.judge(claim, class_request, candidate)
+            allocated = self.chosen.evaluate(claim, class_request, candidate)
             if allocated is None:
                 continue
             self.chosen.add(claim, allocated)
@@ -157,7 +157,9 @@ class _Search:
             else class_request.count
         )
 
-    def _devices(self, claim: int, class_request: ClassRequest) -> Sequence[Candidate | Fault]:
+    def _devices(
+        self, claim: int, class_request: ClassRequest
+    ) -> Sequence[Candidate | SelectorError]:
         """Return the candidate devices that match a request, in order."""
         key = claim, class_request.name
         if key not in self._found:
@@ -174,7 +176,7 @@ class _Search:
 
     def _candidates_in(
         self, part: Part, class_request: ClassRequest
-    ) -> Sequence[Candidate | Fault]:
+    ) -> Sequence[Candidate | SelectorError]:
         if class_request.is_admin:
             return part.selected(class_request.selectors, self._node)
         return part.free(class_request.selectors, self._node, self._usage)
@@ -203,12 +205,12 @@ class _Search:
                         yield candidate
 
     def _checked(
-        self, claim: int, class_request: ClassRequest, found: Candidate | Fault
+        self, claim: int, class_request: ClassRequest, found: Candidate | SelectorError
     ) -> Candidate:
         """Return the candidate, or abort the search if its selector failed to evaluate."""
         if isinstance(found, Candidate):
             return found
-        name = class_request.of.metadata.name
+        name = class_request.device_class.metadata.name
         source = f"class {name}" if found.is_of_class else f"claim {self._claims[claim].key}"
         raise _SearchAborted(f"{source}: {found.text}")
 

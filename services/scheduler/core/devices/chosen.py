@@ -44,7 +44,7 @@ class Chosen:
         self._counters: dict[PoolId, Counters] = {}
         self.allocated: list[list[AllocatedDevice]] = [[] for _ in claims]
 
-    def judge(
+    def evaluate(
         self, claim: int, request: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
         """Return the allocation of a device to a request; None if it is not possible."""

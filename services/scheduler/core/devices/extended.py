@@ -48,7 +48,7 @@ class ExtendedResources:
     def __contains__(self, resource: object) -> bool:
         return resource in self._classes
 
-    def wanted(self, requests: Amounts) -> dict[str, DeviceClass]:
+    def classes_for(self, requests: Amounts) -> dict[str, DeviceClass]:
         """Return the DeviceClass for each requested resource; the newest if there are several."""
         if not self._classes:
             return {}
@@ -131,10 +131,12 @@ def _requests(
 
 
 def _request(
-    index: int, container: Container, resource: str, kind: str, count: int
+    index: int, container: Container, resource: str, class_name: str, count: int
 ) -> DeviceRequest:
     position = sorted(container.resources.requests if container.resources else ()).index(resource)
-    exactly = ExactDeviceRequest(device_class_name=kind, allocation_mode="ExactCount", count=count)
+    exactly = ExactDeviceRequest(
+        device_class_name=class_name, allocation_mode="ExactCount", count=count
+    )
     return DeviceRequest(name=f"container-{index}-request-{position}", exactly=exactly)
 
 

@@ -23,13 +23,13 @@ from .chosen import AllocatedDevice
 from .extended import ExtendedResources, claim_name
 from .needs import Needs
 from .pools import Pools
-from .requests import PendingClaim, asked
+from .requests import PendingClaim, resolve_claim
 from .results import allocation
 from .usage import Usage
 
 CONSUMERS_MAX = 256
 """The most pods that can reserve one ResourceClaim."""
-ELSEWHERE = "resourceclaim not available on the node"
+NOT_AVAILABLE = "resourceclaim not available on the node"
 
 
 class Devices:
@@ -44,8 +44,8 @@ class Devices:
         self._usage = Usage()
         self._counted: dict[str, AllocationResult] = {}  # by ResourceClaim uid
         # by ResourceClaim uid, with the pod's uid
-        self._promised: dict[str, tuple[str, AllocationResult]] = {}
-        self._to_make: dict[str, PendingClaim] = {}  # by pod uid
+        self._assumed: dict[str, tuple[str, AllocationResult]] = {}
+        self._to_create: dict[str, PendingClaim] = {}  # by pod uid
 
     def set_claim(self, claim: ResourceClaim) -> None:
         """Add or update a ResourceClaim, unless the cached version is newer."""
@@ -59,20 +59,20 @@ class Devices:
                 return
         self.claims[key] = claim
         if claim.status.allocation is not None:
-            self._promised.pop(uid, None)
+            self._assumed.pop(uid, None)
             self._count(uid, claim.status.allocation)
-        elif self.promised(uid) is None:
+        elif self.assumed_allocation(uid) is None:
             self._count(uid, None)
 
     def written(self, claim: ResourceClaim) -> None:
         """Update a ResourceClaim from a write response, unless it has been deleted since."""
-        known = self.claims.get(_key(claim))
-        if known is not None and known.metadata.uid == claim.metadata.uid:
+        cached = self.claims.get(_key(claim))
+        if cached is not None and cached.metadata.uid == claim.metadata.uid:
             self.set_claim(claim)
 
     def remove_claim(self, claim: ResourceClaim) -> None:
         if (old := self.claims.pop(_key(claim), None)) is not None:
-            self._promised.pop(old.metadata.uid, None)
+            self._assumed.pop(old.metadata.uid, None)
             self._count(old.metadata.uid, None)
 
     def set_class(self, found: DeviceClass) -> None:
@@ -111,31 +111,31 @@ class Devices:
 
     def concerns(self, info: PodInfo) -> bool:
         """Whether a pod has ResourceClaims or DRA-backed extended resources."""
-        return bool(info.device_claims or self.extended.wanted(info.requests))
+        return bool(info.device_claims or self.extended.classes_for(info.requests))
 
     def needs(self, info: PodInfo) -> Needs | str:
         """Return a pod's device needs, or the reason why it is unschedulable on every node."""
         pod = info.pod
-        if why := self.objection(pod):
-            return why
-        if self.leftover(pod) is not None:
+        if error := self.objection(pod):
+            return error
+        if self.extended_claim(pod) is not None:
             return "cannot schedule extended resource claim"
-        allocated, still = [], []
-        for claim in self._of(pod):
+        allocated, pending = [], []
+        for claim in self._regular_claims(pod):
             status = claim.status
             if status.allocation is not None:
                 is_full = len(status.reserved_for) >= CONSUMERS_MAX
                 if is_full and not device_claims.is_reserved(claim, pod):
                     return "resourceclaim in use"
                 allocated.append(claim)
-            elif self.promised(claim.metadata.uid) is not None:
+            elif self.assumed_allocation(claim.metadata.uid) is not None:
                 return f"resource claim {_key(claim)} is in the process of being allocated"
-            elif isinstance(found := asked(claim, self.classes), str):
+            elif isinstance(found := resolve_claim(claim, self.classes), str):
                 return found
             else:
-                still.append(found)
-        extended = self.extended.wanted(info.requests)
-        return Needs(pod, tuple(allocated), tuple(still), extended)
+                pending.append(found)
+        extended = self.extended.classes_for(info.requests)
+        return Needs(pod, tuple(allocated), tuple(pending), extended)
 
     @property
     def nodes(self) -> Collection[str] | None:
@@ -145,10 +145,12 @@ class Devices:
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
         """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""
         found: list[list[AllocatedDevice]] | str = []
-        if wanted := needs.at(node):
-            found = allocate(wanted, node, self._pools, self._usage, needs.effort)
-        if not isinstance(found, str) and not all(reaches(each, node) for each in needs.allocated):
-            return ELSEWHERE
+        if pending := needs.at(node):
+            found = allocate(pending, node, self._pools, self._usage, needs.budget)
+        if not isinstance(found, str) and not all(
+            is_available_on(each, node) for each in needs.allocated
+        ):
+            return NOT_AVAILABLE
         return found
 
     def assume(self, info: PodInfo, node: NodeInfo) -> None:
@@ -157,97 +159,99 @@ class Devices:
         found = self.find(needs, node) if isinstance(needs, Needs) else needs
         if isinstance(needs, str) or isinstance(found, str):
             raise ValueError(f"{node.name} cannot run {info.uid}: {found}")
-        for each, given in zip(needs.at(node), found, strict=True):
-            uid, result = each.claim.metadata.uid, allocation(each.claim, given, node.name)
-            self._promised[uid] = info.uid, result
+        for each, allocated in zip(needs.at(node), found, strict=True):
+            uid, result = each.claim.metadata.uid, allocation(each.claim, allocated, node.name)
+            self._assumed[uid] = info.uid, result
             self._count(uid, result)
             if each.mappings:
-                self._to_make[info.uid] = each
+                self._to_create[info.uid] = each
 
     def forget(self, pod_uid: str) -> bool:
         """Drop a pod's assumed allocations; return whether it had any."""
-        self._to_make.pop(pod_uid, None)
-        uids = [uid for uid, (owner, _) in self._promised.items() if owner == pod_uid]
+        self._to_create.pop(pod_uid, None)
+        uids = [uid for uid, (owner, _) in self._assumed.items() if owner == pod_uid]
         for uid in uids:
-            del self._promised[uid]
+            del self._assumed[uid]
             self._count(uid, None)
         return bool(uids)
 
-    def promised(self, uid: str) -> AllocationResult | None:
+    def assumed_allocation(self, uid: str) -> AllocationResult | None:
         """Return a ResourceClaim's assumed allocation that is not written yet."""
-        _, found = self._promised.get(uid, ("", None))
+        _, found = self._assumed.get(uid, ("", None))
         return found
 
-    def to_make(self, pod_uid: str) -> PendingClaim | None:
+    def claim_to_create(self, pod_uid: str) -> PendingClaim | None:
         """Return the ResourceClaim to create for a pod's extended resources, if any."""
-        return self._to_make.get(pod_uid)
+        return self._to_create.get(pod_uid)
 
-    def made(self, pod_uid: str, claim: ResourceClaim) -> None:
+    def claim_created(self, pod_uid: str, claim: ResourceClaim) -> None:
         """Move the assumed allocation to the newly created ResourceClaim."""
-        uid = self._to_make[pod_uid].claim.metadata.uid
-        if (promised := self._promised.pop(uid, None)) is not None:
+        uid = self._to_create[pod_uid].claim.metadata.uid
+        if (assumed := self._assumed.pop(uid, None)) is not None:
             self._count(uid, None)
-            self._promised[claim.metadata.uid] = promised
-            self._count(claim.metadata.uid, promised[1])
+            self._assumed[claim.metadata.uid] = assumed
+            self._count(claim.metadata.uid, assumed[1])
 
-    def settled(self, pod_uid: str) -> None:
+    def claim_recorded(self, pod_uid: str) -> None:
         """Record that the pod's status now names its extended resource claim."""
-        self._to_make.pop(pod_uid, None)
+        self._to_create.pop(pod_uid, None)
 
-    def leftover(self, pod: Pod) -> ResourceClaim | None:
+    def extended_claim(self, pod: Pod) -> ResourceClaim | None:
         """Return a pod's extended resource claim; before binding, it is left from a failed
         attempt.
         """
         return self.claims.get(f"{pod.metadata.namespace}/{claim_name(pod)}")
 
-    def takes_time(self, info: PodInfo) -> bool:
+    def has_binding_conditions(self, info: PodInfo) -> bool:
         """Whether any of a pod's devices has binding conditions."""
-        promised = (found for owner, found in self._promised.values() if owner == info.uid)
-        given = (claim.status.allocation for claim in self.held_by(info.pod))
+        assumed = (found for owner, found in self._assumed.values() if owner == info.uid)
+        allocated = (claim.status.allocation for claim in self.claims_of(info.pod))
         return any(
             result.binding_conditions
-            for each in (*promised, *given)
+            for each in (*assumed, *allocated)
             if each is not None
             for result in each.devices.results
         )
 
-    def held_by(self, pod: Pod) -> list[ResourceClaim]:
+    def claims_of(self, pod: Pod) -> list[ResourceClaim]:
         """Return a pod's ResourceClaims, including the one for extended resources."""
-        extended = self.leftover(pod)
-        return [*self._of(pod), *([extended] if extended is not None else [])]
+        extended = self.extended_claim(pod)
+        return [*self._regular_claims(pod), *([extended] if extended is not None else [])]
 
-    def stuck(self, pod: Pod, nodes: Iterable[NodeInfo]) -> ResourceClaim | None:
+    def blocking_claim(self, pod: Pod, nodes: Iterable[NodeInfo]) -> ResourceClaim | None:
         """Return an unshared ResourceClaim whose allocation excludes one of the nodes."""
-        for claim in self._of(pod):
+        for claim in self._regular_claims(pod):
             users = {each.uid for each in claim.status.reserved_for}
-            if users <= {pod.metadata.uid} and not all(reaches(claim, node) for node in nodes):
+            if users <= {pod.metadata.uid} and not all(
+                is_available_on(claim, node) for node in nodes
+            ):
                 return claim
         return None
 
-    def _of(self, pod: Pod) -> Iterator[ResourceClaim]:
+    def _regular_claims(self, pod: Pod) -> Iterator[ResourceClaim]:
         for key in dict.fromkeys(device_claims.claim_keys(pod)):
             claim = self.claims.get(key)
             if claim is not None and device_claims.EXTENDED_CLAIM not in claim.metadata.annotations:
                 yield claim
 
-    def _count(self, uid: str, given: AllocationResult | None) -> None:
+    def _count(self, uid: str, allocated: AllocationResult | None) -> None:
         """Replace a ResourceClaim's allocation in the usage counts."""
         old = self._counted.pop(uid, None)
         if old is not None:
             self._usage.remove(old)
-        if given is not None:
-            self._counted[uid] = given
-            self._usage.add(given)
-        results = [found for each in (old, given) if each for found in each.devices.results]
+        if allocated is not None:
+            self._counted[uid] = allocated
+            self._usage.add(allocated)
+        results = [found for each in (old, allocated) if each for found in each.devices.results]
         for pool_id in dict.fromkeys((found.driver, found.pool) for found in results):
             if (pool := self._pools.get(pool_id)) is not None:
-                pool.touch()
+                pool.invalidate_usage()
 
 
-def reaches(claim: ResourceClaim, node: NodeInfo) -> bool:
+def is_available_on(claim: ResourceClaim, node: NodeInfo) -> bool:
     """Whether a ResourceClaim's allocation is available on a node."""
-    given = claim.status.allocation
-    selector = given.node_selector if given is not None else None
+    allocated = claim.status.allocation
+    selector = allocated.node_selector if allocated is not None else None
     return selector is None or any(matches(term, node) for term in selector.node_selector_terms)
 
 

@@ -10,7 +10,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..framework import NodeInfo
 from .allocate import SearchBudget
 from .extended import claim_for
-from .requests import PendingClaim, asked
+from .requests import PendingClaim, resolve_claim
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Needs:
     asked: tuple[PendingClaim, ...] = ()
     extended: Mapping[str, DeviceClass] = field(default_factory=dict)
     """Extended resources that a DeviceClass backs on nodes that do not advertise them."""
-    effort: SearchBudget = field(default_factory=SearchBudget)
+    budget: SearchBudget = field(default_factory=SearchBudget)
     _claims: dict[tuple[str, ...], PendingClaim] = field(default_factory=dict)
     """The claims for those resources, by the set of resources that a node lacks."""
 
@@ -32,9 +32,9 @@ class Needs:
         if not lacking:
             return self.asked
         if lacking not in self._claims:
-            made = claim_for(self.pod, {name: self.extended[name] for name in lacking})
+            extended = claim_for(self.pod, {name: self.extended[name] for name in lacking})
             classes = {each.metadata.name: each for each in self.extended.values()}
-            found = asked(made.claim, classes)
+            found = resolve_claim(extended.claim, classes)
             assert isinstance(found, PendingClaim)
-            self._claims[lacking] = PendingClaim(found.claim, found.requests, made.mappings)
+            self._claims[lacking] = PendingClaim(found.claim, found.requests, extended.mappings)
         return *self.asked, self._claims[lacking]

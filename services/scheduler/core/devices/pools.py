@@ -43,7 +43,7 @@ class Pool:
         self.id = pool
         self.slices: dict[str, Slice] = {}
         self._content: Content | None = None
-        self._left: Counters | None = None
+        self._remaining: Counters | None = None
 
     @property
     def content(self) -> Content:
@@ -61,25 +61,25 @@ class Pool:
 
     def change(self) -> None:
         """Invalidate the cached content after a ResourceSlice changed."""
-        self._content = self._left = None
+        self._content = self._remaining = None
 
-    def touch(self) -> None:
+    def invalidate_usage(self) -> None:
         """Invalidate the cached availability after an allocation changed."""
-        self._left = None
+        self._remaining = None
         if self._content is not None:
             for part in self._content.parts:
-                part.touch()
+                part.invalidate_usage()
 
     def left(self, usage: Usage) -> Counters:
         """Return the remaining amounts of the shared counters."""
-        if self._left is None:
+        if self._remaining is None:
             content = self.content
-            self._left = dict(content.counters)
+            self._remaining = dict(content.counters)
             for name in usage.in_pool(self.id):
                 if (device := content.devices.get(name)) is not None:
                     for key, amount in consumed(device).items():
-                        self._left[key] -= amount
-        return self._left
+                        self._remaining[key] -= amount
+        return self._remaining
 
 
 class Pools:
@@ -88,38 +88,38 @@ class Pools:
     def __init__(self) -> None:
         self._pools: dict[PoolId, Pool] = {}
         self._slices: dict[str, Pool] = {}
-        self._places: dict[str, Counter[PoolId]] = {}  # by node name; "" for multi-node slices
+        self._by_node: dict[str, Counter[PoolId]] = {}  # by node name; "" for multi-node slices
 
     def set(self, found: ResourceSlice) -> None:
         """Add or update a ResourceSlice."""
         self.remove(found.metadata.name)
-        made = Slice(found)
+        parsed = Slice(found)
         pool_id = (found.spec.driver, found.spec.pool.name)
         pool = self._pools.setdefault(pool_id, Pool(pool_id))
-        pool.slices[made.name] = made
+        pool.slices[parsed.name] = parsed
         pool.change()
-        self._slices[made.name] = pool
-        self._places.setdefault(made.spec.node_name or "", Counter())[pool_id] += 1
+        self._slices[parsed.name] = pool
+        self._by_node.setdefault(parsed.spec.node_name or "", Counter())[pool_id] += 1
 
     def remove(self, name: str) -> None:
         """Remove a ResourceSlice."""
         pool = self._slices.pop(name, None)
         if pool is None:
             return
-        place = pool.slices.pop(name).spec.node_name or ""
+        node_name = pool.slices.pop(name).spec.node_name or ""
         pool.change()
         if not pool.slices:
             del self._pools[pool.id]
-        self._places[place][pool.id] -= 1
-        if not self._places[place][pool.id]:
-            del self._places[place][pool.id]
-            if not self._places[place]:
-                del self._places[place]
+        self._by_node[node_name][pool.id] -= 1
+        if not self._by_node[node_name][pool.id]:
+            del self._by_node[node_name][pool.id]
+            if not self._by_node[node_name]:
+                del self._by_node[node_name]
 
     @property
     def nodes(self) -> Collection[str] | None:
         """The nodes that have local devices; None if some devices are not node-local."""
-        return None if "" in self._places else self._places.keys()
+        return None if "" in self._by_node else self._by_node.keys()
 
     def get(self, pool: PoolId) -> Pool | None:
         return self._pools.get(pool)
@@ -127,7 +127,7 @@ class Pools:
     def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[Part]]]:
         """Return the pools that a node can access, in allocation order."""
         found: list[tuple[Pool, Sequence[Part]]] = []
-        for pool_id in {**self._places.get("", {}), **self._places.get(node.name, {})}:
+        for pool_id in {**self._by_node.get("", {}), **self._by_node.get(node.name, {})}:
             pool = self._pools[pool_id]
             if parts := [part for part in pool.content.parts if part.reaches(node)]:
                 found.append((pool, parts))
@@ -147,23 +147,23 @@ def consumed(device: Device) -> Counters:
 
 def _content(slices: Sequence[Slice]) -> Content:
     parts = tuple(
-        Part(place, [*found])
-        for place, found in groupby(
+        Part(node_selection, [*found])
+        for node_selection, found in groupby(
             (each for each in slices if not each.spec.shared_counters), lambda each: each.place
         )
     )
     if len(slices) != slices[0].spec.pool.resource_slice_count:
         return Content(parts, is_incomplete=True)
-    every = [device for each in slices for device in each.spec.devices]
-    devices = {device.name: device for device in every}
+    all_devices = [device for each in slices for device in each.spec.devices]
+    devices = {device.name: device for device in all_devices}
     sets = [each.name for found in slices for each in found.spec.shared_counters]
     counters = dict(_counters(slices))
     is_invalid = (
-        len(devices) < len(every)
+        len(devices) < len(all_devices)
         or len({*sets}) < len(sets)
-        or any(not consumed(device).keys() <= counters.keys() for device in every)
+        or any(not consumed(device).keys() <= counters.keys() for device in all_devices)
     )
-    is_last = any(device.binding_conditions for device in every)
+    is_last = any(device.binding_conditions for device in all_devices)
     return Content(parts, devices, counters, is_invalid=is_invalid, is_last=is_last)
 
 

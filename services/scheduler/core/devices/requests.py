@@ -26,7 +26,7 @@ class ClassRequest:
 
     name: str
     """`gpu`, or `gpu/large`."""
-    of: DeviceClass
+    device_class: DeviceClass
     selectors: Selectors
     count: int | None
     """None for allocationMode All."""
@@ -60,36 +60,36 @@ class PendingClaim:
         return f"{self.claim.metadata.namespace}/{self.claim.metadata.name}"
 
 
-def asked(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> PendingClaim | str:
+def resolve_claim(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> PendingClaim | str:
     """Resolve a ResourceClaim's requests; return an error if a DeviceClass is missing."""
     requests = []
     for request in claim.spec.devices.requests:
-        wanted = []
+        alternatives = []
         for name, each in _alternatives(request.name, request.exactly, request.first_available):
             found = classes.get(each.device_class_name)
             if found is None:
                 return f"request {name}: device class {each.device_class_name} does not exist"
-            wanted.append(_wanted(name, each, found))
-        requests.append(tuple(wanted))
+            alternatives.append(_class_request(name, each, found))
+        requests.append(tuple(alternatives))
     return PendingClaim(claim, tuple(requests))
 
 
 def _alternatives(
-    name: str, exactly: ExactDeviceRequest | None, others: tuple[DeviceSubRequest, ...]
+    name: str, exactly: ExactDeviceRequest | None, subrequests: tuple[DeviceSubRequest, ...]
 ) -> Iterator[tuple[str, ExactDeviceRequest | DeviceSubRequest]]:
     if exactly is not None:
         yield name, exactly
-    for each in others:
+    for each in subrequests:
         yield f"{name}/{each.name}", each
 
 
-def _wanted(
-    name: str, found: ExactDeviceRequest | DeviceSubRequest, of: DeviceClass
+def _class_request(
+    name: str, found: ExactDeviceRequest | DeviceSubRequest, device_class: DeviceClass
 ) -> ClassRequest:
     return ClassRequest(
         name,
-        of,
-        (_expressions(of.spec.selectors), _expressions(found.selectors)),
+        device_class,
+        (_expressions(device_class.spec.selectors), _expressions(found.selectors)),
         None if found.allocation_mode == ALL else found.count,
         found.tolerations,
         found.capacity.requests if found.capacity is not None else None,

@@ -19,70 +19,70 @@ _SHARES = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
 
 
 def allocation(
-    claim: ResourceClaim, given: Sequence[AllocatedDevice], node: str
+    claim: ResourceClaim, allocated: Sequence[AllocatedDevice], node: str
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
     return AllocationResult(
         devices=DeviceAllocationResult(
-            results=tuple(_result(claim, number, each) for number, each in enumerate(given)),
-            config=(*_of_classes(given), *_of_claim(claim, given)),
+            results=tuple(_result(claim, number, each) for number, each in enumerate(allocated)),
+            config=(*_class_configs(allocated), *_claim_configs(claim, allocated)),
         ),
-        node_selector=_selector(given, node),
+        node_selector=_selector(allocated, node),
     )
 
 
 def _result(
-    claim: ResourceClaim, number: int, given: AllocatedDevice
+    claim: ResourceClaim, number: int, allocated: AllocatedDevice
 ) -> DeviceRequestAllocationResult:
-    driver, pool, name = given.candidate.id
-    device, share = given.candidate.device, None
-    if given.share is not None:
+    driver, pool, name = allocated.candidate.id
+    device, share = allocated.candidate.device, None
+    if allocated.share is not None:
         share = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
     return DeviceRequestAllocationResult(
-        request=given.wanted.name,
+        request=allocated.wanted.name,
         driver=driver,
         pool=pool,
         device=name,
-        admin_access=given.wanted.is_admin or None,
-        tolerations=given.wanted.tolerations,
+        admin_access=allocated.wanted.is_admin or None,
+        tolerations=allocated.wanted.tolerations,
         binding_conditions=device.binding_conditions,
         binding_failure_conditions=device.binding_failure_conditions,
         share_id=share,
-        consumed_capacity=dict(given.share or {}),
+        consumed_capacity=dict(allocated.share or {}),
     )
 
 
-def _of_classes(given: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
+def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
-    wanted = {each.wanted.name: each.wanted.of for each in given}
-    for found in {each.metadata.name: each for each in wanted.values()}.values():
-        names = tuple(name for name, of in wanted.items() if of is found)
+    classes = {each.wanted.name: each.wanted.device_class for each in allocated}
+    for found in {each.metadata.name: each for each in classes.values()}.values():
+        names = tuple(name for name, device_class in classes.items() if device_class is found)
         for config in found.spec.config:
             yield DeviceAllocationConfiguration(
                 source="FromClass", requests=names, opaque=config.opaque
             )
 
 
-def _of_claim(
-    claim: ResourceClaim, given: Sequence[AllocatedDevice]
+def _claim_configs(
+    claim: ResourceClaim, allocated: Sequence[AllocatedDevice]
 ) -> Iterator[DeviceAllocationConfiguration]:
     """Yield the ResourceClaim's configuration, except that of unselected subrequests."""
     for config in claim.spec.devices.config:
-        if any(each.wanted.is_among(config.requests) for each in given):
+        if any(each.wanted.is_among(config.requests) for each in allocated):
             yield DeviceAllocationConfiguration(
                 source="FromClaim", requests=config.requests, opaque=config.opaque
             )
 
 
-def _selector(given: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
+def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
     """Return the selector of the nodes that can access all devices; None for all nodes."""
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []
-    for each in given:
+    for each in allocated:
         name, _, selector = each.candidate.place
         if name or each.candidate.device.binds_to_node:
-            only = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
-            return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(only,)),))
+            on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
+            return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(on_node,)),))
         for term in selector.node_selector_terms if selector is not None else ():
             fields += [found for found in term.match_fields if found not in fields]
             expressions += [found for found in term.match_expressions if found not in expressions]

@@ -14,7 +14,7 @@ from .usage import DeviceId, Usage
 SELECTORS_MAX = 64
 """The most selector sets whose results a slice caches."""
 
-Place = tuple[str | None, bool | None, NodeSelector | None]
+NodeSelection = tuple[str | None, bool | None, NodeSelector | None]
 """The nodeName, allNodes and nodeSelector of a slice or device."""
 
 
@@ -27,14 +27,14 @@ class Candidate:
     spec: ResourceSliceSpec
 
     @property
-    def place(self) -> Place:
+    def place(self) -> NodeSelection:
         """The nodes that can access the device."""
         found = self.device if self.spec.per_device_node_selection else self.spec
         return found.node_name, found.all_nodes, found.node_selector
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class SelectorError:
     """A selector that failed to evaluate for a device."""
 
     is_of_class: bool
@@ -50,17 +50,17 @@ class Slice:
         self.spec = spec = found.spec
         pool = (spec.driver, spec.pool.name)
         self.candidates = [Candidate((*pool, each.name), each, spec) for each in spec.devices]
-        self._selected: dict[Selectors, Sequence[Candidate | Fault]] = {}
+        self._selected: dict[Selectors, Sequence[Candidate | SelectorError]] = {}
 
     @property
-    def place(self) -> Place | None:
+    def place(self) -> NodeSelection | None:
         """The nodes that can access all its devices; None with perDeviceNodeSelection."""
         spec = self.spec
         if spec.per_device_node_selection:
             return None
         return spec.node_name, spec.all_nodes, spec.node_selector
 
-    def selected(self, selectors: Selectors) -> Sequence[Candidate | Fault]:
+    def selected(self, selectors: Selectors) -> Sequence[Candidate | SelectorError]:
         """Return the devices that match all selectors, and an error for each failed evaluation."""
         if not any(selectors):
             return self.candidates
@@ -74,22 +74,22 @@ class Slice:
 class Part:
     """Consecutive slices of one pool that have the same node selection."""
 
-    def __init__(self, place: Place | None, slices: Sequence[Slice]) -> None:
-        self._place = place
+    def __init__(self, node_selection: NodeSelection | None, slices: Sequence[Slice]) -> None:
+        self._node_selection = node_selection
         self._slices = slices
-        self._free: dict[Selectors, Sequence[Candidate | Fault]] = {}
+        self._free: dict[Selectors, Sequence[Candidate | SelectorError]] = {}
 
-    def touch(self) -> None:
+    def invalidate_usage(self) -> None:
         """Invalidate the cached free devices after an allocation changed."""
         self._free.clear()
 
     def reaches(self, node: NodeInfo) -> bool:
         """Whether a node can access any of the devices."""
-        if self._place is not None:
-            return reaches(self._place, node)
+        if self._node_selection is not None:
+            return reaches(self._node_selection, node)
         return any(reaches(each.place, node) for found in self._slices for each in found.candidates)
 
-    def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | Fault]:
+    def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | SelectorError]:
         """Return the matching devices on a node, whether or not they are allocated."""
         return self._at(
             node, [each for found in self._slices for each in found.selected(selectors)]
@@ -97,28 +97,30 @@ class Part:
 
     def free(
         self, selectors: Selectors, node: NodeInfo, usage: Usage
-    ) -> Sequence[Candidate | Fault]:
+    ) -> Sequence[Candidate | SelectorError]:
         """Return the matching devices on a node that are not allocated exclusively."""
         if selectors not in self._free:
             self._free[selectors] = [
                 each
                 for found in self._slices
                 for each in found.selected(selectors)
-                if isinstance(each, Fault) or not usage.is_exclusive(each.id)
+                if isinstance(each, SelectorError) or not usage.is_exclusive(each.id)
             ]
         return self._at(node, self._free[selectors])
 
     def _at(
-        self, node: NodeInfo, found: Sequence[Candidate | Fault]
-    ) -> Sequence[Candidate | Fault]:
-        if self._place is not None:
+        self, node: NodeInfo, found: Sequence[Candidate | SelectorError]
+    ) -> Sequence[Candidate | SelectorError]:
+        if self._node_selection is not None:
             return found
-        return [each for each in found if isinstance(each, Fault) or reaches(each.place, node)]
+        return [
+            each for each in found if isinstance(each, SelectorError) or reaches(each.place, node)
+        ]
 
 
-def reaches(place: Place, node: NodeInfo) -> bool:
+def reaches(node_selection: NodeSelection, node: NodeInfo) -> bool:
     """Whether a node selection includes a node."""
-    name, is_everywhere, selector = place
+    name, is_everywhere, selector = node_selection
     if name:
         return name == node.name
     if is_everywhere or selector is None:
@@ -126,16 +128,18 @@ def reaches(place: Place, node: NodeInfo) -> bool:
     return any(matches(term, node) for term in selector.node_selector_terms)
 
 
-def _selected(candidates: Sequence[Candidate], selectors: Selectors) -> Iterator[Candidate | Fault]:
+def _selected(
+    candidates: Sequence[Candidate], selectors: Selectors
+) -> Iterator[Candidate | SelectorError]:
     for each in candidates:
-        judged = _judged(each, selectors)
-        if isinstance(judged, Fault):
-            yield judged
-        elif judged:
+        result = _evaluate(each, selectors)
+        if isinstance(result, SelectorError):
+            yield result
+        elif result:
             yield each
 
 
-def _judged(candidate: Candidate, selectors: Selectors) -> bool | Fault:
+def _evaluate(candidate: Candidate, selectors: Selectors) -> bool | SelectorError:
     from pybernetes.cel import device_selectors as cel  # imported lazily
     from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 
@@ -147,7 +151,7 @@ def _judged(candidate: Candidate, selectors: Selectors) -> bool | Fault:
                 if not cel.selects(expression, device):
                     return False
             except CompileError as error:
-                return Fault(is_of_class, f"selector #{index}: CEL compile error: {error}")
+                return SelectorError(is_of_class, f"selector #{index}: CEL compile error: {error}")
             except (EvaluationError, CostExceeded) as error:
-                return Fault(is_of_class, f"selector #{index}: CEL runtime error: {error}")
+                return SelectorError(is_of_class, f"selector #{index}: CEL runtime error: {error}")
     return True

@@ -34,33 +34,33 @@ class Usage:
         return [*self._by_pool.get(pool, ())]
 
     def add(self, allocation: AllocationResult) -> None:
-        for given in allocation.devices.results:
-            if not given.admin_access:
-                self._count(given, 1)
+        for result in allocation.devices.results:
+            if not result.admin_access:
+                self._count(result, 1)
 
     def remove(self, allocation: AllocationResult) -> None:
-        for given in allocation.devices.results:
-            if not given.admin_access:
-                self._count(given, -1)
+        for result in allocation.devices.results:
+            if not result.admin_access:
+                self._count(result, -1)
 
-    def _count(self, given: DeviceRequestAllocationResult, by: int) -> None:
-        device = (given.driver, given.pool, given.device)
+    def _count(self, result: DeviceRequestAllocationResult, delta: int) -> None:
+        device = (result.driver, result.pool, result.device)
         pool = self._by_pool.setdefault(device[:2], Counter())
-        _change(pool, given.device, by)
+        _change(pool, result.device, delta)
         if not pool:
             del self._by_pool[device[:2]]
-        if given.share_id is None:
-            _change(self._exclusive, device, by)
+        if result.share_id is None:
+            _change(self._exclusive, device, delta)
             return
         consumed = self._consumed.setdefault(device, {})
-        for name, amount in given.consumed_capacity.items():
-            consumed[name] = consumed.get(name, Decimal()) + by * quantity.parse(amount)
-        _change(self._shares, device, by)
+        for name, amount in result.consumed_capacity.items():
+            consumed[name] = consumed.get(name, Decimal()) + delta * quantity.parse(amount)
+        _change(self._shares, device, delta)
         if device not in self._shares:
             del self._consumed[device]
 
 
-def _change(counts: Counter[Any], key: Any, by: int) -> None:
-    counts[key] += by
+def _change(counts: Counter[Any], key: Any, delta: int) -> None:
+    counts[key] += delta
     if not counts[key]:
         del counts[key]

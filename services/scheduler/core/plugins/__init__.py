@@ -75,7 +75,7 @@ METHODS: Final[Mapping[str, str]] = {
 }
 """The method that a plugin must have for each extension point."""
 
-_NEEDED: Final = {"queue_sort": "PrioritySort", "bind": "DefaultBinder"}
+_REQUIRED: Final = {"queue_sort": "PrioritySort", "bind": "DefaultBinder"}
 """The plugins that cannot be disabled, since no other implements their extension point."""
 
 
@@ -96,22 +96,22 @@ def profile_of(
     """
     plugins = {**_built_in(cluster, settings, ignored), **out_of_tree}
 
-    def does(name: str, point: str) -> bool:
+    def implements(name: str, point: str) -> bool:
         if name in POINTS:
             return point in POINTS[name].split()
         return point in METHODS and hasattr(out_of_tree.get(name), METHODS[point])
 
-    _check(settings, out_of_tree, does)
-    general = everywhere(DEFAULTS, settings.plugins)
+    _check(settings, out_of_tree, implements)
+    multi_point = everywhere(DEFAULTS, settings.plugins)
 
     def at(point: str) -> dict[str, int]:
-        return chosen(point, settings.plugins, general, does)
+        return chosen(point, settings.plugins, multi_point, implements)
 
-    def having(point: str) -> tuple[Any, ...]:
+    def plugins_at(point: str) -> tuple[Any, ...]:
         found = (plugins.get(name) for name in at(point))
         return tuple(each for each in found if hasattr(each, METHODS[point]))
 
-    for point, name in _NEEDED.items():
+    for point, name in _REQUIRED.items():
         if name not in at(point):
             raise ValueError(
                 f'plugins.{json_name(point)}: Required value: "{name}" cannot be disabled'
@@ -119,10 +119,10 @@ def profile_of(
     binding = [at(each) for each in ("filter", "reserve", "pre_bind")]
     binds_volumes = all("VolumeBinding" in each for each in binding)
     return Profile(
-        preenqueues=having("pre_enqueue"),
-        prefilters=having("pre_filter"),
-        filters=having("filter"),
-        prescores=having("pre_score"),
+        preenqueues=plugins_at("pre_enqueue"),
+        prefilters=plugins_at("pre_filter"),
+        filters=plugins_at("filter"),
+        prescores=plugins_at("pre_score"),
         scores=tuple(
             (plugins[name], weight)
             for name, weight in at("score").items()
@@ -143,33 +143,33 @@ def _built_in(
     cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str]
 ) -> dict[str, Any]:
     """Return the in-tree plugins that are implemented as classes, by name."""
-    of = settings.args_of
-    made = (
+    args_of = settings.args_of
+    plugins = (
         *(SchedulingGates(), NodeUnschedulable(), NodeName(), NodePorts(), TaintToleration()),
-        NodeAffinity(of(args.NodeAffinityArgs)),
-        NodeResourcesFit(of(args.NodeResourcesFitArgs), ignored, cluster.devices.extended),
+        NodeAffinity(args_of(args.NodeAffinityArgs)),
+        NodeResourcesFit(args_of(args.NodeResourcesFitArgs), ignored, cluster.devices.extended),
         VolumeRestrictions(cluster),
         NodeVolumeLimits(cluster.volumes, cluster.attachments),
         VolumeBinding(cluster.volumes),
         VolumeZone(cluster.volumes),
-        PodTopologySpread(cluster, of(args.PodTopologySpreadArgs)),
-        InterPodAffinity(cluster.counts, of(args.InterPodAffinityArgs)),
+        PodTopologySpread(cluster, args_of(args.PodTopologySpreadArgs)),
+        InterPodAffinity(cluster.counts, args_of(args.InterPodAffinityArgs)),
         DynamicResources(cluster.devices),
-        BalancedAllocation(of(args.NodeResourcesBalancedAllocationArgs)),
+        BalancedAllocation(args_of(args.NodeResourcesBalancedAllocationArgs)),
         ImageLocality(cluster.images),
     )
-    return {each.name: each for each in made}
+    return {each.name: each for each in plugins}
 
 
 def _check(
     settings: ProfileSettings,
     out_of_tree: Mapping[str, OutOfTreePlugin],
-    does: Callable[[str, str], bool],
+    implements: Callable[[str, str], bool],
 ) -> None:
     """Reject unknown plugins, and plugins enabled at a point that they do not implement."""
     for name, point, path in settings.plugins.named():
         if name not in POINTS and name not in out_of_tree:
             raise ValueError(f'plugins.{path}: Not found: "{name}": there is no such plugin')
-        if point != "multi_point" and not does(name, point):
-            told = f'plugin "{name}" does not implement {json_name(point)}'
-            raise ValueError(f'plugins.{path}: Invalid value: "{name}": {told}')
+        if point != "multi_point" and not implements(name, point):
+            detail = f'plugin "{name}" does not implement {json_name(point)}'
+            raise ValueError(f'plugins.{path}: Invalid value: "{name}": {detail}')

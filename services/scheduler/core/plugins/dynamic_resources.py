@@ -55,7 +55,7 @@ class DynamicResources:
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not self.concerns(pod):
             return None
-        needs = self._of(pod)
+        needs = self._needs_of(pod)
         if isinstance(needs, str):
             return Rejection(self.name, (needs,), is_final=True)
         found = self._devices.find(needs, node)
@@ -63,8 +63,8 @@ class DynamicResources:
             return Rejection(self.name, (found,), is_final=True)
         if any(map(_has_alternatives, needs.asked)):
             self._ranks[node.name] = sum(
-                _rank(asked, {each.wanted.name for each in given})
-                for asked, given in zip(needs.at(node), found, strict=True)
+                _rank(pending, {each.wanted.name for each in allocated})
+                for pending, allocated in zip(needs.at(node), found, strict=True)
             )
         return None
 
@@ -88,29 +88,29 @@ class DynamicResources:
 
         return DynamicResourcesForm(self)
 
-    def without(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
+    def device_nodes(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
         """Return the nodes that have devices, and the extended resources that can replace devices.
 
         All other nodes get the same result. Return None if each node must be checked.
         """
-        needs, nodes = self._of(pod), self._devices.nodes
+        needs, nodes = self._needs_of(pod), self._devices.nodes
         if nodes is None or isinstance(needs, str) or not (needs.asked or needs.extended):
             return None
         return nodes, () if needs.asked else needs.extended.keys()
 
-    def _of(self, pod: PodInfo) -> Needs | str:
+    def _needs_of(self, pod: PodInfo) -> Needs | str:
         uid, needs = self._needs
         return needs if uid == pod.uid else self._devices.needs(pod)
 
 
-def _has_alternatives(asked: PendingClaim) -> bool:
-    return any(len(request) > 1 for request in asked.requests)
+def _has_alternatives(pending: PendingClaim) -> bool:
+    return any(len(request) > 1 for request in pending.requests)
 
 
-def _rank(asked: PendingClaim, names: Iterable[str]) -> int:
+def _rank(pending: PendingClaim, names: Iterable[str]) -> int:
     return sum(
-        ALTERNATIVES_MAX - place
-        for request in asked.requests
-        for place, wanted in enumerate(request)
-        if "/" in wanted.name and wanted.name in names
+        ALTERNATIVES_MAX - position
+        for request in pending.requests
+        for position, alternative in enumerate(request)
+        if "/" in alternative.name and alternative.name in names
     )

@@ -32,8 +32,8 @@ class ImageLocality:
             int(self._images.size_on(node.name, name) * share)
             for name, share in shares(pod, self._images).items()
         )
-        most = most_of(pod)
-        return SCORE_MAX * (min(max(size, SIZE_MIN), most) - SIZE_MIN) // (most - SIZE_MIN)
+        max_size = max_size_of(pod)
+        return SCORE_MAX * (min(max(size, SIZE_MIN), max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
@@ -50,16 +50,16 @@ def shares(pod: PodInfo, images: Images) -> dict[str, float]:
     This weighting keeps a single node with an image from attracting all pods.
     """
     spec = pod.pod.spec
-    wanted = [each.image for each in (*spec.init_containers, *spec.containers)]
-    wanted += [each.image.reference for each in spec.volumes if each.image is not None]
+    names = [each.image for each in (*spec.init_containers, *spec.containers)]
+    names += [each.image.reference for each in spec.volumes if each.image is not None]
     found: dict[str, float] = {}
-    for name in map(_tagged, wanted):
+    for name in map(_tagged, names):
         if share := images.share_with(name):
             found[name] = found.get(name, 0) + share
     return found
 
 
-def most_of(pod: PodInfo) -> int:
+def max_size_of(pod: PodInfo) -> int:
     """Return the total image size at which a pod's score reaches its maximum."""
     return SIZE_MAX * (len(pod.pod.spec.init_containers) + len(pod.pod.spec.containers))
 

@@ -20,11 +20,13 @@ if TYPE_CHECKING:
     from ..columns.affinity import InterPodAffinityForm
 
 NAME = "InterPodAffinity"
-NOT_NEAR = Rejection(NAME, ("node(s) didn't match pod affinity rules",), is_final=True)
-NOT_APART = Rejection(NAME, ("node(s) didn't match pod anti-affinity rules",))
-KEPT_APART = Rejection(NAME, ("node(s) didn't satisfy existing pods anti-affinity rules",))
+AFFINITY_MISMATCH = Rejection(NAME, ("node(s) didn't match pod affinity rules",), is_final=True)
+ANTI_AFFINITY_MISMATCH = Rejection(NAME, ("node(s) didn't match pod anti-affinity rules",))
+EXISTING_ANTI_AFFINITY = Rejection(
+    NAME, ("node(s) didn't satisfy existing pods anti-affinity rules",)
+)
 
-Place = tuple[Term, Tally]
+TermCounts = tuple[Term, Tally]
 """An affinity term, and its pod counts by topology domain."""
 
 
@@ -34,21 +36,21 @@ class AffinityCounts:
 
     pod: PodInfo
     revision: int
-    near: tuple[Place, ...]
-    may_begin: bool
+    near: tuple[TermCounts, ...]
+    matches_itself: bool
     """Whether the pod matches its own affinity terms, and so may be the first of its group."""
-    apart: tuple[Place, ...]
-    kept_apart: tuple[Place, ...]
+    apart: tuple[TermCounts, ...]
+    kept_apart: tuple[TermCounts, ...]
     """The anti-affinity terms of existing pods that match the incoming pod."""
     wishes: tuple[tuple[str, Tally, int], ...]
 
-    meant: Mapping[Term | None, PodMatcher]
+    matchers: Mapping[Term | None, PodMatcher]
     """A matcher for each anti-affinity term; the key None is for all affinity terms together."""
 
     @property
     def is_first(self) -> bool:
         """Whether no pod matches the affinity terms yet, and the pod itself does."""
-        return self.may_begin and not any(tally for _, tally in self.near)
+        return self.matches_itself and not any(tally for _, tally in self.near)
 
 
 class InterPodAffinity:
@@ -68,41 +70,45 @@ class InterPodAffinity:
         self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        known, labels = self.answers(pod), node.labels
-        for term, tally in known.near:
+        state, labels = self.answers(pod), node.labels
+        for term, tally in state.near:
             value = labels.get(term.topology_key)
-            if value is None or (value not in tally and not known.is_first):
-                return NOT_NEAR
-        if any(labels.get(term.topology_key) in tally for term, tally in known.apart):
-            return NOT_APART
-        if any(labels.get(term.topology_key) in tally for term, tally in known.kept_apart):
-            return KEPT_APART
+            if value is None or (value not in tally and not state.is_first):
+                return AFFINITY_MISMATCH
+        if any(labels.get(term.topology_key) in tally for term, tally in state.apart):
+            return ANTI_AFFINITY_MISMATCH
+        if any(labels.get(term.topology_key) in tally for term, tally in state.kept_apart):
+            return EXISTING_ANTI_AFFINITY
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the violated terms, each with the number of pods that preemption must remove."""
-        known, labels = self.answers(pod), node.labels
-        if known.near and not self._is_near(known, node, lower):
-            yield Excess(NOT_NEAR, 1, nothing)
-        for term, tally in known.apart:
+        state, labels = self.answers(pod), node.labels
+        if state.near and not self._has_affinity_without(state, node, lower):
+            yield Excess(AFFINITY_MISMATCH, 1, nothing)
+        for term, tally in state.apart:
             if count := tally.get(labels.get(term.topology_key, ""), 0):
-                yield Excess(NOT_APART, count, known.meant[term])
-        for term, tally in known.kept_apart:
+                yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
+        for term, tally in state.kept_apart:
             if count := tally.get(labels.get(term.topology_key, ""), 0):
-                yield Excess(KEPT_APART, count, partial(_says, term))
+                yield Excess(EXISTING_ANTI_AFFINITY, count, partial(_anti_affinity_count, term))
 
-    def _is_near(self, known: AffinityCounts, node: NodeInfo, lower: Sequence[PodInfo]) -> bool:
+    def _has_affinity_without(
+        self, state: AffinityCounts, node: NodeInfo, lower: Sequence[PodInfo]
+    ) -> bool:
         """Whether the required affinity still holds after the `lower` pods are evicted."""
-        gone = sum(map(known.meant[None], lower))
-        values = [node.labels.get(term.topology_key) for term, _ in known.near]
+        evicted = sum(map(state.matchers[None], lower))
+        values = [node.labels.get(term.topology_key) for term, _ in state.near]
         if None in values:
             return False
-        left = zip(values, known.near, strict=True)
-        if all(tally.get(value or "", 0) > gone for value, (_, tally) in left):
+        pairs = zip(values, state.near, strict=True)
+        if all(tally.get(value or "", 0) > evicted for value, (_, tally) in pairs):
             return True
-        return known.may_begin and all(sum(tally.values()) == gone for _, tally in known.near)
+        return state.matches_itself and all(
+            sum(tally.values()) == evicted for _, tally in state.near
+        )
 
-    def _means(self, terms: Sequence[Term], other: Pod) -> bool:
+    def _matches_all(self, terms: Sequence[Term], other: Pod) -> bool:
         namespace = self._counts.labels_of(other.metadata.namespace)
         return all(term.means(other, namespace) for term in terms)
 
@@ -117,11 +123,11 @@ class InterPodAffinity:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         """Scale scores linearly so that the lowest is 0 and the highest 100."""
-        least = min(scores.values())
-        spread = max(scores.values()) - least
+        minimum = min(scores.values())
+        spread = max(scores.values()) - minimum
         if not spread:
             return dict.fromkeys(scores, 0)
-        return {name: SCORE_MAX * (score - least) // spread for name, score in scores.items()}
+        return {name: SCORE_MAX * (score - minimum) // spread for name, score in scores.items()}
 
     def columnar(self) -> "InterPodAffinityForm":
         from ..columns.affinity import InterPodAffinityForm
@@ -132,44 +138,48 @@ class InterPodAffinity:
         """Return the pod's counts, which are the same for all nodes; cached."""
         last = self._last
         if last is None or last.pod is not pod or last.revision != self._counts.revision:
-            last = self._last = self._ask(pod)
+            last = self._last = self._count(pod)
         return last
 
-    def _ask(self, pod: PodInfo) -> AffinityCounts:
+    def _count(self, pod: PodInfo) -> AffinityCounts:
         terms, counts = pod.terms, self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
-        near = counts.answer(CountQuery(terms.near)) if terms.near else {}
+        affinity = counts.answer(CountQuery(terms.near)) if terms.near else {}
         return AffinityCounts(
             pod,
             counts.revision,
-            tuple((term, near[term.topology_key]) for term in terms.near),
+            tuple((term, affinity[term.topology_key]) for term in terms.near),
             all(term.means(pod.pod, namespace) for term in terms.near),
             tuple(
                 (term, counts.answer(CountQuery((term,)))[term.topology_key])
                 for term in terms.apart
             ),
             tuple(counts.kept_apart(pod)),
-            self._wishes(pod),
+            self._preferred_terms(pod),
             {
-                None: PodMatcher(partial(self._means, terms.near)),
-                **{term: PodMatcher(partial(self._means, (term,))) for term in terms.apart},
+                None: PodMatcher(partial(self._matches_all, terms.near)),
+                **{term: PodMatcher(partial(self._matches_all, (term,))) for term in terms.apart},
             },
         )
 
-    def _wishes(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
+    def _preferred_terms(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
         """Return the weighted preferred terms of the pod and of existing pods."""
         args, counts = self._args, self._counts
         if args.ignore_preferred_terms_of_existing_pods and not pod.terms.preferences:
             return ()
         return (
             *(
-                (key := wish.term.topology_key, counts.answer(CountQuery((wish.term,)))[key], w)
-                for wish in pod.terms.preferences
-                if (w := wish.weight)
+                (
+                    key := preference.term.topology_key,
+                    counts.answer(CountQuery((preference.term,)))[key],
+                    w,
+                )
+                for preference in pod.terms.preferences
+                if (w := preference.weight)
             ),
             *counts.wished(pod, args.hard_pod_affinity_weight),
         )
 
 
-def _says(term: Term, other: PodInfo) -> int:
+def _anti_affinity_count(term: Term, other: PodInfo) -> int:
     return other.terms.apart.count(term)

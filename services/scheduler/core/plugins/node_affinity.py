@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from ..columns.nodes import NodeAffinityForm
 
 NAME = "NodeAffinity"
-ELSEWHERE = Rejection(NAME, ("node(s) didn't match Pod's node affinity/selector",), is_final=True)
+AFFINITY_MISMATCH = Rejection(
+    NAME, ("node(s) didn't match Pod's node affinity/selector",), is_final=True
+)
 _REASON = "node(s) didn't match scheduler-enforced node affinity"
-NOT_ALLOWED = Rejection(NAME, (_REASON,), is_final=True)
+ENFORCED_AFFINITY_MISMATCH = Rejection(NAME, (_REASON,), is_final=True)
 
 
 class NodeAffinity:
@@ -32,11 +34,11 @@ class NodeAffinity:
         self._added = args.added_affinity if args is not None else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if self._added is not None and not _holds(self._added, node):
-            return NOT_ALLOWED
-        if _is_required_here(pod.pod, node):
+        if self._added is not None and not _matches_required(self._added, node):
+            return ENFORCED_AFFINITY_MISMATCH
+        if _matches_pod(pod.pod, node):
             return None
-        return ELSEWHERE
+        return AFFINITY_MISMATCH
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the summed weights of the preferred terms that the node matches."""
@@ -57,15 +59,15 @@ class NodeAffinity:
         return NodeAffinityForm(self._added)
 
 
-def _is_required_here(pod: Pod, node: NodeInfo) -> bool:
+def _matches_pod(pod: Pod, node: NodeInfo) -> bool:
     labels = node.labels
     if any(labels.get(key) != value for key, value in pod.spec.node_selector.items()):
         return False
     affinity = affinity_of(pod)
-    return affinity is None or _holds(affinity, node)
+    return affinity is None or _matches_required(affinity, node)
 
 
-def _holds(affinity: NodeAffinitySpec, node: NodeInfo) -> bool:
+def _matches_required(affinity: NodeAffinitySpec, node: NodeInfo) -> bool:
     required = affinity.required_during_scheduling_ignored_during_execution
     if not required:
         return True
@@ -76,7 +78,7 @@ def affinity_of(pod: Pod) -> NodeAffinitySpec | None:
     return pod.spec.affinity.node_affinity if pod.spec.affinity is not None else None
 
 
-def picks_nodes(pod: PodInfo) -> bool:
+def restricts_nodes(pod: PodInfo) -> bool:
     """Whether a pod has a nodeSelector or a required node affinity."""
     affinity = affinity_of(pod.pod)
     required = affinity and affinity.required_during_scheduling_ignored_during_execution

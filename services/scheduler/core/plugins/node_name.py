@@ -21,8 +21,8 @@ class NodeName:
     wakes_on = frozenset({Change.NODE_ADDED})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        wanted = pod.pod.spec.node_name
-        if wanted and wanted != node.name:
+        node_name = pod.pod.spec.node_name
+        if node_name and node_name != node.name:
             return OTHER_NODE
         return None
 

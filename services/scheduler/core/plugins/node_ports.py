@@ -11,7 +11,7 @@ from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess
 
 NAME = "NodePorts"
-TAKEN = Rejection(NAME, ("node(s) didn't have free ports for the requested pod ports",))
+PORT_CONFLICT = Rejection(NAME, ("node(s) didn't have free ports for the requested pod ports",))
 
 
 class NodePorts:
@@ -24,17 +24,17 @@ class NodePorts:
         if not pod.host_ports:
             return None
         if collide(pod.host_ports, node.ports):
-            return TAKEN
+            return PORT_CONFLICT
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the number of pods with a conflicting hostPort."""
 
-        def holds(other: PodInfo) -> int:
+        def conflicts(other: PodInfo) -> int:
             return collide(pod.host_ports, other.host_ports)
 
-        if pod.host_ports and (count := sum(map(holds, node.pods.values()))):
-            yield Excess(TAKEN, count, holds)
+        if pod.host_ports and (count := sum(map(conflicts, node.pods.values()))):
+            yield Excess(PORT_CONFLICT, count, conflicts)
 
     def question(self, pod: PodInfo) -> Hashable:
         """Return the pod's hostPorts."""

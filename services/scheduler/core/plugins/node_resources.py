@@ -58,7 +58,7 @@ class NodeResourcesFit:
         is_final = any(
             amount > node.allocatable.get(name, 0)
             for name, amount in needed.items()
-            if self._minds(name, node)
+            if self._is_checked(name, node)
         )
         return Rejection(self.name, reasons, is_final)
 
@@ -66,10 +66,10 @@ class NodeResourcesFit:
         """Return the weighted average of the resources' scores, 0 to 100."""
         total = weights = 0
         for each in self._strategy.resources:
-            allocatable, wanted = node.allocatable.get(each.name), pod.counted.get(each.name, 0)
-            if not allocatable or not (wanted or each.name in ALWAYS_SCORED):
+            allocatable, requested = node.allocatable.get(each.name), pod.counted.get(each.name, 0)
+            if not allocatable or not (requested or each.name in ALWAYS_SCORED):
                 continue
-            used = min(node.counted.get(each.name, 0) + wanted, allocatable)
+            used = min(node.counted.get(each.name, 0) + requested, allocatable)
             score = self._rate(used, allocatable)
             if score or self._shape is None:
                 total += score * each.weight
@@ -81,7 +81,7 @@ class NodeResourcesFit:
     def _rate(self, used: int, allocatable: int) -> int:
         """Return the score for one resource's usage with the pod added."""
         if self._shape is not None:
-            return on_line(self._shape, used * SCORE_MAX // allocatable)
+            return interpolate(self._shape, used * SCORE_MAX // allocatable)
         is_packing = self._strategy.type == "MostAllocated"
         return (used if is_packing else allocatable - used) * SCORE_MAX // allocatable
 
@@ -90,20 +90,22 @@ class NodeResourcesFit:
             yield _reason(PODS)
         for name, amount in pod.requests.items():
             free = node.allocatable.get(name, 0) - node.requested.get(name, 0)
-            if amount > free and amount > 0 and self._minds(name, node):
+            if amount > free and amount > 0 and self._is_checked(name, node):
                 yield _reason(name)
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield each insufficient resource, with the missing amount."""
-        over = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
-        if over > 0:
-            yield Excess(_short(PODS), over, lambda other: 1, is_told_with_others=True)
+        missing = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
+        if missing > 0:
+            yield Excess(_insufficient(PODS), missing, lambda other: 1, is_told_with_others=True)
         for name, amount in pod.requests.items():
-            over = amount + node.requested.get(name, 0) - node.allocatable.get(name, 0)
-            if over > 0 and amount > 0 and self._minds(name, node):
-                yield Excess(_short(name), over, _holding(name), is_told_with_others=True)
+            missing = amount + node.requested.get(name, 0) - node.allocatable.get(name, 0)
+            if missing > 0 and amount > 0 and self._is_checked(name, node):
+                yield Excess(
+                    _insufficient(name), missing, _request_getter(name), is_told_with_others=True
+                )
 
-    def _minds(self, name: str, node: NodeInfo) -> bool:
+    def _is_checked(self, name: str, node: NodeInfo) -> bool:
         """Whether the filter checks this resource on this node."""
         if not node.allocatable.get(name) and name in self.devices:
             return False
@@ -128,22 +130,22 @@ def _reason(resource: str) -> str:
 
 
 @lru_cache
-def _short(resource: str) -> Rejection:
+def _insufficient(resource: str) -> Rejection:
     return Rejection(NAME, (_reason(resource),))
 
 
 @lru_cache
-def _holding(resource: str) -> Callable[[PodInfo], int]:
+def _request_getter(resource: str) -> Callable[[PodInfo], int]:
     return lambda other: other.requests.get(resource, 0)
 
 
-def on_line(shape: Sequence[Point], used: int) -> int:
+def interpolate(shape: Sequence[Point], used: int) -> int:
     """Return the score for a utilization percentage, interpolated linearly on the shape."""
     before = shape[0]
     for point in shape:
         if used <= point.utilization:
             rise, run = point.score - before.score, point.utilization - before.utilization
-            more = rise * SCALE * (used - before.utilization)
-            return before.score * SCALE + (int(more / run) if run else 0)
+            offset = rise * SCALE * (used - before.utilization)
+            return before.score * SCALE + (int(offset / run) if run else 0)
         before = point
     return before.score * SCALE

@@ -27,16 +27,16 @@ class NodeVolumeLimits:
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         limits = self._attachments.limits_of(node.name) if pod.claims else {}
-        wanted = self._volumes.drivers_of(pod.pod) if limits else {}
-        if limits.keys().isdisjoint(wanted.values()):
+        requested = self._volumes.drivers_of(pod.pod) if limits else {}
+        if limits.keys().isdisjoint(requested.values()):
             return None
-        there = self._volumes.drivers_by_name(self._attachments.volumes_at(node.name))
+        attached = self._volumes.drivers_by_name(self._attachments.volumes_at(node.name))
         for other in node.pods.values():
             if other.claims:
-                there |= self._volumes.drivers_of(other.pod)
-        more = {name: driver for name, driver in wanted.items() if name not in there}
-        total = Counter([*there.values(), *more.values()])
-        if any(total[driver] > limits.get(driver, total[driver]) for driver in more.values()):
+                attached |= self._volumes.drivers_of(other.pod)
+        additional = {name: driver for name, driver in requested.items() if name not in attached}
+        total = Counter([*attached.values(), *additional.values()])
+        if any(total[driver] > limits.get(driver, total[driver]) for driver in additional.values()):
             return Rejection(self.name, ("node(s) exceed max volume count",))
         return None
 

@@ -20,7 +20,7 @@ from ..optional_methods import Excess, nothing
 from ..pod_counts import NODE, CountQuery, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import PodTopologySpreadArgs
-from .node_affinity import NodeAffinity, picks_nodes
+from .node_affinity import NodeAffinity, restricts_nodes
 from .taint_toleration import TaintToleration
 
 if TYPE_CHECKING:
@@ -256,7 +256,7 @@ class PodTopologySpread:
     def is_limited(self, pod: PodInfo, constraint: Constraint, keys: set[str]) -> bool:
         """Whether pods on some of the nodes that have the label count for nothing."""
         said = constraint.said
-        picks = said.node_affinity_policy != "Ignore" and picks_nodes(pod)
+        picks = said.node_affinity_policy != "Ignore" and restricts_nodes(pod)
         return picks or said.node_taints_policy == "Honor" or len(keys) > 1
 
     def _counts(self, pod: PodInfo, constraint: Constraint, keys: set[str], node: NodeInfo) -> bool:

@@ -172,7 +172,9 @@ def test_devices_are_to_be_had_where_they_say() -> None:
     def place(*requests: Tree) -> Any:
         found = known(*slices, claim(*requests))
         found.assume(user("c"), at())
-        return msgspec.to_builtins(found.promised("c"))["nodeSelector"]["nodeSelectorTerms"]
+        return msgspec.to_builtins(found.assumed_allocation("c"))["nodeSelector"][
+            "nodeSelectorTerms"
+        ]
 
     only = {"key": "metadata.name", "operator": "In", "values": ("n",)}
     assert place(want(count=2)) == ({"matchFields": (only,)},)
@@ -228,7 +230,7 @@ def test_a_device_is_shared_until_its_capacity_is_used_up() -> None:
     ]
     devices = known(pool(nic), *claims)
     devices.assume(user("a", name="one"), at())
-    promised = devices.promised("a")
+    promised = devices.assumed_allocation("a")
     assert promised is not None
     [result] = promised.devices.results
     assert result.consumed_capacity == {"memory": "2Gi"}
@@ -241,7 +243,7 @@ def test_configuration_comes_from_the_class_and_from_the_claim() -> None:
     config = [SETUP, {"requests": ["r/y"], **SETUP}, {"requests": ["r/x"], **SETUP}]
     devices = known(pool("a"), claim(either(want("x", count=2), want("y")), config=config))
     devices.assume(user("c"), at())
-    promised = devices.promised("c")
+    promised = devices.assumed_allocation("c")
     assert promised is not None
     told = [(each.source, each.requests) for each in promised.devices.config]
     assert told == [("FromClass", ("r/y",)), ("FromClaim", ()), ("FromClaim", ("r/y",))]
@@ -277,7 +279,7 @@ def test_devices_stand_for_resources_that_a_node_does_not_have() -> None:
     assert plugin.filter(web, here) is None
 
     devices.assume(web, here)
-    asked = devices.to_make("u")
+    asked = devices.claim_to_create("u")
     assert asked is not None
     requests = asked.claim.spec.devices.requests
     assert {each.name: each.exactly.count for each in requests if each.exactly} == {

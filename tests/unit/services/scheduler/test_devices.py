@@ -100,13 +100,13 @@ def test_a_pod_goes_where_its_devices_are() -> None:
     devices = known(claim(status=status))
     assert decide(pod(NAMED), devices, "a") == ""
     assert decide(pod(NAMED), devices, "b") == "resourceclaim not available on the node"
-    stuck = devices.stuck(pod(NAMED).pod, [at("b")])
+    stuck = devices.blocking_claim(pod(NAMED).pod, [at("b")])
     assert stuck is not None
     assert stuck.metadata.name == "c"
 
     user = {"resource": "pods", "name": "other", "uid": "other"}
     devices.set_claim(claim(status=status | {"reservedFor": [user]}))
-    assert devices.stuck(pod(NAMED).pod, [at("b")]) is None
+    assert devices.blocking_claim(pod(NAMED).pod, [at("b")]) is None
 
 
 def test_a_promised_device_is_free_again_only_if_it_was_not_written() -> None:
@@ -119,7 +119,7 @@ def test_a_promised_device_is_free_again_only_if_it_was_not_written() -> None:
         assert decide(mine, devices) == "resource claim ns/c is in the process of being allocated"
         rival = pod({"name": "gpu", "resourceClaimName": "other"})
         assert decide(rival, devices) == "cannot allocate all claims"
-        promised = devices.promised("c")
+        promised = devices.assumed_allocation("c")
         assert promised is not None
         assert devices.forget("web")
         assert decide(rival, devices) == ""

@@ -5,7 +5,12 @@ from typing import Any
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.services.scheduler.core.cluster import Cluster
-from pybernetes.services.scheduler.core.explain import Explanation, explain, unasked, waits
+from pybernetes.services.scheduler.core.explain import (
+    Explanation,
+    describe_queue_state,
+    explain,
+    skip_reason,
+)
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
@@ -66,7 +71,7 @@ def test_pods_that_wait_for_others_say_for_whom() -> None:
     profiles = {"default-scheduler": default_profile(Cluster())}
 
     def told(**spec: Any) -> str:
-        return unasked(pod(**spec), profiles)
+        return skip_reason(pod(**spec), profiles)
 
     assert told() == ""
     assert "schedulerName mine, but this scheduler is default-scheduler" in told(
@@ -81,10 +86,12 @@ def test_what_a_pod_waits_for_is_said_at_each_stage() -> None:
     queue.set(info)
     queued = queue.find("a")
     assert queued is not None
-    assert waits(queued, 0.0) == "is in the scheduling queue"
+    assert describe_queue_state(queued, 0.0) == "is in the scheduling queue"
     queue.pop(0.0)
     queue.failed("a", 0.0)
-    assert waits(queued, 0.1) == "failed once and will be retried in 0.1 s"
+    assert describe_queue_state(queued, 0.1) == "failed once and will be retried in 0.1 s"
     queue.pop(1.0)
     queue.refused("a", frozenset({"Fit"}), 1.0)
-    assert waits(queued, 2.0) == ("is unschedulable because of Fit; it was rejected 2 times")
+    assert describe_queue_state(queued, 2.0) == (
+        "is unschedulable because of Fit; it was rejected 2 times"
+    )
