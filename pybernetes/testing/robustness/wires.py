@@ -1,8 +1,8 @@
 """A private network for the members: one namespace each, connected to a bridge in another.
 
-The bridge is in a namespace too, so that no firewall of the machine sees what passes. The test
-reaches every member from outside, whatever is cut between them. Everything has the same prefix
-in its name, and is gone after `close`.
+The bridge has its own namespace so that the host's firewall does not see the traffic. The test
+reaches every member from outside, regardless of partitions. All names share one prefix, and `close`
+removes everything.
 """
 
 import os
@@ -13,14 +13,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 HOST = 254
-"""Our own address on the network."""
+"""The last octet of the test process's address."""
 
 SUBNETS = tuple(f"198.{second}.{third}" for second in (18, 19) for third in range(256))
-"""Set aside for measurements of networks: nothing else is there (RFC 2544)."""
+"""Reserved for network benchmarks (RFC 2544), and therefore unused."""
 
 
 class WiresUnavailable(Exception):
-    """No network can be made on this machine or by this user. The text says why."""
+    """The network cannot be created on this machine or by this user."""
 
 
 class Wires:
@@ -68,15 +68,15 @@ class Wires:
         return f"{self._subnet}.{self._names.index(name) + 1}"
 
     def inside(self, name: str) -> tuple[str, ...]:
-        """Return what to put before a command so that it runs where a member is."""
+        """Return the command prefix that enters a member's network namespace."""
         return ("ip", "netns", "exec", self._namespace(name))
 
     def cut(self, sender: str, receiver: str) -> None:
-        """Let nothing pass from one member to another; the other way is not touched."""
+        """Drop all packets from one member to another, in that direction only."""
         self._firewall(receiver, "-A", "INPUT", "-s", self.address(sender), "-j", "DROP")
 
     def lose(self, name: str, share: float) -> None:
-        """Lose a share of what other members send to this one."""
+        """Drop a share of the packets from other members to this one."""
         for other in self._names:
             if other != name:
                 self._firewall(
@@ -86,7 +86,7 @@ class Wires:
                 )
 
     def slow(self, name: str, kilobits_per_s: int) -> None:
-        """Let a member send only so much, to anyone."""
+        """Limit a member's outgoing bandwidth."""
         _do(
             *("ip", "netns", "exec", self._namespace(name), "tc", "qdisc", "replace"),
             *("dev", "eth0", "root", "tbf", "rate", f"{kilobits_per_s}kbit"),
@@ -94,7 +94,7 @@ class Wires:
         )
 
     def mend(self) -> None:
-        """Let everything pass again."""
+        """Remove all partitions, packet loss and bandwidth limits."""
         for name in self._names:
             self._firewall(name, "-F", "INPUT")
             _run(*self.inside(name), "tc", "qdisc", "del", "dev", "eth0", "root")
@@ -103,14 +103,14 @@ class Wires:
         _do(*self.inside(name), "iptables", "-w", "5", *arguments)
 
     def close(self) -> None:
-        """Remove everything; processes inside must have ended."""
+        """Remove the network; the processes in it must have exited."""
         _run("ip", "link", "del", f"{self._prefix}h")
         for name in (*self._names, "switch"):
             _run("ip", "netns", "del", self._namespace(name))
 
 
 def sweep() -> None:
-    """Remove networks whose makers were killed before they could."""
+    """Remove networks leaked by killed processes."""
     for line in _run("ip", "netns", "list").stdout.splitlines():
         found = re.match(r"(rb(\d+)x[0-9a-f]{2})-", line)
         if found and not Path(f"/proc/{found[2]}").exists():
