@@ -13,7 +13,7 @@ from pybernetes.testing.robustness.__main__ import GUARANTEES
 from pybernetes.testing.robustness.faults import CLOCK, DISK, FAULTS, NETWORK
 from pybernetes.testing.robustness.members import Kind
 from pybernetes.testing.robustness.run import Plan, Report, run
-from pybernetes.testing.robustness.wires import Wires, WiresUnavailable
+from pybernetes.testing.robustness.wires import MemberNetwork, NetworkUnavailable
 
 SECONDS = 6.0
 
@@ -31,8 +31,8 @@ def available_faults() -> tuple[str, ...]:
     if os.geteuid() != 0:
         return tuple(kind for kind in FAULTS if kind not in NETWORK | DISK | CLOCK)
     try:
-        Wires(["s1", "s2"], random.Random()).close()
-    except WiresUnavailable:
+        MemberNetwork(["s1", "s2"], random.Random()).close()
+    except NetworkUnavailable:
         return tuple(kind for kind in FAULTS if kind not in NETWORK)
     return tuple(FAULTS)
 

@@ -27,7 +27,7 @@ class Traffic:
         self._lock = threading.Lock()
         self._progress = threading.Condition(self._lock)
         self._threads = [threading.Thread(target=self._run) for _ in range(threads)]
-        self.answers: Counter[str] = Counter()
+        self.responses: Counter[str] = Counter()
         self.failures: list[str] = []
         self.first_seen_s: dict[str, float] = {}
         """The monotonic time at which each response body was first received."""
@@ -50,7 +50,7 @@ class Traffic:
         assert enough, f"{self._completed()} requests ended in time, {goal} were wanted"
 
     def _completed(self) -> int:
-        return self.answers.total() + len(self.failures)
+        return self.responses.total() + len(self.failures)
 
     def _run(self) -> None:
         while not self._stopping.is_set():
@@ -62,7 +62,7 @@ class Traffic:
                     self._progress.notify_all()
             else:
                 with self._lock:
-                    self.answers[body] += 1
+                    self.responses[body] += 1
                     self.first_seen_s.setdefault(body, time.monotonic())
                     self._progress.notify_all()
             self._stopping.wait(self._pause_s)

@@ -37,10 +37,10 @@ async def kill(target: FaultTarget) -> None:
             member.start()
 
 
-async def term(field: FaultTarget) -> None:
+async def term(target: FaultTarget) -> None:
     """Stop a member gracefully, then restart it."""
-    member = await field.pick_member()
-    async with field.injecting(f"term {member.name}"):
+    member = await target.pick_member()
+    async with target.injecting(f"term {member.name}"):
         await asyncio.to_thread(member.signal, signal.SIGTERM)
         member.start()
 
@@ -178,7 +178,7 @@ async def keep_alive(target: FaultTarget) -> None:
 async def repair_all(target: FaultTarget) -> None:
     """Undo all faults and start all members."""
     if target.wires is not None:
-        await asyncio.to_thread(target.wires.mend)
+        await asyncio.to_thread(target.wires.heal)
     for member in target.members:
         member.resume()
         if target.has_disks:

@@ -13,7 +13,7 @@ from pathlib import Path
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 
-from .wires import Wires
+from .wires import MemberNetwork
 
 STOP_S = 20.0
 FILLER = "filler"
@@ -227,7 +227,7 @@ def make_members(
     kind: Kind,
     directory: Path,
     count: int,
-    wires: Wires | None,
+    wires: MemberNetwork | None,
     *,
     is_small: bool,
     has_fake_clock: bool,

@@ -26,7 +26,7 @@ from .target import FaultTarget
 from .traffic import Client, Endpoint, Load, compact, lease, run_kv_load
 from .watchers import EVERYTHING, Watcher, run_short_watches
 from .watches import Record
-from .wires import Wires
+from .wires import MemberNetwork
 
 START_S = 40.0
 RECOVER_S = 40.0
@@ -119,7 +119,7 @@ async def _set_up(
     names = [f"s{number}" for number in range(1, plan.members + 1)]
     wires = None
     if NETWORK & set(kinds):
-        wires = Wires(names, rng)
+        wires = MemberNetwork(names, rng)
         resources.callback(wires.close)
     members = make_members(
         plan.kind,

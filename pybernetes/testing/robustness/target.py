@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from .history import History
 from .members import Member
 from .traffic import Endpoint
-from .wires import Wires
+from .wires import MemberNetwork
 
 
 @dataclass(slots=True)
@@ -21,7 +21,7 @@ class FaultTarget:
     """The cluster under test, and the record of the injected faults."""
 
     members: Sequence[Member]
-    wires: Wires | None
+    wires: MemberNetwork | None
     leader: Callable[[], Awaitable[str | None]]
     """Returns the name of the current leader."""
 
@@ -71,7 +71,7 @@ class FaultTarget:
             self.note(f"mend: {description}")
 
     @asynccontextmanager
-    async def network(self, description: str) -> AsyncIterator[Wires]:
+    async def network(self, description: str) -> AsyncIterator[MemberNetwork]:
         """Wrap a network fault; the network is repaired when the last such fault ends."""
         assert self.wires is not None
         async with self.injecting(description):
@@ -81,4 +81,4 @@ class FaultTarget:
             finally:
                 self._cuts -= 1
                 if not self._cuts:
-                    await asyncio.to_thread(self.wires.mend)
+                    await asyncio.to_thread(self.wires.heal)

@@ -19,46 +19,50 @@ SUBNETS = tuple(f"198.{second}.{third}" for second in (18, 19) for third in rang
 """Reserved for network benchmarks (RFC 2544), and therefore unused."""
 
 
-class WiresUnavailable(Exception):
+class NetworkUnavailable(Exception):
     """The network cannot be created on this machine or by this user."""
 
 
-class Wires:
+class MemberNetwork:
     """The network; members are numbered from 1, and each has one address."""
 
     def __init__(self, names: Sequence[str], rng: random.Random) -> None:
         if os.geteuid() != 0:
-            raise WiresUnavailable("networks need root")
+            raise NetworkUnavailable("networks need root")
         self._names = tuple(names)
-        sweep()
+        remove_leaked_networks()
         self._prefix = f"rb{os.getpid()}x{rng.randrange(0x100):02x}"
         used = _run("ip", "-4", "route", "show", "table", "all").stdout
         free = [subnet for subnet in SUBNETS if f"{subnet}." not in used]
         self._subnet = rng.choice(free)
         try:
-            self._make()
-        except WiresUnavailable:
+            self._create()
+        except NetworkUnavailable:
             self.close()
             raise
 
-    def _make(self) -> None:
+    def _create(self) -> None:
         switch, outside = self._namespace("switch"), f"{self._prefix}h"
-        _do("ip", "netns", "add", switch)
-        _do("ip", "-n", switch, "link", "add", "bridge", "type", "bridge")
-        _do("ip", "-n", switch, "link", "set", "bridge", "up")
-        _do("ip", "link", "add", outside, "type", "veth", "peer", "outside", "netns", switch)
-        _do("ip", "-n", switch, "link", "set", "outside", "master", "bridge", "up")
-        _do("ip", "addr", "add", f"{self._subnet}.{HOST}/24", "dev", outside)
-        _do("ip", "link", "set", outside, "up")
+        _run_checked("ip", "netns", "add", switch)
+        _run_checked("ip", "-n", switch, "link", "add", "bridge", "type", "bridge")
+        _run_checked("ip", "-n", switch, "link", "set", "bridge", "up")
+        _run_checked(
+            "ip", "link", "add", outside, "type", "veth", "peer", "outside", "netns", switch
+        )
+        _run_checked("ip", "-n", switch, "link", "set", "outside", "master", "bridge", "up")
+        _run_checked("ip", "addr", "add", f"{self._subnet}.{HOST}/24", "dev", outside)
+        _run_checked("ip", "link", "set", outside, "up")
         for name in self._names:
             inside = self._namespace(name)
-            _do("ip", "netns", "add", inside)
-            _do("ip", "-n", inside, "link", "set", "lo", "up")
+            _run_checked("ip", "netns", "add", inside)
+            _run_checked("ip", "-n", inside, "link", "set", "lo", "up")
             veth = ("type", "veth", "peer", "eth0", "netns", inside)
-            _do("ip", "-n", switch, "link", "add", name, *veth)
-            _do("ip", "-n", switch, "link", "set", name, "master", "bridge", "up")
-            _do("ip", "-n", inside, "addr", "add", f"{self.address(name)}/24", "dev", "eth0")
-            _do("ip", "-n", inside, "link", "set", "eth0", "up")
+            _run_checked("ip", "-n", switch, "link", "add", name, *veth)
+            _run_checked("ip", "-n", switch, "link", "set", name, "master", "bridge", "up")
+            _run_checked(
+                "ip", "-n", inside, "addr", "add", f"{self.address(name)}/24", "dev", "eth0"
+            )
+            _run_checked("ip", "-n", inside, "link", "set", "eth0", "up")
 
     def _namespace(self, name: str) -> str:
         return f"{self._prefix}-{name}"
@@ -87,20 +91,20 @@ class Wires:
 
     def slow(self, name: str, kilobits_per_s: int) -> None:
         """Limit a member's outgoing bandwidth."""
-        _do(
+        _run_checked(
             *("ip", "netns", "exec", self._namespace(name), "tc", "qdisc", "replace"),
             *("dev", "eth0", "root", "tbf", "rate", f"{kilobits_per_s}kbit"),
             *("burst", "4k", "latency", "400ms"),
         )
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Remove all partitions, packet loss and bandwidth limits."""
         for name in self._names:
             self._firewall(name, "-F", "INPUT")
             _run(*self.inside(name), "tc", "qdisc", "del", "dev", "eth0", "root")
 
     def _firewall(self, name: str, *arguments: str) -> None:
-        _do(*self.inside(name), "iptables", "-w", "5", *arguments)
+        _run_checked(*self.inside(name), "iptables", "-w", "5", *arguments)
 
     def close(self) -> None:
         """Remove the network; the processes in it must have exited."""
@@ -109,7 +113,7 @@ class Wires:
             _run("ip", "netns", "del", self._namespace(name))
 
 
-def sweep() -> None:
+def remove_leaked_networks() -> None:
     """Remove networks leaked by killed processes."""
     for line in _run("ip", "netns", "list").stdout.splitlines():
         found = re.match(r"(rb(\d+)x[0-9a-f]{2})-", line)
@@ -122,10 +126,10 @@ def _run(*command: str) -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
     except FileNotFoundError as error:
-        raise WiresUnavailable(str(error)) from None
+        raise NetworkUnavailable(str(error)) from None
 
 
-def _do(*command: str) -> None:
-    done = _run(*command)
-    if done.returncode:
-        raise WiresUnavailable(f"{' '.join(command)}: {done.stderr.strip()}")
+def _run_checked(*command: str) -> None:
+    result = _run(*command)
+    if result.returncode:
+        raise NetworkUnavailable(f"{' '.join(command)}: {result.stderr.strip()}")

@@ -92,7 +92,7 @@ def process_of(pod: str) -> int:
 
 
 def versions(traffic: Traffic) -> set[str]:
-    return {json.loads(body)["version"] for body in traffic.answers}
+    return {json.loads(body)["version"] for body in traffic.responses}
 
 
 def set_version(cluster: LocalCluster, version: str, *more: str) -> None:

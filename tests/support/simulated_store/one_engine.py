@@ -76,7 +76,7 @@ class EngineHarness:
         self.now_s += ELECTION_MAX_S + 0.01
         self.engine.tick()
 
-    def taken(self, peer: str) -> list[list[int]]:
+    def sent_indexes(self, peer: str) -> list[list[int]]:
         """Return the indexes sent to a peer since the last call, by message."""
         appends = [
             message for to, message in self.sent if to == peer and isinstance(message, Append)

@@ -284,7 +284,7 @@ def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
     one.sent.clear()
     for _ in range(count):
         one.engine.append(NOOP)
-    assert sum(map(len, one.taken("b"))) == LOG_LIMITS.window_entries
+    assert sum(map(len, one.sent_indexes("b"))) == LOG_LIMITS.window_entries
 
 
 def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
@@ -304,7 +304,7 @@ def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     one.receive_ack("b", 3)
     one.now_s += 0.2
     one.engine.tick()
-    assert one.taken("b") == [[]]
+    assert one.sent_indexes("b") == [[]]
 
 
 def test_a_follower_that_lost_its_log_no_longer_counts() -> None:

@@ -38,18 +38,18 @@ def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(
     leader: EngineHarness,
 ) -> None:
     leader.engine.append(b"\0x")
-    assert leader.taken("c") == []
+    assert leader.sent_indexes("c") == []
     for _ in range(2):
         heartbeat(leader)
-        assert leader.taken("c") == [[4, 5]]
+        assert leader.sent_indexes("c") == [[4, 5]]
 
 
 def test_new_entries_are_sent_once_and_at_once(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.engine.append(b"\0x")
-    assert leader.taken("b") == [[5], [6]]
+    assert leader.sent_indexes("b") == [[5], [6]]
     heartbeat(leader)
-    assert leader.taken("b") == [[]]
+    assert leader.sent_indexes("b") == [[]]
 
 
 def test_writes_to_one_follower_do_not_postpone_the_heartbeats_of_another(
@@ -59,43 +59,43 @@ def test_writes_to_one_follower_do_not_postpone_the_heartbeats_of_another(
         leader.now_s += HEARTBEAT_S * 0.4
         leader.engine.append(b"\0x")
         leader.engine.tick()
-    assert leader.taken("c") == [[4, 5, 6, 7]]
+    assert leader.sent_indexes("c") == [[4, 5, 6, 7]]
 
 
 def test_the_window_limits_unacknowledged_entries(leader: EngineHarness) -> None:
     grow(leader, 2 * LOG_LIMITS.window_entries)
     heartbeat(leader)
-    sent = leader.taken("b")
+    sent = leader.sent_indexes("b")
     assert max(map(len, sent)) == LOG_LIMITS.append_entries
     assert sum(map(len, sent)) == LOG_LIMITS.window_entries
     heartbeat(leader)
-    assert leader.taken("b") == [[]]
+    assert leader.sent_indexes("b") == [[]]
     leader.receive_ack("b", 104)
-    assert sum(map(len, leader.taken("b"))) == 100
+    assert sum(map(len, leader.sent_indexes("b"))) == 100
 
 
 def test_the_window_limits_unacknowledged_bytes(leader: EngineHarness) -> None:
     grow(leader, 100, bytes(1 << 20))
     heartbeat(leader)
-    assert leader.taken("b") == [[index] for index in range(5, 21)]
+    assert leader.sent_indexes("b") == [[index] for index in range(5, 21)]
     leader.receive_ack("b", 7)
-    assert leader.taken("b") == [[21], [22], [23]]
+    assert leader.sent_indexes("b") == [[21], [22], [23]]
 
 
 def test_a_message_has_a_size_limit_but_at_least_one_entry(leader: EngineHarness) -> None:
     grow(leader, 3, bytes(LOG_LIMITS.append_bytes // 2))
     grow(leader, 1, bytes(LOG_LIMITS.append_bytes * 2))
     heartbeat(leader)
-    assert leader.taken("b") == [[5, 6], [7], [8]]
+    assert leader.sent_indexes("b") == [[5, 6], [7], [8]]
 
 
 def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: EngineHarness) -> None:
     reject(leader, "c", 3)
-    assert leader.taken("c") == [[3, 4]]
+    assert leader.sent_indexes("c") == [[3, 4]]
     leader.engine.append(b"\0x")
-    assert leader.taken("c") == []
+    assert leader.sent_indexes("c") == []
     leader.receive_ack("c", 4)
-    assert leader.taken("c") == [[5]]
+    assert leader.sent_indexes("c") == [[5]]
 
 
 def test_a_late_rejection_does_not_disturb_a_probe(leader: EngineHarness) -> None:
@@ -105,7 +105,7 @@ def test_a_late_rejection_does_not_disturb_a_probe(leader: EngineHarness) -> Non
     reject(leader, "c", 0)
     assert leader.sent == []
     heartbeat(leader)
-    assert leader.taken("c") == [[2, 3, 4]]
+    assert leader.sent_indexes("c") == [[2, 3, 4]]
 
 
 def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: EngineHarness) -> None:
@@ -118,17 +118,17 @@ def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: EngineHar
 def test_a_follower_that_lost_its_log_gets_it_again(leader: EngineHarness) -> None:
     reject(leader, "b", 2)
     assert leader.engine.lag_of("b") == 4
-    assert leader.taken("b") == [[2, 3, 4]]
+    assert leader.sent_indexes("b") == [[2, 3, 4]]
 
 
 def test_entries_lost_with_a_connection_are_sent_again(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.sent.clear()
     leader.engine.on_connected("b")
-    assert leader.taken("b") == [[]]
+    assert leader.sent_indexes("b") == [[]]
     assert leader.engine.lag_of("b") == 1
     reject(leader, "b", 5)
-    assert leader.taken("b") == [[5]]
+    assert leader.sent_indexes("b") == [[5]]
 
 
 def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: EngineHarness) -> None:
