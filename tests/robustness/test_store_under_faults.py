@@ -12,8 +12,8 @@ import pytest
 from pybernetes.testing.robustness.__main__ import GUARANTEES
 from pybernetes.testing.robustness.faults import CLOCK, DISK, FAULTS, NETWORK
 from pybernetes.testing.robustness.members import Kind
+from pybernetes.testing.robustness.network import MemberNetwork, NetworkUnavailable
 from pybernetes.testing.robustness.run import Plan, Report, run
-from pybernetes.testing.robustness.wires import MemberNetwork, NetworkUnavailable
 
 SECONDS = 6.0
 

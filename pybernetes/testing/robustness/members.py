@@ -13,7 +13,7 @@ from pathlib import Path
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 
-from .wires import MemberNetwork
+from .network import MemberNetwork
 
 STOP_S = 20.0
 FILLER = "filler"

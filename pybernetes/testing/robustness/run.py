@@ -22,11 +22,11 @@ from .faults import CLOCK, DISK, NEED_OTHERS, NETWORK
 from .history import History, Outcome
 from .members import FAKETIME, Kind, Member, make_members
 from .membership import NotReplaced
+from .network import MemberNetwork
 from .target import FaultTarget
 from .traffic import Client, Endpoint, Load, compact, lease, run_kv_load
 from .watchers import EVERYTHING, Watcher, run_short_watches
 from .watches import Record
-from .wires import MemberNetwork
 
 START_S = 40.0
 RECOVER_S = 40.0

@@ -12,8 +12,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .history import History
 from .members import Member
+from .network import MemberNetwork
 from .traffic import Endpoint
-from .wires import MemberNetwork
 
 
 @dataclass(slots=True)
