@@ -23,9 +23,12 @@ async def connect(
 ) -> AsyncIterator[ObjectsClient]:
     """Yield a client for the cluster in a kubeconfig, and close it on exit.
 
-    Without `kubeconfig`, it uses the one that kubectl would. `field_manager` owns the fields that
-    the client writes. Nothing is sent yet: an unreachable cluster raises Unavailable on the first
-    call. Raises KubeconfigError.
+    Without `kubeconfig`, it uses the one that kubectl would; without `context`, the current one.
+    `field_manager` owns the fields that the client writes. `timeout_s` is the deadline of each
+    call, except watches.
+
+    Nothing is sent yet: an unreachable cluster raises Unavailable on the first call. Raises
+    KubeconfigError if the kubeconfig is invalid or unsupported.
     """
     path = Path(kubeconfig) if kubeconfig is not None else None
     with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:

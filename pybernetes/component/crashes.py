@@ -23,7 +23,7 @@ class Fatal(Exception):
 
 
 def report_through(link: Path) -> None:
-    """Make this process and its forks also report to whoever collects at `link`."""
+    """Make this process and its forks also report to the collector at `link`."""
     _links.append(link)
 
 
@@ -33,7 +33,7 @@ def report(program: str, error: BaseException) -> None:
 
     text = f"{program} crashed (pid {os.getpid()}):\n{''.join(traceback.format_exception(error))}"
     for path in (os.environ.get(VARIABLE, ""), *map(str, _links)):
-        # Usually nobody collects. The traceback is in the process's log in any case.
+        # Usually there is no collector. The traceback is in the process's log in any case.
         with suppress(OSError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb", 0) as file:
             file.write((text + END).encode(errors="backslashreplace"))
 

@@ -49,7 +49,7 @@ def socket_path(directory: Path) -> AbstractContextManager[str]:
 
 
 def failure(directory: Path | None) -> str:
-    """Return why the namespaces could not be created; empty if they were, or nobody tried."""
+    """Return why creating the namespaces failed; empty if it succeeded or was not tried."""
     try:
         return "" if directory is None else (directory / FAILURE).read_text()
     except FileNotFoundError:

@@ -2,5 +2,5 @@
 
 from typing import Final
 
-TRIGGERED: Final = "endpoints.kubernetes.io/last-change-trigger-time"
+LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-time"
 """The time of the change that caused the update; proxies measure their latency from it."""

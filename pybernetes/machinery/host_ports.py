@@ -27,7 +27,7 @@ class Port(Protocol):
     def host_port(self) -> int: ...
 
 
-def taken(ports: Iterable[Port]) -> frozenset[HostPort]:
+def occupied_by(ports: Iterable[Port]) -> frozenset[HostPort]:
     """Return the hostPorts that these container ports occupy."""
     return frozenset(
         (port.host_ip or ANY_IP, port.protocol or "TCP", port.host_port)

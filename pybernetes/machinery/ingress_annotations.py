@@ -34,7 +34,7 @@ _RESTRICTS: Final = (
 
 
 def unsupported(keys: Iterable[str]) -> list[str]:
-    """Return the annotations that configure an Ingress controller, but not ours."""
+    """Return the annotations that configure a third-party Ingress controller."""
     return sorted(key for key in keys if key not in SUPPORTED and re.match(_OF_A_CONTROLLER, key))
 
 

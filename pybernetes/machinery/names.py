@@ -17,8 +17,8 @@ _PORT_NAME_LENGTH_MAX = 15
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
-_SEARCHED_LABEL = r"_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
-_SEARCHED = rf"{_SEARCHED_LABEL}(\.{_SEARCHED_LABEL})*"
+_SEARCH_LABEL = r"_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
+_SEARCH = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _DNS1035 = r"[a-z]([-a-z0-9]*[a-z0-9])?"
 _QUALIFIED = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _LABEL_VALUE = rf"({_QUALIFIED})?"
@@ -37,7 +37,7 @@ _SUBDOMAIN_RULE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, "
     f"'-' or '.', and {_ENDS}"
 )
-_SEARCHED_RULE = (
+_SEARCH_RULE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, "
     f"'_', '-' or '.', and {_ENDS}"
 )
@@ -78,9 +78,9 @@ def dns1123_subdomain(value: str) -> Messages:
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SUBDOMAIN, _SUBDOMAIN_RULE, "example.com")
 
 
-def searched_domain(value: str) -> Messages:
+def search_domain(value: str) -> Messages:
     """Check a DNS search domain: a subdomain that may contain underscores."""
-    return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCHED, _SEARCHED_RULE, "example.com")
+    return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCH, _SEARCH_RULE, "example.com")
 
 
 def dns1035_label(value: str) -> Messages:

@@ -28,7 +28,7 @@ _KUBERNETES: Final = ("kubernetes.io", "k8s.io")
 _RESTRICTED: Final = "node-restriction.kubernetes.io"
 
 
-def is_own(label: str) -> bool:
+def is_settable_by_node(label: str) -> bool:
     """Whether a node may set this label on itself: any that Kubernetes does not reserve."""
     domain = label.partition("/")[0] if "/" in label else ""
     if _is_subdomain(domain, _RESTRICTED):

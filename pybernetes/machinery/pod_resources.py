@@ -18,7 +18,7 @@ PODS = "pods"
 ALWAYS_SCORED = frozenset({CPU, MEMORY, "ephemeral-storage"})
 """Resources that count in node scoring even if the pod does not request them."""
 
-UNSTATED: Mapping[str, int] = {CPU: 100, MEMORY: 200 << 20}
+DEFAULT_REQUESTS: Mapping[str, int] = {CPU: 100, MEMORY: 200 << 20}
 """Default requests for scoring, so that pods without requests are spread too.
 
 Source: kube-scheduler util/pod_resources.go (DefaultMilliCPURequest, DefaultMemoryRequest).
@@ -53,7 +53,7 @@ def minus(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
     return total
 
 
-def most(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
+def max_amounts(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
     """Return the larger amount of each resource."""
     return {name: max(one.get(name, 0), other.get(name, 0)) for name in {**one, **other}}
 
@@ -139,13 +139,13 @@ def _peak(
     for amount, sidecar in init_containers:
         if sidecar:
             sidecars = plus(sidecars, amount)
-            peak = most(peak, sidecars)
+            peak = max_amounts(peak, sidecars)
         else:
-            peak = most(peak, plus(amount, sidecars))
+            peak = max_amounts(peak, plus(amount, sidecars))
     total = sidecars
     for amount in containers:
         total = plus(total, amount)
-    return most(total, peak)
+    return max_amounts(total, peak)
 
 
 def _pod_level(quantities: Mapping[str, str]) -> Amounts:

@@ -35,7 +35,7 @@ def is_scaled(policy: Json) -> bool:
     return policy.get("mode") != "Off"
 
 
-def within(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
+def clamp(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
     """Return the controlled resources of `amounts`, clamped to minAllowed and maxAllowed."""
     minimum, maximum = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
@@ -60,7 +60,7 @@ def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Jso
         return None
     current = container.get("resources") or {}
     requests, limits = dict(current.get("requests") or {}), dict(current.get("limits") or {})
-    for resource, amount in within(recommended, policy).items():
+    for resource, amount in clamp(recommended, policy).items():
         if resource in limits:
             limit = limits[resource]
             if policy.get("controlledValues") == "RequestsOnly":

@@ -20,7 +20,7 @@ PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 """PVC annotation: the node that the scheduler selected for the first consuming pod."""
 NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
-DELAYED: Final = "WaitForFirstConsumer"
+WAIT_FOR_FIRST_CONSUMER: Final = "WaitForFirstConsumer"
 """The volumeBindingMode that defers binding until the scheduler picks a node."""
 
 _OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
@@ -45,7 +45,7 @@ def claim_name(pod: Any, volume: Any) -> str:
     return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
 
 
-def names_class(claim: Any) -> bool:
+def has_explicit_class(claim: Any) -> bool:
     """Whether a PVC sets its StorageClass explicitly, even to the empty string."""
     return _OLD_CLASS in claim.metadata.annotations or claim.spec.storage_class_name is not None
 
@@ -104,7 +104,7 @@ def mismatch_reason(volume: Any, claim: Any) -> str:
     return ""
 
 
-def best(
+def best_match(
     claim: Any,
     volumes: Iterable[V],
     *,

@@ -35,7 +35,7 @@ STORAGE_CLASS: Json = {
     },
     "provisioner": local_volumes.PROVISIONER,
     "reclaimPolicy": "Delete",
-    "volumeBindingMode": volumes.DELAYED,
+    "volumeBindingMode": volumes.WAIT_FOR_FIRST_CONSUMER,
     "allowVolumeExpansion": True,
 }
 """The default StorageClass: a directory on the node where the PVC's first pod runs."""

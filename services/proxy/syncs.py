@@ -7,7 +7,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import Histogram
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.endpoint_annotations import TRIGGERED
+from pybernetes.machinery.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 
 DURATIONS_S = tuple(0.001 * 2**exponent for exponent in range(15))
 LATENCIES_S = (0.25, 0.5, *range(1, 60), *range(60, 120, 5), *range(120, 301, 30))
@@ -55,8 +55,10 @@ class Syncs:
         """Count an EndpointSlice change and record its trigger time."""
         self.record_change(self.slices)
         if new is not None and self.synced_at_s:  # skip the initial list
-            trigger = new.metadata.annotations.get(TRIGGERED, "")
-            if trigger and (old is None or trigger != old.metadata.annotations.get(TRIGGERED)):
+            trigger = new.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME, "")
+            if trigger and (
+                old is None or trigger != old.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME)
+            ):
                 self._triggers.append(trigger)
 
     def begin(self) -> None:

@@ -176,7 +176,7 @@ def test_every_satisfiable_pvc_binds_and_no_pv_binds_twice(
     assert len(bound) + len(free) == len(pv_sizes)
     for each in world.all(PersistentVolumeClaim):
         if each.metadata.name not in bound:
-            assert volumes.best(each, free) is None
+            assert volumes.best_match(each, free) is None
 
 
 @settings(max_examples=100, deadline=None)

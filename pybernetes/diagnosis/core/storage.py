@@ -71,7 +71,10 @@ def _pending(
     ref, class_name, since = Ref.of(claim), volumes.class_of(claim), created(claim)
     failures = [message_of(each) for each in inquiry.warnings(claim, *_FAILURES)]
     failures = [each for each in failures if not each.startswith("storageclass.")][:1]
-    may_wait = storage_class is None or storage_class.volume_binding_mode == volumes.DELAYED
+    may_wait = (
+        storage_class is None
+        or storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
+    )
     if class_name and may_wait and not claim.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
         if not (volumes.SELECTED_NODE in claim.metadata.annotations or (failures and users)):

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import PodSpec
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import pod_resources as resources
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.host_ports import HostPort, taken
+from pybernetes.machinery.host_ports import HostPort, occupied_by
 from pybernetes.machinery.pod_resources import Amounts
 
 KNOWN_MAX: Final = 10_000
@@ -50,8 +50,8 @@ def needs_of(spec: PodSpec) -> PodNeeds:
         sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
         found = PodNeeds(
             capped(resources.requested(spec)),
-            capped(resources.requested(spec, resources.UNSTATED)),
-            taken(port for each in (*spec.containers, *sidecars) for port in each.ports),
+            capped(resources.requested(spec, resources.DEFAULT_REQUESTS)),
+            occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
         )
         if len(_known) >= KNOWN_MAX:
             _known.clear()

@@ -226,7 +226,9 @@ class Volumes:
     def _is_delayed(self, claim: PersistentVolumeClaim) -> bool:
         """Whether a claim waits for us."""
         found = self.classes.get(volumes.class_of(claim))
-        is_delayed = found is not None and found.volume_binding_mode == volumes.DELAYED
+        is_delayed = (
+            found is not None and found.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
+        )
         return is_delayed and not claim.spec.volume_name
 
     def _node_of(self, claim: PersistentVolumeClaim) -> str:
@@ -239,7 +241,7 @@ class Volumes:
         key = key_of(claim)
         if (promised := self.volumes.get(self._promises.get(key, ""))) is not None:
             return promised
-        return volumes.best(claim, self._reserved.get(key, {}).values(), only_reserved=True)
+        return volumes.best_match(claim, self._reserved.get(key, {}).values(), only_reserved=True)
 
     def _match(
         self, claim: PersistentVolumeClaim, node: NodeInfo, chosen: Mapping[str, object]
@@ -247,7 +249,7 @@ class Volumes:
         """Return the best free volume; `chosen` are taken by the pod's other claims."""
         free = self._free.get(volumes.class_of(claim), {})
         left = [free[name] for name in free if name not in chosen and name not in self._promised]
-        return volumes.best(claim, left, is_reachable=lambda volume: reaches(volume, node))
+        return volumes.best_match(claim, left, is_reachable=lambda volume: reaches(volume, node))
 
     def _can_make(self, claim: PersistentVolumeClaim, node: NodeInfo) -> bool:
         found = self.classes.get(volumes.class_of(claim))

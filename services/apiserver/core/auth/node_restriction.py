@@ -253,7 +253,7 @@ def _referenced_resource(new: Json) -> str:
 
 def _forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> str:
     changed = (key for key in sorted({*new, *old}) if new.get(key) != old.get(key))
-    return ", ".join(key for key in changed if not node_labels.is_own(key))
+    return ", ".join(key for key in changed if not node_labels.is_settable_by_node(key))
 
 
 def _without_resize_status(claim: Json | None) -> Any:

@@ -46,7 +46,7 @@ def validate_dns(spec: Json, field: str) -> Causes:
         yield checks.invalid(f"{field}.searches", searches, text + "the search list")
     for path, search in trees.indexed(config, "searches", f"{field}."):
         if search != ".":
-            yield from checks.named(path, search.removesuffix("."), names.searched_domain)
+            yield from checks.named(path, search.removesuffix("."), names.search_domain)
     for path, option in trees.indexed(config, "options", f"{field}."):
         if not option.get("name"):
             yield checks.required(path, "must not be empty")

@@ -108,7 +108,7 @@ def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources |
             continue
         recommended = recommend(observed.usage[name], len(observed.usage))
         target, lower, upper = (
-            vertical_scaling.within(amounts, policy)
+            vertical_scaling.clamp(amounts, policy)
             for amounts in (recommended.target, recommended.lower, recommended.upper)
         )
         found.append(

@@ -19,7 +19,7 @@ from pybernetes.api.discovery_v1 import (
 )
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.endpoint_annotations import TRIGGERED
+from pybernetes.machinery.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery.resource import Json
 
 from .. import pods
@@ -140,7 +140,7 @@ def _sync_group(
     for endpoints in new_slices:
         tree = _slice(service, group, endpoints)
         if since := _trigger_time((), endpoints, transitions):
-            tree["metadata"]["annotations"] = {TRIGGERED: since}
+            tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
         yield Create(EndpointSlice, tree)
 
 
@@ -155,8 +155,8 @@ def _update_slice(
     if endpoints != found.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
         since = _trigger_time(found.endpoints, endpoints, transitions)
-        if since != found.metadata.annotations.get(TRIGGERED):
-            metadata["annotations"] = {TRIGGERED: since}
+        if since != found.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
+            metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
     if labels := labels_patch(found.metadata.labels, _labels(service)):
         metadata["labels"] = labels
     if metadata:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import EndpointAddress, Endpoints, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions, EndpointSlice
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.endpoint_annotations import TRIGGERED
+from pybernetes.machinery.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, tree_of
@@ -24,7 +24,9 @@ ADDRESSES_MAX = 1_000
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
-_NOT_COPIED = frozenset({TRIGGERED, "kubectl.kubernetes.io/last-applied-configuration"})
+_NOT_COPIED = frozenset(
+    {LAST_CHANGE_TRIGGER_TIME, "kubectl.kubernetes.io/last-applied-configuration"}
+)
 
 
 @dataclass(frozen=True, slots=True)

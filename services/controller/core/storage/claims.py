@@ -82,12 +82,12 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     claim = observed.claim
     is_delayed = (
         observed.storage_class is not None
-        and observed.storage_class.volume_binding_mode == volumes.DELAYED
+        and observed.storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
     )
-    found = volumes.best(claim, observed.candidates, only_reserved=is_delayed)
+    found = volumes.best_match(claim, observed.candidates, only_reserved=is_delayed)
     if found is not None:
         yield from bind(found, claim)
-    elif observed.default_class and not volumes.names_class(claim):
+    elif observed.default_class and not volumes.has_explicit_class(claim):
         yield Patch(claim, {"spec": {"storageClassName": observed.default_class}})
     elif is_delayed and volumes.SELECTED_NODE not in claim.metadata.annotations:
         yield _wait_for_consumer(observed)

@@ -110,7 +110,10 @@ class Observer:
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
         selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
-        if selected is None and storage_class.volume_binding_mode != volumes.DELAYED:
+        if (
+            selected is None
+            and storage_class.volume_binding_mode != volumes.WAIT_FOR_FIRST_CONSUMER
+        ):
             yield from filter(_is_usable, self._caches.nodes.list())
         elif selected and (node := self._caches.nodes.get("", selected)) is not None:
             yield node
@@ -119,7 +122,7 @@ class Observer:
 def _pending_keys(claim: PersistentVolumeClaim) -> Iterator[str]:
     if not claim.spec.volume_name:
         yield volumes.class_of(claim)
-        if not volumes.names_class(claim):
+        if not volumes.has_explicit_class(claim):
             yield NO_CLASS
 
 

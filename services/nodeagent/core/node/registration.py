@@ -116,7 +116,7 @@ def labels(values: Iterable[str]) -> dict[str, str]:
     found = {}
     for pair in values:
         key, _, value = pair.partition("=")
-        if not node_labels.is_own(key):
+        if not node_labels.is_settable_by_node(key):
             domains, allowed = ", ".join(node_labels.OWN_DOMAINS), ", ".join(node_labels.OWN)
             raise ValueError(
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"

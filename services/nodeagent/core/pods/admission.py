@@ -154,6 +154,6 @@ def rejected_status(pod: Pod, rejection: Refusal, now: datetime) -> PodStatus:
 
 def _host_ports(pod: Pod) -> frozenset[host_ports.HostPort]:
     sidecars = filter(is_sidecar, pod.spec.init_containers)
-    return host_ports.taken(
+    return host_ports.occupied_by(
         port for container in (*pod.spec.containers, *sidecars) for port in container.ports
     )

@@ -59,14 +59,14 @@ class Shared:
 @asynccontextmanager
 async def shared(directory: Path, *, needs_certificate: bool = False) -> AsyncIterator[Shared]:
     async with asyncio.TaskGroup() as tasks:
-        made = Shared(directory, tasks, needs_certificate)
-        await made.front.start("127.0.0.1:0")
-        await made.rpc.start(binds=False)
+        server = Shared(directory, tasks, needs_certificate)
+        await server.front.start("127.0.0.1:0")
+        await server.rpc.start(binds=False)
         try:
-            yield made
+            yield server
         finally:
-            await made.front.drain(0)
-            await made.rpc.drain(0)
+            await server.front.drain(0)
+            await server.rpc.drain(0)
 
 
 async def who(channel: grpc.aio.Channel) -> str:

@@ -8,12 +8,12 @@ from typing import Any, ClassVar
 
 import pytest
 
-from pybernetes.machinery import dataclass as ours
+from pybernetes.machinery import dataclass as fast
 
-DECORATORS = pytest.mark.parametrize("decorator", [ours.dataclass, dataclasses.dataclass])
+DECORATORS = pytest.mark.parametrize("decorator", [fast.dataclass, dataclasses.dataclass])
 
 
-@ours.dataclass(frozen=True, slots=True)
+@fast.dataclass(frozen=True, slots=True)
 class Point:
     """Defined at module level so that pickle can import it."""
 
@@ -80,7 +80,7 @@ def test_behavior_matches_the_standard_library_for_all_options(
             outcome(lambda: hasattr(instance, "__dict__")),
         ]
 
-    assert outcomes(ours.dataclass) == outcomes(dataclasses.dataclass)
+    assert outcomes(fast.dataclass) == outcomes(dataclasses.dataclass)
 
 
 @DECORATORS

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.machinery.vertical_scaling import mode_of, resources_of, within
+from pybernetes.machinery.vertical_scaling import clamp, mode_of, resources_of
 
 TARGET = {"cpu": "200m", "memory": "400Mi"}
 
@@ -66,7 +66,7 @@ def test_requests_only_mode_caps_requests_at_the_limits() -> None:
 
 
 def test_max_allowed_of_zero_is_no_bound() -> None:
-    assert within(TARGET, {"maxAllowed": {"cpu": "0"}}) == TARGET
+    assert clamp(TARGET, {"maxAllowed": {"cpu": "0"}}) == TARGET
 
 
 def test_auto_mode_means_recreate() -> None:

@@ -10,7 +10,7 @@ def read(flags: str = "", **environ: str) -> Config:
 
 
 @pytest.mark.parametrize(
-    ("theirs", "ours", "value"),
+    ("upstream_name", "own_name", "value"),
     [
         ("client-ca-file", "tls-ca", "a.pem"),
         ("tls-cert-file", "tls-cert", "a.pem"),
@@ -24,11 +24,13 @@ def read(flags: str = "", **environ: str) -> Config:
         ("service-node-port-range", "node-port-range", "20000-20100"),
     ],
 )
-def test_kube_apiservers_flag_names_are_aliases(theirs: str, ours: str, value: str) -> None:
-    expected = read(f"--{ours}={value}")
+def test_kube_apiservers_flag_names_are_aliases(
+    upstream_name: str, own_name: str, value: str
+) -> None:
+    expected = read(f"--{own_name}={value}")
     assert expected != read()
-    assert read(f"--{theirs}={value}") == read(f"--{theirs} {value}") == expected
-    for flag in (theirs, ours):
+    assert read(f"--{upstream_name}={value}") == read(f"--{upstream_name} {value}") == expected
+    for flag in (upstream_name, own_name):
         assert read(**{flag.replace("-", "_").upper(): value}) == expected
 
 

@@ -27,7 +27,7 @@ def cluster(*objects: Any) -> Cluster:
         made.set_node(node(name, labels={"kubernetes.io/hostname": name}))
     for name, provisioner in (("standard", "disk"), ("manual", words.NO_PROVISIONER)):
         tree = {"metadata": {"name": name}, "provisioner": provisioner}
-        delayed = {**tree, "volumeBindingMode": words.DELAYED}
+        delayed = {**tree, "volumeBindingMode": words.WAIT_FOR_FIRST_CONSUMER}
         made.volumes.classes[name] = msgspec.convert(delayed, StorageClass)
     for each in objects:
         if isinstance(each, PersistentVolume):

@@ -171,23 +171,23 @@ def test_a_bound_pod_is_not_nominated() -> None:
 )
 def test_pod_level_limits_decide_requests_and_qos(requests: Json, cpu: str, qos: str) -> None:
     containers = [{**CONTAINER, "resources": {"requests": requests}}]
-    made = pod(containers=containers, resources={"limits": LIMITS})
-    assert made["spec"]["resources"]["requests"] == {"cpu": cpu, "memory": "1Gi"}
-    assert made["status"]["qosClass"] == qos
-    assert update(made, lambda obj: obj["spec"]["resources"].pop("requests")) == made
-    del made["spec"]["resources"]["requests"]  # as earlier releases stored it
-    assert update(made, labelled)["spec"] == made["spec"]
+    created = pod(containers=containers, resources={"limits": LIMITS})
+    assert created["spec"]["resources"]["requests"] == {"cpu": cpu, "memory": "1Gi"}
+    assert created["status"]["qosClass"] == qos
+    assert update(created, lambda obj: obj["spec"]["resources"].pop("requests")) == created
+    del created["spec"]["resources"]["requests"]  # as earlier releases stored it
+    assert update(created, labelled)["spec"] == created["spec"]
 
 
 def test_volume_sources_that_kubernetes_has_off_are_dropped_from_new_pods() -> None:
     sources = [{"clusterTrustBundle": {"name": "a", "path": "p"}}]
-    made = pod(volumes=[{"name": "v", "projected": {"sources": sources}}])
-    assert made["spec"]["volumes"][0]["projected"]["sources"] == [{}]
-    assert object_warnings.of_new(pods.PODS, made) == [
+    created = pod(volumes=[{"name": "v", "projected": {"sources": sources}}])
+    assert created["spec"]["volumes"][0]["projected"]["sources"] == [{}]
+    assert object_warnings.of_new(pods.PODS, created) == [
         'volume "v" (Projected) has no sources provided'
     ]
-    made["spec"]["volumes"][0]["projected"]["sources"] = sources  # as earlier releases stored it
-    assert update(made, labelled)["spec"] == made["spec"]
+    created["spec"]["volumes"][0]["projected"]["sources"] = sources  # as earlier releases stored it
+    assert update(created, labelled)["spec"] == created["spec"]
 
 
 def test_a_new_object_may_have_a_resource_version_that_is_no_number() -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from pybernetes.api.core_v1 import Endpoints, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.machinery.endpoint_annotations import TRIGGERED
+from pybernetes.machinery.endpoint_annotations import LAST_CHANGE_TRIGGER_TIME
 from pybernetes.services.controller.core.actions import Create, Delete, Patch
 from pybernetes.services.controller.core.networking import endpoints, endpointslice
 
@@ -135,7 +135,7 @@ def pod_changed_at(number: int, moment: str, *, ready: bool = True) -> Pod:
 def test_last_change_trigger_time_is_the_earliest_pod_transition() -> None:
     old = pod_changed_at(1, "2026-01-01T01:00:00Z")
     existing = stored(slices_of(service(), [old], []))
-    key = TRIGGERED
+    key = LAST_CHANGE_TRIGGER_TIME
     assert existing[0].metadata.annotations == {key: "2026-01-01T01:00:00Z"}
     new = [
         pod_changed_at(2, "2026-01-01T07:00:00Z"),

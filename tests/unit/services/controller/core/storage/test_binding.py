@@ -111,7 +111,7 @@ def test_complete_binding_needs_no_action() -> None:
 def test_smallest_matching_pv_is_chosen_unless_one_is_prebound(
     pvc: PersistentVolumeClaim, existing: list[PersistentVolume], expected: str | None
 ) -> None:
-    found = volumes.best(pvc, existing)
+    found = volumes.best_match(pvc, existing)
     assert (found.metadata.name if found else None) == expected
 
 
@@ -120,7 +120,7 @@ def test_concurrent_pvcs_spread_over_equal_pvs() -> None:
     found = set()
     for number in range(20):
         meta = msgspec.structs.replace(pvc.metadata, uid=f"c{number}")
-        best = volumes.best(msgspec.structs.replace(pvc, metadata=meta), existing)
+        best = volumes.best_match(msgspec.structs.replace(pvc, metadata=meta), existing)
         found.add(best.metadata.name if best else None)
     assert len(found) > 10
 
@@ -160,7 +160,7 @@ def test_bound_pvc_without_its_pv_is_marked_lost_once() -> None:
 
 def test_wait_for_first_consumer_waits_for_a_pod_and_its_node() -> None:
     pvc = claim(storageClassName="standard")
-    delayed = storage_class(volumeBindingMode=volumes.DELAYED)
+    delayed = storage_class(volumeBindingMode=volumes.WAIT_FOR_FIRST_CONSUMER)
     free = volume(storageClassName="standard")
     inputs = claims.Observed(pvc, candidates=(free,), storage_class=delayed)
     text = "waiting for first consumer to be created before binding"
@@ -182,7 +182,7 @@ def test_pvc_without_a_storage_class_gets_the_default_retroactively() -> None:
 
 def test_local_pv_is_provisioned_on_the_selected_node() -> None:
     pvc = claim(storageClassName="standard", annotations={volumes.SELECTED_NODE: "node-1"})
-    delayed = storage_class(volumeBindingMode=volumes.DELAYED)
+    delayed = storage_class(volumeBindingMode=volumes.WAIT_FOR_FIRST_CONSUMER)
     _, create = reconcile_pvc(claims.Observed(pvc, storage_class=delayed, nodes=(node(),)))
     assert isinstance(create, Create)
     assert create.tree["metadata"]["name"] == "pvc-c1"
