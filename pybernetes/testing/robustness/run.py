@@ -257,7 +257,7 @@ async def _last_write(client: Client) -> int:
     """Make a final write and return its revision."""
     for _ in range(20):
         request = pb.PutRequest(key=b"last", value=client.next_value())
-        call = await client.call(lambda index: index.kv.Put, request, 6)
+        call = await client.call(lambda member: member.kv.Put, request, 6)
         if call.outcome is Outcome.OK:
             return int(call.answer.header.revision)
     raise Violation(f"nothing can be written any more: {call.error}")
@@ -291,7 +291,7 @@ async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int)
     for _ in endpoints:
         for serializable in (False, True):
             await client.call(
-                lambda index: index.kv.Range,
+                lambda member: member.kv.Range,
                 pb.RangeRequest(
                     key=b"\0", range_end=b"\0", revision=revision, serializable=serializable
                 ),
