@@ -51,10 +51,10 @@ class RenewingChannel:
     def _method(self, kind: str, *method: Any, **codecs: Any) -> Callable[..., Any]:
         def call(*arguments: Any, **options: Any) -> Any:
             channel = self._channel()
-            made = getattr(channel, kind)(*method, **codecs)(*arguments, **options)
+            started_call = getattr(channel, kind)(*method, **codecs)(*arguments, **options)
             self._calls[channel] += 1
-            made.add_done_callback(lambda _: self._finished(channel))
-            return made
+            started_call.add_done_callback(lambda _: self._finished(channel))
+            return started_call
 
         return call
 
