@@ -1,8 +1,8 @@
 """Handlers without a task: the first step of the coroutine runs inline when a request arrives.
 
-A task costs more than many a call. A handler marked `@light` promises to use nothing that needs
-one (`asyncio.timeout`, `asyncio.TaskGroup`, `asyncio.current_task`); it may await futures. Under
-grpc.aio the mark means nothing.
+A task costs more than many calls do. A handler marked `@light` must not use anything that needs a
+task (`asyncio.timeout`, `asyncio.TaskGroup`, `asyncio.current_task`); it may await futures. Under
+grpc.aio the marker has no effect.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 
 def light(handler: Handler) -> Handler:
-    """Mark a coroutine function that needs no task; TypeError for what is none."""
+    """Mark a coroutine function as needing no task; raise TypeError for any other callable."""
     if not inspect.iscoroutinefunction(handler):
         raise TypeError(f"{handler!r} is not a coroutine function")
     handler.is_light = True  # type: ignore[attr-defined]
@@ -22,12 +22,12 @@ def light(handler: Handler) -> Handler:
 
 
 def is_light(handler: Any) -> bool:
-    """Say whether a handler, or the method behind it, is marked."""
+    """Return whether a handler, or its underlying function, is marked `@light`."""
     return getattr(handler, "is_light", False) is True
 
 
 class Run:
-    """A coroutine that waits without a task; the second half of asyncio's Task."""
+    """Drives a suspended coroutine without an asyncio Task."""
 
     __slots__ = ("_awaited", "_coroutine", "_done", "_loop", "_must_cancel")
 
@@ -38,7 +38,7 @@ class Run:
         awaited: Any,
         done: Callable[[Any, BaseException | None], None],
     ) -> None:
-        """Go on with a coroutine that yielded `awaited` at its first step."""
+        """Resume a coroutine that yielded `awaited` at its first step."""
         self._loop = loop
         self._coroutine = coroutine
         self._done = done
@@ -52,7 +52,7 @@ class Run:
             self._must_cancel = True
 
     def _wait_for(self, awaited: Any) -> None:
-        if awaited is None:  # a bare yield, as of `sleep(0)`
+        if awaited is None:  # a bare yield, as in `sleep(0)`
             self._loop.call_soon(self._step)
         else:
             awaited._asyncio_future_blocking = False

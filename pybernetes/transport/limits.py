@@ -9,49 +9,55 @@ from .anonymous import ANONYMOUS_IDLE_S
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds of one connection; the defaults suit a service that trusts its network a little."""
+    """Per-connection limits; the defaults suit a service on a semi-trusted network."""
 
     streams_max: int = 10_000
     """Streams open at once; a thousand watchers may share one connection."""
     stream_window_bytes: int = 256 << 10
-    """What a peer may send on one stream before its handler has consumed any of it."""
+    """The flow-control window of one stream."""
     connection_window_bytes: int = 64 << 20
-    """The same for all streams: 256 that are not read leave the others running."""
+    """The connection's flow-control window; it takes 256 unread streams to block the others."""
     header_bytes_max: int = 64 << 10
-    """All headers of one request, counted as RFC 9113 does."""
+    """Size of one request's headers, counted as in RFC 9113."""
     headers_max: int = 256
     """Fields in one header block."""
     queued_bytes_max: int = 512 << 20
-    """Answers that wait for a peer which does not take them; beyond, the connection ends."""
+    """Response bytes queued for a peer that is not reading; beyond this, the connection is
+    closed.
+    """
     unfinished_bytes_max: int = 256 << 20
-    """Pieces of messages that are not complete, of all streams of one connection."""
+    """Buffered bytes of incomplete messages, across all streams of one connection."""
     resets_burst: int = 2_000
     resets_per_s: int = 200
-    """Streams a peer may open and reset again (CVE-2023-44487)."""
+    """Rate limit on stream resets by the peer (Rapid Reset, CVE-2023-44487)."""
     control_burst: int = 1_000
     control_per_s: int = 50
-    """PING and SETTINGS frames without an answer of ours in between."""
+    """Rate limit on PING and SETTINGS frames; reset whenever we send a message."""
     handshake_timeout_s: float = 10.0
     """From the connection to the peer's first SETTINGS."""
     keepalive_s: float | None = 10.0
-    """Silence after which we ask whether the peer is still there; None: never."""
+    """Idle time before a keepalive ping is sent; None disables pings."""
     keepalive_timeout_s: float = 5.0
-    """How long it may take to answer that."""
+    """Timeout for the ping's acknowledgement."""
     suspect_s: float | None = None
-    """Before that timeout starts: how long until a client looks for a server that does answer."""
+    """Time without that acknowledgement before a client probes other servers; precedes the
+    timeout.
+    """
     unacknowledged_s: float | None = None
-    """How long data may stay unacknowledged, or unsent because the peer does not read; None: TCP's
-    own limit, many minutes."""
+    """How long data may stay unacknowledged, or unsent because the peer does not read.
+
+    None means TCP's default of many minutes.
+    """
     stall_timeout_s: float = 60.0
-    """How long a peer may read nothing while we have something to write."""
+    """How long a peer may go without reading while there is data to write."""
     idle_timeout_s: float | None = None
-    """A connection without a stream for so long is drained; None: it may stay."""
+    """A connection without streams for this long is drained; None means never."""
     anonymous_idle_s: float = ANONYMOUS_IDLE_S
-    """The same while its client has not authenticated."""
+    """The idle timeout of an unauthenticated connection."""
 
 
 CONNECT_TIMEOUT_S: Final = 2.0
-"""For one target, TLS and its first SETTINGS included: a frozen process still takes connections."""
+"""Per target, including TLS and the first SETTINGS: a frozen process still accepts connections."""
 
 CLIENT_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0
@@ -64,6 +70,9 @@ FAILOVER_LIMITS: Final = Limits(
     keepalive_timeout_s=6.0,
     unacknowledged_s=5.0,
 )
-"""For a client that has other servers to go to. A silent server is left after 1.5 s, if another
-responds. `unacknowledged_s` covers a full send buffer, behind which no ping is sent; it also ends
-the connection to a live server that reads nothing, so it must outlast a busy server's pauses."""
+"""For a client that can fail over.
+
+An unresponsive server is dropped after 1.5 s if another responds. `unacknowledged_s` covers a full
+send buffer, behind which no ping is sent; it also closes the connection to a live server that reads
+nothing, so it must outlast a busy server's pauses.
+"""

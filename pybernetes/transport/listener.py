@@ -1,7 +1,8 @@
 """A TCP listener whose unfinished TLS handshakes count as anonymous connections.
 
-An event loop's own server hides a connection until its handshake is done, so with TLS we accept.
-A connection is closed when the CA of its client's certificate is removed from the bundle.
+The event loop's own server hides a connection until its handshake is done, so with TLS this module
+accepts connections itself. A connection is closed when the CA of its client's certificate is
+removed from the bundle.
 """
 
 import asyncio
@@ -24,9 +25,9 @@ from .revocations import Revocations
 BACKLOG: Final = 1_024
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 ACCEPTS_MAX: Final = 16
-"""In one turn of the loop: handshakes must progress faster than newcomers can displace them."""
+"""Accepts per loop iteration: handshakes must finish before new connections displace them."""
 REST_S: Final = 0.5
-"""Without descriptors or memory a listener rests this long; the backlog keeps its clients."""
+"""How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
 _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
@@ -34,7 +35,7 @@ log = get_logger("connections")
 
 
 class Listener(Protocol):
-    """What we use of asyncio.Server."""
+    """The subset of asyncio.Server that is used here."""
 
     @property
     def sockets(self) -> Sequence[Any]:
@@ -45,7 +46,7 @@ class Listener(Protocol):
         """Accept connections."""
 
     def close(self) -> None:
-        """Accept no more."""
+        """Stop accepting connections."""
 
     async def wait_closed(self) -> None:
         """Wait until `close` has taken effect."""
@@ -137,7 +138,7 @@ class _TlsListener:
                 return
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
-                    continue  # this client is gone already
+                    continue  # the client has already disconnected
                 if not self._anonymous.close_oldest():
                     log.error("cannot accept connections", error=str(error))
                     self._loop.remove_reader(listening.fileno())
@@ -173,6 +174,6 @@ class _TlsListener:
 
 
 def _hang_up(connection: socket.socket) -> None:
-    """End a connection that the event loop owns: it reads the end, and closes the socket."""
-    with suppress(OSError):  # it has ended already
+    """Shut down a socket that the event loop owns; the loop then reads EOF and closes it."""
+    with suppress(OSError):  # already disconnected
         connection.shutdown(socket.SHUT_RDWR)

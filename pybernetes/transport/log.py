@@ -1,10 +1,10 @@
 """The transport's structured log lines: an event and its fields.
 
-They are apart from structlog's global configuration, which belongs to whoever imports us. Where
-they go is a context variable, since several services may share one process.
+This is independent of structlog's global configuration, which belongs to the importing application.
+The output is a context variable, since several services may share one process.
 
-structlog is loaded without the colourful tracebacks that it offers wherever rich is installed:
-nobody here asks for them, and loading them takes a fifth of a service's start.
+structlog is imported with `rich` hidden: its coloured tracebacks are unused here, and importing
+them takes a fifth of a service's startup time.
 """
 
 import logging
@@ -22,32 +22,32 @@ with without("rich"):
 
 
 class Output(Protocol):
-    """Where lines go: a file, for example."""
+    """A destination for log lines, such as a file."""
 
     def write(self, text: str, /) -> object:
-        """Take a line, its end included."""
+        """Write a line, including its newline."""
         ...
 
     def flush(self) -> object:
-        """Keep nothing back."""
+        """Flush buffered lines."""
         ...
 
 
 class Nowhere:
-    """Takes no lines; they are not even made."""
+    """Discards log lines; they are not even rendered."""
 
     def write(self, text: str, /) -> None:
-        """Take nothing."""
+        """Do nothing."""
 
     def flush(self) -> None:
-        """Have nothing."""
+        """Do nothing."""
 
 
 _output: ContextVar[Output | None] = ContextVar("log output", default=None)
 
 
 def write_to(output: Output) -> None:
-    """Send the lines of the current context, and of what starts in it, there."""
+    """Set the log output for the current context and the tasks started from it."""
     _output.set(output)
 
 
@@ -64,11 +64,11 @@ def get_logger(component: str) -> structlog.typing.FilteringBoundLogger:
 
 
 class _Lines:
-    """Writes what has been rendered."""
+    """Writes rendered lines to the current output."""
 
     def msg(self, line: str) -> None:
         output = _output.get() or sys.stderr
-        with suppress(OSError):  # a full disk must not crash a service, and there is nobody to tell
+        with suppress(OSError):  # a full disk must not crash a service, and cannot be logged
             output.write(_CONTROL.sub(_escape, line) + "\n")
             output.flush()
 
@@ -76,7 +76,7 @@ class _Lines:
 
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
-"""Characters with which a client's text could forge a line or drive the reader's terminal."""
+"""Control characters with which client input could forge a log line or control a terminal."""
 
 
 def _escape(found: re.Match[str]) -> str:

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 
 def memory_file(name: str) -> int:
-    """Return the descriptor of a new one. Its path is `/proc/self/fd/<descriptor>`.
+    """Create a memfd and return its descriptor. Its path is `/proc/self/fd/<descriptor>`.
 
-    Pythons that were built for old systems, as those of uv and conda, lack os.memfd_create.
+    Python builds for old systems, such as those of uv and conda, lack os.memfd_create.
     """
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)

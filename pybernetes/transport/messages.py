@@ -14,11 +14,11 @@ ACCEPTED_ENCODINGS: Final = (b"identity", b"gzip")
 
 Frame = bytes | bytearray | memoryview
 prefix = Struct(">BI").pack
-"""`prefix(0, length)`: what precedes a message that is not compressed."""
+"""`prefix(0, length)` is the header of an uncompressed message."""
 
 
 class MessageReader:
-    """Cuts a stream of bytes into messages; of a message to come it keeps the pieces."""
+    """Splits a byte stream into messages, buffering an incomplete one."""
 
     __slots__ = ("_bytes_max", "_needed", "_pieces", "_side", "_size", "encoding")
 
@@ -32,11 +32,11 @@ class MessageReader:
 
     @property
     def pending_bytes(self) -> int:
-        """What is here of a message that is not complete."""
+        """The buffered bytes of an incomplete message."""
         return self._size
 
     def feed(self, data: bytes) -> Sequence[bytes]:
-        """Return the messages that are complete now; RpcStatus when there can be none."""
+        """Add data and return the complete messages; raise RpcStatus for invalid framing."""
         if self._pieces:
             self._pieces.append(data)
             self._size += len(data)
@@ -88,7 +88,7 @@ class MessageReader:
 
 
 def too_large(side: str, verb: str, size: int, size_max: int) -> RpcStatus:
-    """Return the status of a message over the limit, in gRPC's words."""
+    """Return the status for an oversized message, with gRPC's wording."""
     return RpcStatus(
         grpc.StatusCode.RESOURCE_EXHAUSTED,
         f"{side}: {verb} message larger than max ({size} vs. {size_max})",

@@ -30,7 +30,7 @@ _OURS: Final = frozenset(
 
 
 def to_headers(metadata: Pairs | None) -> list[tuple[bytes, bytes]]:
-    """Return the headers of application metadata; ValueError for a key or value it cannot have."""
+    """Convert metadata to headers; raise ValueError for an invalid key or value."""
     headers = []
     for key, value in metadata or ():
         if not _KEY.fullmatch(key):
@@ -47,7 +47,7 @@ def to_headers(metadata: Pairs | None) -> list[tuple[bytes, bytes]]:
 
 
 def from_headers(headers: Iterable[tuple[bytes, bytes]]) -> tuple[tuple[str, Any], ...]:
-    """Return the application's metadata among headers, in their order; -bin values as bytes."""
+    """Extract the application metadata from headers, in order; -bin values are bytes."""
     pairs: list[tuple[str, Any]] = []
     for key, value in headers:
         if key in _OURS or key[0] == 58:  # a colon: pseudo-headers
@@ -63,12 +63,12 @@ def from_headers(headers: Iterable[tuple[bytes, bytes]]) -> tuple[tuple[str, Any
 
 
 def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> grpc.aio.Metadata:
-    """Return the same as the type that grpc.aio's callers expect."""
+    """Return `from_headers` as a `grpc.aio.Metadata`."""
     return grpc.aio.Metadata(*from_headers(headers))
 
 
 def _unpadded(text: bytes) -> bytes | None:
-    """Return base64 with or without its padding; None for what is none."""
+    """Decode base64 with or without padding; return None if it is invalid."""
     try:
         return b64decode(text + b"=" * (-len(text) % 4))
     except Base64Error:

@@ -12,7 +12,7 @@ Parse = Callable[[bytes], Any]
 
 
 class Method:
-    """How one path is called."""
+    """One gRPC method: its handler, serializers and call counters."""
 
     __slots__ = (
         "_deserialize",
@@ -45,25 +45,25 @@ class Method:
         self._serialize = _codec(handler.response_serializer)
 
     def ended(self, code: grpc.StatusCode | None) -> None:
-        """Count the end of a call; without a code it went well."""
+        """Count a finished call; None means OK."""
         if code is None or code is OK:
             self.succeeded += 1
         else:
             self.failed[code] = self.failed.get(code, 0) + 1
 
     def parse(self, raw: bytes) -> Any:
-        """Return the message in bytes; what the deserializer raises otherwise."""
+        """Deserialize a request; the deserializer's errors propagate."""
         return raw if self._deserialize is None else self._deserialize(raw)
 
     def format(self, message: Any) -> Any:
-        """Return a message's bytes, or their pieces."""
+        """Serialize a response, to bytes or a sequence of chunks."""
         if message is None:
             return b""
         return message if self._serialize is None else self._serialize(message)
 
 
 class Methods:
-    """What generated code registers, and what a path leads to."""
+    """The registry of methods, by path."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, Method] = {}
@@ -78,15 +78,15 @@ class Methods:
             self._known[path.encode()] = Method(path, handler)
 
     def add_generic(self, handlers: Iterable[Any]) -> None:
-        """Add handlers that are asked for each path."""
+        """Add generic handlers, which are consulted for unregistered paths."""
         self._generic += handlers
 
     def __iter__(self) -> Iterator[Method]:
-        """Iterate those that were registered, or called."""
+        """Iterate over the methods that were registered or found by a generic handler."""
         return iter(self._known.values())
 
     def find(self, path: bytes) -> Method | None:
-        """Return how a path is called; None if it leads nowhere."""
+        """Return the method for a path, or None if there is none."""
         method = self._known.get(path)
         if method is not None:
             return method
@@ -99,7 +99,7 @@ class Methods:
 
 
 class _Details(grpc.HandlerCallDetails):
-    """What a generic handler decides by."""
+    """The call details passed to a generic handler."""
 
     def __init__(self, method: str) -> None:
         self.method = method
@@ -107,5 +107,5 @@ class _Details(grpc.HandlerCallDetails):
 
 
 def _codec(function: Any) -> Any:
-    """Return a serializer or deserializer; None for one that only passes bytes on."""
+    """Return a serializer or deserializer, or None if it is the identity on bytes."""
     return None if function is bytes else function

@@ -11,20 +11,20 @@ from .client_certificates import client_certificate_of
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """Who is at the other end."""
+    """The remote end of a connection."""
 
     address: str
     """`1.2.3.4:5`, `[::1]:5`, or `unix:` for a local socket."""
     certificate: bytes | None
-    """Its verified certificate, as DER."""
+    """The verified client certificate, in DER."""
     refused: bytes | None = None
-    """The one it has shown, if that is not good."""
+    """The presented certificate, if it failed verification."""
     refusal: str = ""
-    """Why not."""
+    """The verification error."""
     authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
     """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
     user: object = None
-    """Whom a `Check` has found; set for that one call, never for the connection."""
+    """The user that a `Check` authenticated; set per call, never for the connection."""
 
 
 Check = Callable[[Peer, str, Sequence[tuple[bytes, bytes]]], Awaitable[Peer | None]]

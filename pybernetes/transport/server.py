@@ -1,4 +1,4 @@
-"""A gRPC server on our own HTTP/2: what generated code needs of grpc.aio's."""
+"""A gRPC server on our own HTTP/2: the subset of grpc.aio's that generated code needs."""
 
 import asyncio
 import ssl
@@ -21,11 +21,11 @@ from .status import encode_details
 log = get_logger("grpc")
 
 Failure = Callable[[Exception, str], tuple[grpc.StatusCode, str, Iterable[tuple[str, Any]]]]
-"""From a handler's exception and its method to status, details and trailing metadata."""
+"""Maps a handler's exception and method to a status, details and trailing metadata."""
 
 TLS_HANDSHAKE_TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 1.0
-"""For the last bytes of a connection that the server ends; a frozen peer is cut off then."""
+"""Time to flush a closing connection's last bytes; a frozen peer is then disconnected."""
 
 METHOD_NOT_FOUND = (
     *RESPONSE_HEADERS,
@@ -35,13 +35,13 @@ METHOD_NOT_FOUND = (
 
 
 def unexpected(error: Exception, method: str) -> tuple[grpc.StatusCode, str, tuple[()]]:
-    """Say what grpc.aio says of an exception that a handler did not expect."""
+    """Log an unexpected handler exception and return the status that grpc.aio would."""
     log.error("handler failed", method=method, exc_info=error)
     return grpc.StatusCode.UNKNOWN, f"Unexpected {type(error)}: {error}", ()
 
 
 class Server:
-    """Collects handlers, listens, serves, drains."""
+    """A gRPC server: registers handlers, listens, serves and drains."""
 
     def __init__(
         self,
@@ -51,9 +51,9 @@ class Server:
         receive_max: int = 4 << 20,
         send_max: int = (1 << 31) - 1,
     ) -> None:
-        """Build a server; `failure` says what exceptions mean, the rest bounds its peers.
+        """Build a server; `failure` maps handler exceptions to statuses.
 
-        `receive_max` and `send_max` are bytes of one message, as gRPC's defaults have them.
+        `receive_max` and `send_max` limit the bytes of one message; the defaults are gRPC's.
         """
         self.receive_max = receive_max
         self.send_max = send_max
@@ -69,10 +69,10 @@ class Server:
         self._idle.set()
         self._stopped = asyncio.Event()
 
-    # --- what generated code calls ---
+    # --- called by generated code ---
 
     def add_generic_rpc_handlers(self, generic_rpc_handlers: Iterable[Any]) -> None:
-        """Add handlers that decide by path."""
+        """Add generic handlers, which look up methods by path."""
         self.methods.add_generic(generic_rpc_handlers)
 
     def add_registered_method_handlers(
@@ -81,12 +81,12 @@ class Server:
         """Add the methods of a service."""
         self.methods.add_registered(service_name, method_handlers)
 
-    # --- life ---
+    # --- lifecycle ---
 
     async def listen(self, address: str, tls: ssl.SSLContext | None = None) -> int:
         """Bind `host:port`, `[::]:port` or `unix:path`; return the port. Serves after `start`.
 
-        Raises OSError when the address cannot be had.
+        Raises OSError if the address cannot be bound.
         """
         loop = asyncio.get_running_loop()
         timeout_s = None if tls is None else TLS_HANDSHAKE_TIMEOUT_S
@@ -113,7 +113,7 @@ class Server:
             await listener.start_serving()
 
     async def stop(self, grace: float | None) -> None:
-        """Take no new calls, let those in flight finish for `grace` seconds, then cancel them."""
+        """Refuse new calls, give those in flight `grace` seconds to finish, then cancel them."""
         for listener in self._listeners:
             listener.close()
         for connection in list(self._connections):
@@ -142,7 +142,7 @@ class Server:
         self._stopped.set()
 
     async def wait_for_termination(self, timeout: float | None = None) -> bool:
-        """Wait until stopped; return whether the time was up first."""
+        """Wait until the server has stopped; return True if the timeout expired first."""
         try:
             async with asyncio.timeout(timeout):
                 await self._stopped.wait()
@@ -160,7 +160,7 @@ class Server:
     # --- connections and calls ---
 
     def connection(self) -> ServerConnection:
-        """Return the protocol of one more connection; another front may feed it, too."""
+        """Return the protocol for a new connection; another listener may use this too."""
         return ServerConnection(
             self._accept_own,
             self._limits,
@@ -170,7 +170,8 @@ class Server:
         )
 
     def _accept_own(self, stream: ServerStream) -> StreamHandler:
-        stream.peer.authenticated()  # TLS has checked the client, or this listener trusts everybody
+        # TLS has verified the client, or this listener trusts every client
+        stream.peer.authenticated()
         return self.accept(stream)
 
     def _opened(self, connection: ServerConnection) -> None:
@@ -183,7 +184,7 @@ class Server:
             self._idle.set()
 
     def accept(self, stream: ServerStream) -> StreamHandler:
-        """Return the call that a stream is, or answer what is none."""
+        """Return the call for a stream, or reject a request that is not a valid gRPC call."""
         method = self.methods.find(stream.path)
         fields = stream.fields
         if method is not None and fields.get(b"content-type") == b"application/grpc":
@@ -193,7 +194,7 @@ class Server:
         return self._accept_unusual(stream, method)
 
     def _accept_unusual(self, stream: ServerStream, method: Method | None) -> StreamHandler:
-        """Sort out all but the usual request."""
+        """Validate a request that missed the fast path, and reject it if necessary."""
         fields = stream.fields
         content_type = fields.get(b"content-type", b"")
         encoding = fields.get(b"grpc-encoding", b"identity")

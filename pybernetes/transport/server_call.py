@@ -15,12 +15,12 @@ from .status import OK, RpcStatus, decode_timeout
 
 
 class Owner(Protocol):
-    """What a call needs of its server."""
+    """The server interface that a call uses."""
 
     receive_max: int
     send_max: int
     shared: tuple[bytes, bytes]
-    """The message that was last told to one of many streams, and how it goes out."""
+    """The last message broadcast with `write_now`, and its framed bytes."""
 
     def failure(self, error: Exception, method: str) -> tuple[grpc.StatusCode, str, Any]:
         """Return the status, details and trailing metadata of a handler's exception."""
@@ -57,10 +57,10 @@ class ServerCall(Context):
             self._inbox = Inbox(self._loop, MessageReader("SERVER", owner.receive_max, encoding))
             self._start(self)
 
-    # --- what the stream says ---
+    # --- stream callbacks ---
 
     def data_received(self, data: bytes) -> None:
-        """Cut messages; a handler that does not read them leaves the window closed."""
+        """Split the data into messages; unread ones hold the flow-control window."""
         if self._is_finished:
             return
         if self._reader is None and self._inbox is None and self._request is None:
@@ -82,7 +82,7 @@ class ServerCall(Context):
             self._reject(status)
 
     def _collect(self, data: bytes) -> int:
-        """Put the one request together from pieces; return how much is here without its end."""
+        """Assemble the unary request; return the buffered bytes of an incomplete message."""
         if self._reader is None:
             encoding = self._stream.fields.get(b"grpc-encoding", b"identity")
             self._reader = MessageReader("SERVER", self._owner.receive_max, encoding)
@@ -94,7 +94,7 @@ class ServerCall(Context):
         return self._reader.pending_bytes
 
     def _keep(self, pending_bytes: int) -> None:
-        """Count what we keep of a message that is not complete, with all of this connection."""
+        """Count this call's incomplete message against the connection's limit."""
         connection = self._stream.connection
         connection.unfinished_bytes += pending_bytes - self._kept
         self._kept = pending_bytes
@@ -109,7 +109,7 @@ class ServerCall(Context):
         super()._finish()
 
     def end_received(self) -> None:
-        """Run a unary method, or let a streaming one see the end."""
+        """Run a unary method, or signal EOF to a streaming one."""
         if self._is_finished:
             return
         if self._inbox is not None:
@@ -131,11 +131,11 @@ class ServerCall(Context):
             self._start(request)
 
     def writable(self) -> None:
-        """Let the handler go on writing."""
+        """Wake the handler's blocked write."""
         self._wake_writer()
 
     def closed(self, error_code: int | None) -> None:
-        """Cancel a handler whose caller is gone."""
+        """Cancel the handler if the stream closed before the call finished."""
         if not self._is_finished:
             self._is_cancelled = True
             self._code = grpc.StatusCode.CANCELLED
@@ -147,7 +147,7 @@ class ServerCall(Context):
     # --- running ---
 
     def _start(self, request: Any) -> None:
-        """Run the method: in a task, or, if it promised to be light, its first step at once."""
+        """Run the method in a task, or run its first step inline if it is `@light`."""
         method = self._method
         if method.is_light:
             try:
@@ -212,10 +212,10 @@ class ServerCall(Context):
                 await responses.aclose()
 
     def write_now(self, message: Any) -> bool:
-        """Send one response without waiting, from anywhere; False if `write` would have to wait.
+        """Send one response from any task without waiting; return False if `write` would block.
 
-        For servers that tell many streams the same: no task of theirs need wake up. What streams
-        of one connection write in one turn of the loop goes out together. grpc.aio has no such.
+        This lets a server broadcast to many streams without waking their tasks. Writes to one
+        connection in the same loop iteration are coalesced. grpc.aio has no equivalent.
         """
         stream = self._stream
         if self._is_finished or not stream.is_writable or not stream.is_open:
@@ -232,7 +232,7 @@ class ServerCall(Context):
             self._reject(status)
         return True
 
-    # --- ending ---
+    # --- completion ---
 
     def _answer(self, response: Any) -> None:
         """End a unary call with its response, in one write if it is small."""
@@ -261,7 +261,7 @@ class ServerCall(Context):
             self._failed(error)
 
     def _failed(self, error: Exception) -> None:
-        """End the call as the handler's exception asks."""
+        """Finish the call with the status for a handler's exception."""
         if self._is_finished:
             return
         if isinstance(error, RpcStatus):
@@ -282,7 +282,7 @@ class ServerCall(Context):
             self._end()
 
     def _reject(self, status: RpcStatus) -> None:
-        """End a call that broke the protocol, whatever its handler is doing."""
+        """Finish the call with an error status, and cancel its handler."""
         if self._is_finished:
             return
         self._is_cancelled = self._running is not None
@@ -296,7 +296,7 @@ class ServerCall(Context):
         self._reject(RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"))
 
     def stop(self) -> None:
-        """End a call because the server does."""
+        """Cancel the call because the server is shutting down."""
         self._reject(RpcStatus(grpc.StatusCode.UNAVAILABLE, "Cancelling all calls"))
 
     def _cancel(self) -> None:

@@ -44,11 +44,11 @@ _UNIT_S: Final = {
 }
 
 _PLAIN = re.compile(r"([!-$&-~]([ -$&-~]*[!-$&-~])?)?")
-"""Printable ASCII but the per cent sign; a space at either end would be lost."""
+"""Printable ASCII except `%`; a leading or trailing space would be lost."""
 
 
 class RpcStatus(Exception):
-    """How a call ended."""
+    """A gRPC status, raised as an exception."""
 
     def __init__(self, code: grpc.StatusCode, details: str = "") -> None:
         super().__init__(code, details)
@@ -57,17 +57,17 @@ class RpcStatus(Exception):
 
 
 def code_of_http(status: int) -> grpc.StatusCode:
-    """Return what an HTTP status without a gRPC status amounts to."""
+    """Map the HTTP status of a response without a gRPC status to a gRPC code."""
     return _BY_HTTP.get(status, grpc.StatusCode.UNKNOWN)
 
 
 def code_of_reset(error_code: int) -> grpc.StatusCode:
-    """Return what RST_STREAM with this HTTP/2 error code amounts to."""
+    """Map an RST_STREAM error code to a gRPC code."""
     return _BY_RESET.get(error_code, grpc.StatusCode.INTERNAL)
 
 
 def code_of_text(text: bytes) -> grpc.StatusCode:
-    """Return the code in a `grpc-status` header; UNKNOWN for what is none."""
+    """Parse a `grpc-status` header; return UNKNOWN if it is invalid."""
     try:
         return CODES.get(int(text), grpc.StatusCode.UNKNOWN)
     except ValueError:
@@ -89,12 +89,12 @@ def encode_details(details: str) -> bytes:
 
 
 def decode_details(text: bytes) -> str:
-    """Return the details in a `grpc-message`; what is no encoding is kept as it came."""
+    """Decode a `grpc-message`; invalid percent-escapes are kept as they are."""
     return unquote_to_bytes(text).decode("utf-8", "replace")
 
 
 def decode_timeout(text: bytes) -> float | None:
-    """Return the seconds in a `grpc-timeout` header; None for what is no timeout."""
+    """Parse a `grpc-timeout` header into seconds; return None if it is invalid."""
     unit_s = _UNIT_S.get(text[-1:])
     digits = text[:-1]
     if unit_s is None or len(digits) > 8 or not digits.isdigit():

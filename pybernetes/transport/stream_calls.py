@@ -23,12 +23,12 @@ class ManyResponses(Call):
         super().__init__(*arguments)
 
     def headers_received(self, headers: Headers) -> None:
-        """Learn how the responses are encoded."""
+        """Record the response's compression algorithm."""
         self._inbox.encoding = dict(headers).get(b"grpc-encoding", b"identity")
         super().headers_received(headers)
 
     def data_received(self, data: bytes) -> None:
-        """Keep responses until they are read."""
+        """Buffer responses until they are read."""
         stream = self._stream
         if stream is None:
             return
@@ -38,13 +38,13 @@ class ManyResponses(Call):
             self.fail(status)
 
     def ended(self, code: grpc.StatusCode, details: str) -> None:
-        """Refuse a good status in the middle of a message."""
+        """Treat an OK status in the middle of a message as an INTERNAL error."""
         if code is OK and self._inbox.pending_bytes:
             code, details = grpc.StatusCode.INTERNAL, "Incomplete gRPC frame"
         super().ended(code, details)
 
     def finished(self) -> None:
-        """Let the reader see the end."""
+        """Signal the end of the stream to the reader."""
         super().finished()
         self._inbox.end()
 
@@ -69,7 +69,7 @@ class ManyResponses(Call):
         return grpc.aio.EOF
 
     def consumed(self, size: int) -> None:
-        """Open the window by what was read."""
+        """Replenish the flow-control window by the bytes that were read."""
         if self._stream is not None:
             self._stream.consumed(size)
 
@@ -93,7 +93,7 @@ class ManyRequests(Call):
     _has_done_writing = False
 
     def feed(self, requests: Requests) -> None:
-        """Send these, then the end."""
+        """Send all of the requests in a task, then half-close."""
         self._feeder = self._route.run(self._feed(requests))
 
     async def _feed(self, requests: Requests) -> None:
@@ -106,12 +106,12 @@ class ManyRequests(Call):
                     await self._send(request)
             await self.done_writing()
         except (asyncio.InvalidStateError, grpc.RpcError):
-            return  # the call has ended, and says so to whoever holds it
+            return  # the call has finished and reports its own status
         except Exception as error:
             self.fail(RpcStatus(grpc.StatusCode.UNKNOWN, f"requests failed: {error!r}"))
 
     async def write(self, request: Any) -> None:
-        """Send one request; wait while the server has too many that it did not take."""
+        """Send one request; wait while the stream's send buffer is full."""
         if self._feeder is not None:
             raise grpc.aio.UsageError("requests were given as an iterable")
         try:
@@ -133,7 +133,7 @@ class ManyRequests(Call):
             stream = self._stream
             if stream is None:
                 raise asyncio.InvalidStateError(FINISHED)
-        self._was_refused = True  # what was sent cannot be sent again
+        self._was_refused = True  # disable retry: streamed requests cannot be resent
         frame = self.frame(request)
         if self._code is not None:
             raise self.error()
@@ -144,7 +144,7 @@ class ManyRequests(Call):
             await asyncio.shield(self._drained)
 
     async def done_writing(self) -> None:
-        """Send the end; nothing can be written after it."""
+        """Half-close the stream; nothing can be written afterwards."""
         if self._code is not None or self._has_done_writing:
             return
         self._has_done_writing = True
@@ -154,13 +154,13 @@ class ManyRequests(Call):
             self._stream.send(b"", end=True)
 
     def writable(self) -> None:
-        """Let the writer go on."""
+        """Wake a blocked writer."""
         if self._drained is not None:
             self._drained.set_result(None)
             self._drained = None
 
     def finished(self) -> None:
-        """Let the writer see the end."""
+        """Wake a blocked writer and stop the request iterator."""
         super().finished()
         self.writable()
         if self._feeder is not None:

@@ -8,24 +8,24 @@ from .log import get_logger
 log = get_logger("http2")
 
 HIGH_WATER_BYTES: Final = 256 << 10
-"""A stream with more than this queued is not writable: its peer or the network is slower."""
+"""A stream with more than this queued is not writable."""
 
 LOW_WATER_BYTES: Final = 64 << 10
 """It is writable again once no more than this is queued."""
 
 
 class Stream:
-    """One request and its response, as both ends see it.
+    """Base class of client and server streams.
 
-    What begins the same for all streams is the class's: setting it takes time.
+    Initial values are class attributes, because setting them per stream takes time.
     """
 
     is_open = True
     is_ended = False
-    """Whether we have queued the end of what we send."""
+    """Whether END_STREAM has been queued."""
     is_writable = True
     unconsumed = 0
-    """Body bytes that the handler was given and has not reported yet."""
+    """Body bytes passed to the handler but not yet reported as consumed."""
     _unmeasured = 0
 
     def __init__(self, carrier: "Carrier", stream_id: int) -> None:
@@ -35,13 +35,13 @@ class Stream:
 
     @property
     def queued_bytes(self) -> int:
-        """Body bytes that have not gone out yet."""
+        """Body bytes that have not been written yet."""
         return self.engine.queued_body_size(self.stream_id) if self.is_open else 0
 
     def send(self, data: bytes | bytearray | memoryview, *, end: bool = False) -> None:
-        """Queue a piece of the body. All is taken; ask `is_writable` before the next.
+        """Queue a body chunk in full; check `is_writable` before sending the next.
 
-        Does nothing on a stream that is closed, or ended by us.
+        Does nothing on a stream that is closed or locally ended.
         """
         if self.is_open and not self.is_ended:
             try:
@@ -71,13 +71,13 @@ class Stream:
             self.sent(end=True)
 
     def sent(self, *, end: bool) -> None:
-        """Have it written."""
+        """Schedule a flush of the queued frames."""
         self._carrier.schedule_data_flush()
         if end:
             self.is_ended = True
 
     def reset(self, code: int = ErrorCode.CANCEL) -> None:
-        """End the stream both ways and drop what is queued."""
+        """Reset the stream and drop its queued data."""
         if self.is_open:
             self.is_open = False
             try:
@@ -87,7 +87,7 @@ class Stream:
             self._carrier.schedule_flush()
 
     def consumed(self, size: int) -> None:
-        """Let the peer send as many bytes more: `size` of those we were given are dealt with."""
+        """Replenish the flow-control window by `size` consumed bytes."""
         size = min(size, self.unconsumed)
         if size and self.is_open:
             self.unconsumed -= size
@@ -98,16 +98,16 @@ class Stream:
             self._carrier.schedule_flush()
 
     def lost(self, error: NGH2Error) -> None:
-        """Give up a stream that the engine refuses: its peer has reset it, the end will follow."""
+        """Abandon a stream that the engine rejects because the peer has reset it."""
         log.debug("stream is gone", error=str(error))
         self.reset(ErrorCode.INTERNAL_ERROR)
 
     def drained(self) -> None:
-        """Know that what was queued has gone out."""
+        """Hook called when the send queue has drained."""
         raise NotImplementedError
 
     def has_drained(self) -> bool:
-        """Say whether what was queued has gone out."""
+        """Return whether the send queue is below the low-water mark; if so, become writable."""
         queued = self.engine.queued_body_size(self.stream_id)
         if queued > LOW_WATER_BYTES:
             return False
@@ -116,7 +116,7 @@ class Stream:
         return True
 
     def release(self, code: int | None) -> None:
-        """Close, and give back the connection's window; None: the connection is gone, too."""
+        """Close and release the connection window; `code` is None if the connection was lost."""
         self.is_open = False
         if self.unconsumed and code is not None:
             try:
@@ -126,19 +126,19 @@ class Stream:
 
 
 class Carrier(Http2Connection):
-    """A connection that remembers which of its streams wait for their queue to drain."""
+    """A connection that tracks which of its streams are waiting for their send queue to drain."""
 
     _waiting: dict[int, Stream]
 
     def blocked(self, stream: Stream) -> None:
-        """Remember that the stream waits; judge all queues together."""
+        """Track a blocked stream; abort the connection if the total queue exceeds its limit."""
         self._waiting[stream.stream_id] = stream
         if self.engine.queued_body_size() > self.limits.queued_bytes_max:
             log.warning("peer is not reading")
             self.loop.call_soon(self.abort)
 
     def flushed(self) -> None:
-        """Let those streams go on whose queue has drained."""
+        """Wake the streams whose send queue has drained."""
         if self._waiting:
             for stream in [stream for stream in self._waiting.values() if stream.has_drained()]:
                 del self._waiting[stream.stream_id]

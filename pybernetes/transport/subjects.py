@@ -1,7 +1,7 @@
 """Parses the subject of an X.509 certificate, without a library that would slow down startup.
 
-TLS has judged the certificate before; here it is only read, as DER as far as its names.
-Source: RFC 5280, sections 4.1 and 4.2.1.6, and X.690.
+TLS has already verified the certificate; this only decodes the DER up to its names. Source: RFC
+5280, sections 4.1 and 4.2.1.6, and X.690.
 """
 
 import ipaddress
@@ -14,7 +14,7 @@ from typing import Final
 from pybernetes.machinery.dataclass import dataclass
 
 REMEMBERED_MAX = 1_000
-"""Certificates whose names are kept: a peer shows the same one with every call."""
+"""Size of the name cache: a peer presents the same certificate with every call."""
 
 _LENGTH_BYTES_MAX: Final = 4
 
@@ -30,7 +30,7 @@ _ENCODINGS: Final = {
     0x0C: "utf-8",  # UTF8String
     0x12: "ascii",  # NumericString
     0x13: "ascii",  # PrintableString
-    0x14: "latin-1",  # TeletexString, as everybody writes it
+    0x14: "latin-1",  # TeletexString, which is Latin-1 in practice
     0x16: "ascii",  # IA5String
     0x1A: "ascii",  # VisibleString
     0x1C: "utf-32-be",  # UniversalString
@@ -40,7 +40,7 @@ _ENCODINGS: Final = {
 _COMMON_NAME: Final = bytes.fromhex("550403")
 _ORGANIZATION: Final = bytes.fromhex("55040a")
 _USER_ID: Final = bytes.fromhex("2b0601040183c25302")
-"""Kubernetes' own kind of name, 1.3.6.1.4.1.57683.2."""
+"""The OID of Kubernetes' user UID attribute, 1.3.6.1.4.1.57683.2."""
 _ALTERNATIVE_NAME: Final = bytes.fromhex("551d11")
 
 _TEXTS: Final = (0x81, 0x82, 0x86)  # an e-mail address, a host, a URI
@@ -49,24 +49,26 @@ _IP_ADDRESS: Final = 0x87
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What a certificate calls its owner."""
+    """The subject names of a certificate."""
 
     common_names: tuple[str, ...] = ()
     organizations: tuple[str, ...] = ()
     alternatives: tuple[str, ...] = ()
-    """Hosts, addresses, URIs and e-mail addresses; names of other kinds are left out."""
+    """Subject alternative names: hosts, addresses, URIs and e-mail addresses; others are
+    omitted.
+    """
     user_ids: tuple[str, ...] = ()
     """The UID of the user, as Kubernetes writes it into certificates."""
 
     @property
     def common_name(self) -> str:
-        """The name that counts: the last, as for Go; "" without any."""
+        """The last common name, as in Go, or "" if there is none."""
         return self.common_names[-1] if self.common_names else ""
 
 
 @dataclass(frozen=True, slots=True)
 class _Value:
-    """One value of DER: its tag, and where its content is."""
+    """A DER value: its tag and the bounds of its content."""
 
     data: bytes
     tag: int
@@ -78,7 +80,7 @@ class _Value:
         return self.data[self.start : self.end]
 
     def parts(self) -> Iterator["_Value"]:
-        """Yield the values inside of this one. Raises ValueError."""
+        """Yield the values nested in this one. Raises ValueError."""
         at = self.start
         while at < self.end:
             found = _value(self.data, at, self.end)
@@ -88,7 +90,7 @@ class _Value:
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def names_of(certificate: bytes) -> Names:
-    """Return the names in a certificate (DER). Raises ValueError, saying what is wrong."""
+    """Return the names in a certificate (DER). Raises ValueError if it is malformed."""
     fields = _signed(certificate)
     _expect(_next(fields, "validity"), _SEQUENCE, "validity")
     subject = _expect(_next(fields, "subject"), _SEQUENCE, "subject")
@@ -103,12 +105,12 @@ def names_of(certificate: bytes) -> Names:
 
 
 def end_of(certificate: bytes) -> datetime:
-    """Return until when a certificate (DER) is good. Raises ValueError, saying what is wrong."""
+    """Return a certificate's (DER) notAfter time. Raises ValueError if it is malformed."""
     return validity_of(certificate)[1]
 
 
 def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
-    """Return from when and until when a certificate (DER) is good. Raises ValueError."""
+    """Return a certificate's (DER) notBefore and notAfter times. Raises ValueError."""
     validity = _expect(_next(_signed(certificate), "validity"), _SEQUENCE, "validity")
     moments = validity.parts()
     begin = _moment(_next(moments, "notBefore"), "begins")
@@ -126,7 +128,7 @@ def _moment(value: _Value, verb: str) -> datetime:
 
 
 def _signed(certificate: bytes) -> Iterator[_Value]:
-    """Return the fields that are signed, from the validity on."""
+    """Return the fields of the TBSCertificate, from the validity on."""
     whole = _expect(_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate")
     signed = _expect(_next(whole.parts(), "signed part"), _SEQUENCE, "signed part")
     fields = signed.parts()
@@ -138,7 +140,7 @@ def _signed(certificate: bytes) -> Iterator[_Value]:
 
 
 def _attributes(name: _Value) -> Iterator[tuple[bytes, _Value]]:
-    """Yield what a distinguished name is made of: each kind, as an object identifier, and value."""
+    """Yield the type OID and the value of each attribute of a distinguished name."""
     for relative in name.parts():
         for attribute in _expect(relative, _SET, "relative name").parts():
             pair = _expect(attribute, _SEQUENCE, "attribute").parts()
@@ -199,7 +201,7 @@ def _expect(value: _Value, tag: int, what: str) -> _Value:
 
 
 def _value(data: bytes, at: int, end: int) -> _Value:
-    """Return the value that begins at a place and has to end before another. Raises ValueError."""
+    """Parse the DER value at offset `at`, which must not extend past `end`. Raises ValueError."""
     if at + 2 > end:
         raise ValueError(f"malformed certificate: truncated at byte {end}")
     tag, length, start = data[at], data[at + 1], at + 2

@@ -1,8 +1,8 @@
 """One end of a SPDY/3.1 connection: a state machine that is fed bytes and returns events.
 
-Differs: windows are not enforced. The SPDY of Kubernetes' clients never updates them, so that a
-peer who obeyed would send 64 KiB a stream and then wait for ever. Whoever carries our bytes slows
-a peer down by not reading from it.
+Differs: flow-control windows are not enforced. Kubernetes' SPDY clients never update them, so a
+compliant peer would send 64 KiB per stream and then stall forever. The transport applies
+backpressure by not reading.
 """
 
 from collections.abc import Mapping
@@ -14,13 +14,13 @@ from . import frames
 from .frames import Control, Data, FrameReader, HeaderReader, HeaderWriter, SpdyError
 
 STREAMS_MAX: Final = 1_000
-"""Open at once; a peer that opens more is refused."""
+"""Maximum concurrent streams; further ones are refused."""
 ID_MASK: Final = frames.ID_MAX
 
 
 @dataclass(frozen=True, slots=True)
 class StreamOpened:
-    """The peer has begun a stream; answer with `reply` or `reset`."""
+    """The peer opened a stream; respond with `reply` or `reset`."""
 
     stream: int
     headers: Mapping[str, str]
@@ -30,7 +30,7 @@ class StreamOpened:
 
 @dataclass(frozen=True, slots=True)
 class Replied:
-    """The peer has accepted a stream of ours."""
+    """The peer accepted a locally opened stream."""
 
     stream: int
     headers: Mapping[str, str]
@@ -38,7 +38,7 @@ class Replied:
 
 @dataclass(frozen=True, slots=True)
 class DataReceived:
-    """Something came on a stream; with `ends`, it was the last."""
+    """Data arrived on a stream; `ends` marks the last."""
 
     stream: int
     data: bytes
@@ -47,7 +47,7 @@ class DataReceived:
 
 @dataclass(frozen=True, slots=True)
 class StreamReset:
-    """The peer has broken off a stream."""
+    """The peer reset a stream."""
 
     stream: int
     status: int
@@ -55,7 +55,7 @@ class StreamReset:
 
 @dataclass(frozen=True, slots=True)
 class GoneAway:
-    """The peer wants no more new streams."""
+    """The peer sent GOAWAY and accepts no new streams."""
 
     status: int
 
@@ -65,14 +65,14 @@ Event = StreamOpened | Replied | DataReceived | StreamReset | GoneAway
 
 @dataclass(slots=True)
 class _Stream:
-    """Which halves have ended."""
+    """The half-close state of a stream."""
 
     is_ours_over: bool = False
     is_theirs_over: bool = False
 
 
 class Connection:
-    """The end of a server, or of a client."""
+    """The server or client side of a SPDY connection."""
 
     def __init__(self, *, is_server: bool, streams_max: int = STREAMS_MAX) -> None:
         self._reader = FrameReader()
@@ -84,26 +84,26 @@ class Connection:
         self._next_id = 2 if is_server else 1
         self._last_id = 0
         self._parity = 1 if is_server else 0
-        """Odd streams are the client's."""
+        """Clients open the odd-numbered streams."""
         self._is_going = False
 
     @property
     def streams_open(self) -> int:
-        """How many streams one side or the other may still send on."""
+        """The number of streams that are open in at least one direction."""
         return len(self._streams)
 
     def is_open(self, stream: int) -> bool:
-        """Return whether one side or the other may still send on a stream."""
+        """Return whether a stream is open in at least one direction."""
         return stream in self._streams
 
     def take(self) -> bytes:
-        """Return the bytes to send to the peer, once."""
+        """Return and clear the bytes to send to the peer."""
         sent = b"".join(self._out)
         self._out.clear()
         return sent
 
     def receive(self, data: bytes) -> list[Event]:
-        """Act on bytes of the peer; return what happened. Raises SpdyError."""
+        """Process received bytes and return the events. Raises SpdyError."""
         events: list[Event] = []
         for frame in self._reader.feed(data):
             event = self._data(frame) if isinstance(frame, Data) else self._control(frame)
@@ -111,10 +111,10 @@ class Connection:
                 events.append(event)
         return events
 
-    # --- what we do ---
+    # --- sending ---
 
     def open(self, headers: Mapping[str, str], *, ends: bool = False) -> int:
-        """Begin a stream; return its number."""
+        """Open a stream and return its ID."""
         stream, self._next_id = self._next_id, self._next_id + 2
         payload = frames.pair(stream, 0) + b"\0\0" + self._headers_out.write(headers)
         self._out.append(frames.control(frames.SYN_STREAM, payload, frames.FIN if ends else 0))
@@ -122,13 +122,13 @@ class Connection:
         return stream
 
     def reply(self, stream: int, headers: Mapping[str, str] | None = None) -> None:
-        """Accept a stream of the peer."""
+        """Accept a stream that the peer opened."""
         if stream in self._streams:
             payload = stream.to_bytes(4, "big") + self._headers_out.write(headers or {})
             self._out.append(frames.control(frames.SYN_REPLY, payload))
 
     def send(self, stream: int, data: bytes, *, ends: bool = False) -> None:
-        """Send on a stream; nothing if it is over."""
+        """Send data on a stream; ignored if the stream is closed."""
         state = self._streams.get(stream)
         if state is None or state.is_ours_over:
             return
@@ -144,28 +144,28 @@ class Connection:
             self._forget_if_over(stream)
 
     def reset(self, stream: int, status: int = frames.CANCEL) -> None:
-        """Break off a stream."""
+        """Reset a stream."""
         if self._streams.pop(stream, None) is not None:
             self._refuse(stream, status)
 
     def ping(self, number: int) -> None:
-        """Ask for a sign of life."""
+        """Send a PING."""
         self._out.append(frames.control(frames.PING, number.to_bytes(4, "big")))
 
     def go_away(self, status: int = 0) -> None:
-        """Want no more new streams."""
+        """Send GOAWAY and refuse new streams."""
         if not self._is_going:
             self._is_going = True
             self._out.append(frames.control(frames.GOAWAY, frames.pair(self._last_id, status)))
 
-    # --- what the peer does ---
+    # --- receiving ---
 
     def _data(self, frame: Data) -> Event | None:
         state = self._streams.get(frame.stream)
         if state is None or state.is_theirs_over:
             if frame.stream == 0 or self._is_new(frame.stream):
                 raise SpdyError(f"data on stream {frame.stream}, which was never opened")
-            return None  # sent before the peer learned that the stream is over
+            return None  # sent before the peer learned that the stream is closed
         if frame.ends:
             state.is_theirs_over = True
             self._forget_if_over(frame.stream)
@@ -188,7 +188,7 @@ class Connection:
                 return StreamReset(stream & ID_MASK, status) if found is not None else None
             case frames.PING:
                 (number,) = frames.numbers(payload, 1)
-                if number % 2 == self._parity:  # else it is the answer to one of ours
+                if number % 2 == self._parity:  # else it is the reply to our own ping
                     self.ping(number)
             case frames.GOAWAY:
                 return GoneAway(frames.numbers(payload, 2)[1])
@@ -198,7 +198,7 @@ class Connection:
                     raise SpdyError("malformed settings")
             case frames.WINDOW_UPDATE:
                 frames.numbers(payload, 2)
-        return None  # kinds that we do not know are to be ignored
+        return None  # unknown frame types must be ignored
 
     def _opened(self, frame: Control) -> Event | None:
         number, _ = frames.numbers(frame.payload, 2)

@@ -14,7 +14,7 @@ _WORDS: Final = (
     "proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade "
     "user-agent vary via warning www-authenticate method get status"
 )
-"""Each comes with its length before it, as in a block of headers; so do the next ones."""
+"""Each word is length-prefixed, as in a header block; so are the phrases below."""
 
 _PHRASES: Final = ("200 OK", "version", "HTTP/1.1", "url", "public", "set-cookie", "keep-alive")
 

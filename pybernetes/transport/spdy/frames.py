@@ -1,4 +1,4 @@
-"""Frames of SPDY/3.1: bytes to values and back, with limits.
+"""Encodes and decodes SPDY/3.1 frames, with size limits.
 
 Source: SPDY protocol draft 3.1, section 2.
 """
@@ -22,12 +22,12 @@ FIN: Final = 1
 UNIDIRECTIONAL: Final = 2
 
 PROTOCOL_ERROR, INVALID_STREAM, REFUSED_STREAM, CANCEL, INTERNAL_ERROR = 1, 2, 3, 5, 6
-"""Why a stream is reset."""
+"""RST_STREAM status codes."""
 
 CONTROL_BYTES_MAX: Final = 64 << 10
-"""No control frame of a sane peer is larger."""
+"""No legitimate control frame is larger."""
 HEADER_BYTES_MAX: Final = 64 << 10
-"""Of one block, after decompression: a few bytes could become gigabytes."""
+"""Maximum decompressed size of a header block, against decompression bombs."""
 HEADERS_MAX: Final = 200
 DATA_BYTES_MAX: Final = (1 << 24) - 1
 ID_MAX: Final = (1 << 31) - 1
@@ -40,12 +40,12 @@ Headers = Mapping[str, str]
 
 
 class SpdyError(Exception):
-    """The peer broke the protocol: the connection is of no more use."""
+    """A protocol violation by the peer, which is fatal to the connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """A control frame, its content not yet understood."""
+    """A control frame with an unparsed payload."""
 
     kind: int
     flags: int
@@ -54,16 +54,16 @@ class Control:
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """A piece of a data frame: as much of it as has come."""
+    """The part of a data frame that has arrived so far."""
 
     stream: int
     data: bytes
     ends: bool
-    """This is the last piece, and its sender sends no more."""
+    """Set on the last part of a frame with the FIN flag."""
 
 
 class FrameReader:
-    """Cuts bytes, however they arrive, into frames; large data frames come in pieces."""
+    """Splits a byte stream into frames; large data frames are returned in parts."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -72,7 +72,7 @@ class FrameReader:
         self._ends = False
 
     def feed(self, data: bytes) -> list[Control | Data]:
-        """Return what has become readable. Raises SpdyError."""
+        """Add data and return the frames that can be parsed. Raises SpdyError."""
         self._buffer += data
         found: list[Control | Data] = []
         while (frame := self._next()) is not None:
@@ -115,7 +115,7 @@ class FrameReader:
 
 
 class HeaderReader:
-    """Reads blocks of headers; one zlib stream goes through all of them."""
+    """Decompresses header blocks, which share one zlib stream."""
 
     def __init__(self) -> None:
         self._zlib = zlib.decompressobj(zdict=DICTIONARY)
@@ -132,19 +132,19 @@ class HeaderReader:
 
 
 class HeaderWriter:
-    """Writes blocks of headers."""
+    """Compresses header blocks."""
 
     def __init__(self) -> None:
         self._zlib = zlib.compressobj(zdict=DICTIONARY)
 
     def write(self, headers: Headers) -> bytes:
-        """Return the block of some headers."""
+        """Return the compressed block for some headers."""
         plain = format_headers(headers)
         return self._zlib.compress(plain) + self._zlib.flush(zlib.Z_SYNC_FLUSH)
 
 
 def parse_headers(plain: bytes) -> dict[str, str]:
-    """Return the headers of a decompressed block; of several values the first. Raises SpdyError."""
+    """Parse a decompressed block, keeping each header's first value. Raises SpdyError."""
     found: dict[str, str] = {}
     try:
         (count,) = _U32.unpack_from(plain)
@@ -191,7 +191,7 @@ def data(stream: int, content: bytes, *, ends: bool = False) -> bytes:
 
 
 def numbers(payload: bytes, count: int) -> Sequence[int]:
-    """Return the first 32 bit numbers of a control frame. Raises SpdyError."""
+    """Return the first `count` 32-bit integers of a payload. Raises SpdyError."""
     if len(payload) < 4 * count:
         raise SpdyError("truncated control frame")
     return struct.unpack_from(f">{count}I", payload)

@@ -18,7 +18,7 @@ WAIT_S = 5.0
 
 
 class Peer:
-    """A client that says exactly what it is told to."""
+    """A raw HTTP/1.1 client that sends the test's bytes verbatim."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
@@ -31,7 +31,7 @@ class Peer:
             return await self.reader.readuntil(b"\r\n\r\n")
 
     async def answer(self) -> tuple[int, bytes]:
-        """Return the status and the body of an answer that says how long it is."""
+        """Read a response with a Content-Length; return its status and body."""
         head = await self.head()
         length = 0
         for line in head.lower().split(b"\r\n"):
@@ -41,7 +41,7 @@ class Peer:
             return int(head.split()[1]), await self.reader.readexactly(length)
 
     async def rest(self) -> bytes:
-        """Return all that comes until the server closes."""
+        """Read until the server closes the connection."""
         async with asyncio.timeout(WAIT_S):
             return await self.reader.read()
 
@@ -52,7 +52,7 @@ class Peer:
 
 
 class Http2Peer:
-    """A client of HTTP/2 that hands out windows as its test wants."""
+    """An HTTP/2 client whose flow control the test controls."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
@@ -89,7 +89,7 @@ class Http2Peer:
             self.writer.write(data)
 
     async def until(self, done: Callable[[], bool]) -> None:
-        """Take what comes until something is the case."""
+        """Process received frames until `done` returns true."""
         async with asyncio.timeout(WAIT_S):
             while not done():
                 data = await self.reader.read(1 << 16)
@@ -140,13 +140,13 @@ class Served:
     def peer(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_http2: bool
     ) -> Peer | Http2Peer:
-        """Return a client on a connection, which is closed in the end."""
+        """Return a client for a connection; it is closed at teardown."""
         peer = (Http2Peer if is_http2 else Peer)(reader, writer)
         self.peers.append(peer)
         return peer
 
     async def ask(self, data: bytes) -> bytes:
-        """Send bytes on a new connection; return all that comes until the server closes."""
+        """Send bytes on a new connection and read until the server closes it."""
         peer = await self.connect()
         peer.send(data)
         return await peer.rest()
@@ -179,7 +179,7 @@ async def serving(
 def pytest_asyncio_loop_factories(
     config: pytest.Config, item: pytest.Item
 ) -> Mapping[str, Callable[[], asyncio.AbstractEventLoop]]:
-    """Run every test on both loops: their transports differ in what they promise."""
+    """Run every test on both event loops, whose transports behave differently."""
     return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
 
 
@@ -191,7 +191,7 @@ def serve() -> Callable[..., Any]:
 
 @pytest.fixture
 def echo() -> Callable[..., Awaitable[None]]:
-    """A handler that says what it was asked."""
+    """A handler that echoes the request's method, path and body."""
 
     async def handle(request: Any, reply: Any) -> None:
         body = await request.read()

@@ -1,4 +1,4 @@
-"""Bodies that are taken piece by piece, as they come."""
+"""Streaming a request body chunk by chunk."""
 
 import asyncio
 from typing import Any
@@ -9,7 +9,7 @@ from pybernetes.transport.http.request import Body, HttpError
 
 
 class Flow:
-    """Counts what its body asks for."""
+    """Counts the flow-control callbacks of a body."""
 
     def __init__(self) -> None:
         self.wanted_times = self.taken_bytes = 0

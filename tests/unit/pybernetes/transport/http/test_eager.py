@@ -11,7 +11,7 @@ VAR: ContextVar[str] = ContextVar("VAR", default="outside")
 
 
 async def start(tasks: asyncio.TaskGroup, coroutine: Coroutine[Any, Any, None]) -> Any:
-    """Start a coroutine as a callback of the loop would, which is no task's."""
+    """Start a coroutine from an event loop callback, outside any task."""
     started: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
     def call() -> None:
