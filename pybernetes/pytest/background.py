@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import uvloop
 
-from pybernetes.transport.log import Nowhere, write_to
+from pybernetes.transport.log import NullOutput, write_to
 
 T = TypeVar("T")
 
@@ -40,7 +40,7 @@ class Background:
     def submit(self, work: Coroutine[Any, Any, T]) -> "Future[T]":
         """Start a coroutine on the thread."""
         context = Context()  # do not inherit the test's context variables
-        context.run(write_to, Nowhere())
+        context.run(write_to, NullOutput())
         return context.run(asyncio.run_coroutine_threadsafe, work, self._loop)
 
     def close(self) -> None:

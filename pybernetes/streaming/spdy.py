@@ -10,7 +10,7 @@ from pybernetes.transport.spdy import frames
 from pybernetes.transport.spdy.connection import (
     Connection,
     DataReceived,
-    GoneAway,
+    GoAwayReceived,
     StreamOpened,
     StreamReset,
 )
@@ -136,7 +136,7 @@ class SpdySession:
                             self.connection.reply(event.stream)
                             await self.flush()
                             yield stream
-                        case GoneAway():
+                        case GoAwayReceived():
                             continue
                         case _:
                             self._pass_on(event)

@@ -25,7 +25,7 @@ from .engine import (
 from .limits import Limits
 from .log import get_logger
 from .peer import Peer, peer_of
-from .streams import Carrier, Stream
+from .streams import MultiplexedConnection, Stream
 
 log = get_logger("http2")
 
@@ -116,7 +116,7 @@ class ServerStream(Stream):
                 return
             self.sent(end=end)
 
-    def answer(self, headers: Headers, body: bytes, trailers: Headers) -> None:
+    def respond_complete(self, headers: Headers, body: bytes, trailers: Headers) -> None:
         """Send a whole small response: `respond`, `send` and `trailers` in one."""
         if self.is_open and not self.is_ended:
             try:
@@ -152,7 +152,7 @@ class ServerStream(Stream):
 Accept = Callable[[ServerStream], StreamHandler]
 
 
-class ServerConnection(Carrier):
+class ServerConnection(MultiplexedConnection):
     """The server side of an HTTP/2 connection."""
 
     role = Role.SERVER

@@ -16,7 +16,7 @@ from .engine import (
     TrailersReceived,
 )
 from .limits import Limits
-from .streams import Carrier, Stream
+from .streams import MultiplexedConnection, Stream
 
 
 class ResponseHandler(Protocol):
@@ -56,7 +56,7 @@ class ClientStream(Stream):
         self.handler.writable()
 
 
-class ClientConnection(Carrier):
+class ClientConnection(MultiplexedConnection):
     """The client side of an HTTP/2 connection."""
 
     role = Role.CLIENT

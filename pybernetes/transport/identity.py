@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from .peer import Peer
-from .subjects import REMEMBERED_MAX, names_of
+from .subjects import CACHE_ENTRIES_MAX, names_of
 
 AuthContext = Mapping[str, list[bytes]]
 
@@ -28,7 +28,7 @@ def peer_name(peer: Peer) -> str:
     return "ipv6:" + address if address.startswith("[") else "ipv4:" + address
 
 
-@lru_cache(maxsize=REMEMBERED_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def _of_certificate(der: bytes) -> AuthContext:
     names = names_of(der)
     context = {

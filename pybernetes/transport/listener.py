@@ -26,7 +26,7 @@ BACKLOG: Final = 1_024
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 ACCEPTS_MAX: Final = 16
 """Accepts per loop iteration: handshakes must finish before new connections displace them."""
-REST_S: Final = 0.5
+ACCEPT_PAUSE_S: Final = 0.5
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
 _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
@@ -60,11 +60,13 @@ async def listen(
     handshake_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Listener:
     """Bind `host:port`; connections are accepted after `start_serving`. Raises OSError."""
-    place = activation.server_arguments(address)
+    arguments = activation.server_arguments(address)
     if tls is None:
         loop = asyncio.get_running_loop()
-        return await loop.create_server(protocol, **place, backlog=BACKLOG, start_serving=False)
-    sockets = [place["sock"]] if "sock" in place else _bind(place["host"], place["port"])
+        return await loop.create_server(protocol, **arguments, backlog=BACKLOG, start_serving=False)
+    sockets = (
+        [arguments["sock"]] if "sock" in arguments else _bind(arguments["host"], arguments["port"])
+    )
     return _TlsListener(sockets, protocol, tls, anonymous, handshake_s)
 
 
@@ -75,14 +77,14 @@ def _bind(host: str | None, port: int) -> list[socket.socket]:
     with ExitStack() as on_failure:
         for family, address in addresses:
             try:
-                made = socket.create_server(address, family=family, backlog=BACKLOG)
+                sock = socket.create_server(address, family=family, backlog=BACKLOG)
             except OSError as error:
                 has_no_ipv6 = error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
                 has_ipv4 = any(each == socket.AF_INET for each, _ in addresses)
                 if not (family == socket.AF_INET6 and has_no_ipv6 and has_ipv4):
                     raise
             else:
-                sockets.append(on_failure.enter_context(made))
+                sockets.append(on_failure.enter_context(sock))
         on_failure.pop_all()
     return sockets
 
@@ -120,7 +122,7 @@ class _TlsListener:
             with self.sockets.pop() as listening:
                 self._loop.remove_reader(listening.fileno())
         for connection in self._handshakes.values():
-            _hang_up(connection)
+            _shut_down(connection)
 
     async def wait_closed(self) -> None:
         if self._handshakes:
@@ -142,23 +144,25 @@ class _TlsListener:
                 if not self._anonymous.close_oldest():
                     log.error("cannot accept connections", error=str(error))
                     self._loop.remove_reader(listening.fileno())
-                    self._loop.call_later(REST_S, self._resume, listening)
+                    self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening)
                 return
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._anonymous.add(connection, partial(_hang_up, connection))
+            self._anonymous.add(connection, partial(_shut_down, connection))
             handshake = self._loop.create_task(self._connect(connection))
             self._handshakes[handshake] = connection
-            handshake.add_done_callback(self._finished)
+            handshake.add_done_callback(self._on_handshake_done)
 
-    def _finished(self, handshake: "asyncio.Task[Any]") -> None:
+    def _on_handshake_done(self, handshake: "asyncio.Task[Any]") -> None:
         self._anonymous.discard(connection := self._handshakes.pop(handshake))
         if handshake.cancelled():
             return
         if (error := handshake.exception()) is not None:
             if not isinstance(error, OSError):  # OSError: the client's failure
                 log.error("TLS handshake failed", exc_info=error)
-        elif self._revocations is not None and not (made := handshake.result()[0]).is_closing():
-            self._open[tls := made.get_extra_info("ssl_object")] = connection
+        elif (
+            self._revocations is not None and not (transport := handshake.result()[0]).is_closing()
+        ):
+            self._open[tls := transport.get_extra_info("ssl_object")] = connection
             if self._revocations.any:  # the handshake may have begun before the removal
                 self._close_if_revoked(tls, connection)
 
@@ -170,10 +174,10 @@ class _TlsListener:
         assert self._revocations is not None
         if client_certificate_of(tls)[0] is not None and self._revocations.refuses(chain_of(tls)):
             log.info("closing a connection: the CA of its client certificate was removed")
-            _hang_up(connection)
+            _shut_down(connection)
 
 
-def _hang_up(connection: socket.socket) -> None:
+def _shut_down(connection: socket.socket) -> None:
     """Shut down a socket that the event loop owns; the loop then reads EOF and closes it."""
     with suppress(OSError):  # already disconnected
         connection.shutdown(socket.SHUT_RDWR)

@@ -33,7 +33,7 @@ class Output(Protocol):
         ...
 
 
-class Nowhere:
+class NullOutput:
     """Discards log lines; they are not even rendered."""
 
     def write(self, text: str, /) -> None:
@@ -54,7 +54,7 @@ def write_to(output: Output) -> None:
 def get_logger(component: str) -> structlog.typing.FilteringBoundLogger:
     """Return the logger of one part of a program; lines go to standard error by default."""
     logger: Any = structlog.wrap_logger(
-        _Lines(),
+        _LineWriter(),
         processors=_PROCESSORS,
         wrapper_class=_LOGGER,
         cache_logger_on_first_use=True,
@@ -63,7 +63,7 @@ def get_logger(component: str) -> structlog.typing.FilteringBoundLogger:
     return cast("structlog.typing.FilteringBoundLogger", logger)
 
 
-class _Lines:
+class _LineWriter:
     """Writes rendered lines to the current output."""
 
     def msg(self, line: str) -> None:
@@ -83,17 +83,17 @@ def _escape(found: re.Match[str]) -> str:
     return found[0].encode("unicode_escape").decode()
 
 
-def _drop_unread(
+def _drop_if_discarded(
     _logger: object, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
-    if isinstance(_output.get(), Nowhere):
+    if isinstance(_output.get(), NullOutput):
         raise structlog.DropEvent
     return event
 
 
 _LOGGER = structlog.make_filtering_bound_logger(logging.INFO)
 _PROCESSORS: list[structlog.typing.Processor] = [
-    _drop_unread,
+    _drop_if_discarded,
     structlog.contextvars.merge_contextvars,
     structlog.processors.add_log_level,
     structlog.processors.TimeStamper(fmt="iso", utc=True),

@@ -20,13 +20,13 @@ prefix = Struct(">BI").pack
 class MessageReader:
     """Splits a byte stream into messages, buffering an incomplete one."""
 
-    __slots__ = ("_bytes_max", "_needed", "_pieces", "_side", "_size", "encoding")
+    __slots__ = ("_bytes_max", "_chunks", "_needed", "_side", "_size", "encoding")
 
     def __init__(self, side: str, bytes_max: int, encoding: bytes = b"identity") -> None:
         self._side = side
         self._bytes_max = bytes_max
         self.encoding = encoding
-        self._pieces: list[bytes] = []
+        self._chunks: list[bytes] = []
         self._size = 0
         self._needed = 0
 
@@ -37,13 +37,13 @@ class MessageReader:
 
     def feed(self, data: bytes) -> Sequence[bytes]:
         """Add data and return the complete messages; raise RpcStatus for invalid framing."""
-        if self._pieces:
-            self._pieces.append(data)
+        if self._chunks:
+            self._chunks.append(data)
             self._size += len(data)
             if self._size < self._needed:
                 return ()
-            data = b"".join(self._pieces)
-            self._pieces.clear()
+            data = b"".join(self._chunks)
+            self._chunks.clear()
             self._size = 0
         messages: list[bytes] = []
         start, size, needed = 0, len(data), PREFIX_BYTES
@@ -60,7 +60,7 @@ class MessageReader:
             messages.append(message if flag == 0 else self._inflate(flag, message))
             start = end
         if start < size:
-            self._pieces.append(data[start:] if start else data)
+            self._chunks.append(data[start:] if start else data)
             self._size = size - start
             self._needed = needed
         return messages

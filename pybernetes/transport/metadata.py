@@ -13,7 +13,7 @@ Pairs = Iterable[tuple[str, str | bytes]]
 _KEY = re.compile(r"[0-9a-z_.-]+")
 _VALUE = re.compile(r"[ -~]*")
 
-_OURS: Final = frozenset(
+_RESERVED: Final = frozenset(
     {
         b"content-type",
         b"te",
@@ -50,12 +50,14 @@ def from_headers(headers: Iterable[tuple[bytes, bytes]]) -> tuple[tuple[str, Any
     """Extract the application metadata from headers, in order; -bin values are bytes."""
     pairs: list[tuple[str, Any]] = []
     for key, value in headers:
-        if key in _OURS or key[0] == 58:  # a colon: pseudo-headers
+        if key in _RESERVED or key[0] == 58:  # a colon: pseudo-headers
             continue
         name = key.decode("latin-1")
         if key.endswith(b"-bin"):
             pairs += [
-                (name, raw) for part in value.split(b",") if (raw := _unpadded(part)) is not None
+                (name, raw)
+                for part in value.split(b",")
+                if (raw := _decode_base64(part)) is not None
             ]
         else:
             pairs.append((name, value.decode("latin-1")))
@@ -67,7 +69,7 @@ def metadata_of(headers: Iterable[tuple[bytes, bytes]]) -> grpc.aio.Metadata:
     return grpc.aio.Metadata(*from_headers(headers))
 
 
-def _unpadded(text: bytes) -> bytes | None:
+def _decode_base64(text: bytes) -> bytes | None:
     """Decode base64 with or without padding; return None if it is invalid."""
     try:
         return b64decode(text + b"=" * (-len(text) % 4))

@@ -66,7 +66,7 @@ class Methods:
     """The registry of methods, by path."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, Method] = {}
+        self._by_path: dict[bytes, Method] = {}
         self._generic: list[Any] = []
 
     def add_registered(
@@ -75,7 +75,7 @@ class Methods:
         """Add the methods of a service."""
         for name, handler in handlers.items():
             path = f"/{service}/{name}"
-            self._known[path.encode()] = Method(path, handler)
+            self._by_path[path.encode()] = Method(path, handler)
 
     def add_generic(self, handlers: Iterable[Any]) -> None:
         """Add generic handlers, which are consulted for unregistered paths."""
@@ -83,18 +83,18 @@ class Methods:
 
     def __iter__(self) -> Iterator[Method]:
         """Iterate over the methods that were registered or found by a generic handler."""
-        return iter(self._known.values())
+        return iter(self._by_path.values())
 
     def find(self, path: bytes) -> Method | None:
         """Return the method for a path, or None if there is none."""
-        method = self._known.get(path)
+        method = self._by_path.get(path)
         if method is not None:
             return method
         name = path.decode("latin-1")
         for generic in self._generic:
             handler = generic.service(_Details(name))
             if handler is not None:
-                return self._known.setdefault(path, Method(name, handler))
+                return self._by_path.setdefault(path, Method(name, handler))
         return None
 
 

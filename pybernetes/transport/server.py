@@ -191,9 +191,9 @@ class Server:
             encoding = fields.get(b"grpc-encoding")
             if stream.method == b"POST" and (encoding is None or encoding in ACCEPTED_ENCODINGS):
                 return ServerCall(stream, method, self)
-        return self._accept_unusual(stream, method)
+        return self._accept_slow_path(stream, method)
 
-    def _accept_unusual(self, stream: ServerStream, method: Method | None) -> StreamHandler:
+    def _accept_slow_path(self, stream: ServerStream, method: Method | None) -> StreamHandler:
         """Validate a request that missed the fast path, and reject it if necessary."""
         fields = stream.fields
         content_type = fields.get(b"content-type", b"")
@@ -207,12 +207,12 @@ class Server:
         elif encoding not in ACCEPTED_ENCODINGS:
             name = encoding.decode("latin-1")
             text = f'grpc: Decompressor is not installed for grpc-encoding "{name}"'
-            refusal = [
+            error_headers = [
                 (b"grpc-status", b"12"),
                 (b"grpc-message", encode_details(text)),
                 (b"grpc-accept-encoding", b",".join(ACCEPTED_ENCODINGS)),
             ]
-            stream.respond([*RESPONSE_HEADERS, *refusal], end=True)
+            stream.respond([*RESPONSE_HEADERS, *error_headers], end=True)
         else:
             return ServerCall(stream, method, self)
         return CLOSED_HANDLER
@@ -221,10 +221,10 @@ class Server:
         """Run a call as a task that `stop` waits for."""
         task = asyncio.get_running_loop().create_task(main)
         self._tasks.add(task)
-        task.add_done_callback(self._ran)
+        task.add_done_callback(self._on_task_done)
         return task
 
-    def _ran(self, task: "asyncio.Task[None]") -> None:
+    def _on_task_done(self, task: "asyncio.Task[None]") -> None:
         self._tasks.discard(task)
         if not task.cancelled() and task.exception() is not None:
             log.error("call failed unexpectedly", exc_info=task.exception())

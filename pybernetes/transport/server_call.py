@@ -34,7 +34,7 @@ class ServerCall(Context):
 
     _reader: MessageReader | None = None
     _request: bytes | None = None
-    _kept = 0
+    _pending_bytes = 0
     _running: asyncio.Task[None] | Run | None = None
 
     def __init__(self, stream: ServerStream, method: Method, owner: Owner) -> None:
@@ -75,9 +75,9 @@ class ServerCall(Context):
         try:
             if self._inbox is not None:
                 self._inbox.feed(data, self._stream)
-                self._keep(self._inbox.pending_bytes)
+                self._track_pending(self._inbox.pending_bytes)
             else:
-                self._keep(self._collect(data))
+                self._track_pending(self._collect(data))
         except RpcStatus as status:
             self._reject(status)
 
@@ -93,18 +93,18 @@ class ServerCall(Context):
             self._request = message
         return self._reader.pending_bytes
 
-    def _keep(self, pending_bytes: int) -> None:
+    def _track_pending(self, pending_bytes: int) -> None:
         """Count this call's incomplete message against the connection's limit."""
         connection = self._stream.connection
-        connection.unfinished_bytes += pending_bytes - self._kept
-        self._kept = pending_bytes
+        connection.unfinished_bytes += pending_bytes - self._pending_bytes
+        self._pending_bytes = pending_bytes
         if connection.unfinished_bytes > connection.limits.unfinished_bytes_max:
             raise RpcStatus(grpc.StatusCode.RESOURCE_EXHAUSTED, "Too many unfinished messages")
 
     def _finish(self) -> None:
-        if self._kept:
-            self._stream.connection.unfinished_bytes -= self._kept
-            self._kept = 0
+        if self._pending_bytes:
+            self._stream.connection.unfinished_bytes -= self._pending_bytes
+            self._pending_bytes = 0
         self._method.ended(self._code)
         super()._finish()
 
@@ -125,7 +125,7 @@ class ServerCall(Context):
             try:
                 request = self._method.parse(self._request)
             except Exception as error:
-                self._failed(error)
+                self._on_exception(error)
                 return
             self._request = None
             self._start(request)
@@ -154,38 +154,38 @@ class ServerCall(Context):
                 coroutine = method.behaviour(request, self)
                 awaited = coroutine.send(None)
             except StopIteration as stop:
-                self._answer(stop.value)
+                self._finish_unary(stop.value)
                 return
             except Exception as error:
-                self._failed(error)
+                self._on_exception(error)
                 return
-            self._running = Run(self._loop, coroutine, awaited, self._ran)
+            self._running = Run(self._loop, coroutine, awaited, self._on_light_done)
         elif method.streams_responses:
             self._running = self._owner.run(self._stream_responses(request))
         else:
             self._running = self._owner.run(self._respond_once(request))
         if self._deadline is not None:
-            self._timer = self._loop.call_at(self._deadline, self._late)
+            self._timer = self._loop.call_at(self._deadline, self._on_deadline)
 
-    def _ran(self, response: Any, error: BaseException | None) -> None:
+    def _on_light_done(self, response: Any, error: BaseException | None) -> None:
         self._running = None
         if error is None:
-            self._answer(response)
+            self._finish_unary(response)
         elif isinstance(error, Exception):
-            self._failed(error)
+            self._on_exception(error)
         else:
-            self._interrupted()
+            self._on_cancelled()
 
     async def _respond_once(self, request: Any) -> None:
         try:
             response = self._method.behaviour(request, self)
             if hasattr(response, "__await__"):
                 response = await response
-            self._answer(response)
+            self._finish_unary(response)
         except asyncio.CancelledError:
-            self._interrupted()
+            self._on_cancelled()
         except Exception as error:
-            self._failed(error)
+            self._on_exception(error)
         finally:
             self._running = None
 
@@ -203,9 +203,9 @@ class ServerCall(Context):
                     await self.write(response)
             self._end()
         except asyncio.CancelledError:
-            self._interrupted()
+            self._on_cancelled()
         except Exception as error:
-            self._failed(error)
+            self._on_exception(error)
         finally:
             self._running = None
             if hasattr(responses, "aclose"):
@@ -234,7 +234,7 @@ class ServerCall(Context):
 
     # --- completion ---
 
-    def _answer(self, response: Any) -> None:
+    def _finish_unary(self, response: Any) -> None:
         """End a unary call with its response, in one write if it is small."""
         if self._is_finished:
             return
@@ -252,15 +252,17 @@ class ServerCall(Context):
                 and len(raw) <= self._send_max
             ):
                 self._has_responded = True
-                self._stream.answer(RESPONSE_HEADERS, prefix(0, len(raw)) + raw, OK_TRAILERS)
+                self._stream.respond_complete(
+                    RESPONSE_HEADERS, prefix(0, len(raw)) + raw, OK_TRAILERS
+                )
                 self._finish()
                 return
             self._send(raw)
             self._end()
         except Exception as error:
-            self._failed(error)
+            self._on_exception(error)
 
-    def _failed(self, error: Exception) -> None:
+    def _on_exception(self, error: Exception) -> None:
         """Finish the call with the status for a handler's exception."""
         if self._is_finished:
             return
@@ -275,7 +277,7 @@ class ServerCall(Context):
                 self._trailing = tuple(trailing)
         self._end()
 
-    def _interrupted(self) -> None:
+    def _on_cancelled(self) -> None:
         """End a call whose handler was cancelled, or cancelled itself."""
         if not self._is_finished:
             self._code, self._details = grpc.StatusCode.CANCELLED, "CANCELLED"
@@ -290,7 +292,7 @@ class ServerCall(Context):
         self._end()
         self._cancel()
 
-    def _late(self) -> None:
+    def _on_deadline(self) -> None:
         self._timer = None
         self._is_cancelled = True
         self._reject(RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"))

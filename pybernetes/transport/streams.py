@@ -28,7 +28,7 @@ class Stream:
     """Body bytes passed to the handler but not yet reported as consumed."""
     _unmeasured = 0
 
-    def __init__(self, carrier: "Carrier", stream_id: int) -> None:
+    def __init__(self, carrier: "MultiplexedConnection", stream_id: int) -> None:
         self._carrier = carrier
         self.engine = carrier.engine
         self.stream_id = stream_id
@@ -125,7 +125,7 @@ class Stream:
                 log.debug("connection closed before the stream ended", error=str(error))
 
 
-class Carrier(Http2Connection):
+class MultiplexedConnection(Http2Connection):
     """A connection that tracks which of its streams are waiting for their send queue to drain."""
 
     _waiting: dict[int, Stream]

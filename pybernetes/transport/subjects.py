@@ -13,7 +13,7 @@ from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
 
-REMEMBERED_MAX = 1_000
+CACHE_ENTRIES_MAX = 1_000
 """Size of the name cache: a peer presents the same certificate with every call."""
 
 _LENGTH_BYTES_MAX: Final = 4
@@ -88,10 +88,10 @@ class _Value:
             at = found.end
 
 
-@lru_cache(maxsize=REMEMBERED_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def names_of(certificate: bytes) -> Names:
     """Return the names in a certificate (DER). Raises ValueError if it is malformed."""
-    fields = _signed(certificate)
+    fields = _tbs_fields(certificate)
     _expect(_next(fields, "validity"), _SEQUENCE, "validity")
     subject = _expect(_next(fields, "subject"), _SEQUENCE, "subject")
     found: dict[bytes, list[str]] = {_COMMON_NAME: [], _ORGANIZATION: [], _USER_ID: []}
@@ -111,13 +111,13 @@ def end_of(certificate: bytes) -> datetime:
 
 def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
     """Return a certificate's (DER) notBefore and notAfter times. Raises ValueError."""
-    validity = _expect(_next(_signed(certificate), "validity"), _SEQUENCE, "validity")
-    moments = validity.parts()
-    begin = _moment(_next(moments, "notBefore"), "begins")
-    return begin, _moment(_next(moments, "notAfter"), "ends")
+    validity = _expect(_next(_tbs_fields(certificate), "validity"), _SEQUENCE, "validity")
+    times = validity.parts()
+    begin = _parse_time(_next(times, "notBefore"), "begins")
+    return begin, _parse_time(_next(times, "notAfter"), "ends")
 
 
-def _moment(value: _Value, verb: str) -> datetime:
+def _parse_time(value: _Value, verb: str) -> datetime:
     text = _decoded(value.content, "ascii")
     if value.tag == _UTC_TIME:  # two digits of a year from 1950 to 2049
         text = ("19" if text >= "50" else "20") + text
@@ -127,15 +127,15 @@ def _moment(value: _Value, verb: str) -> datetime:
     raise ValueError(f"malformed certificate: it {verb} at {text!r}")
 
 
-def _signed(certificate: bytes) -> Iterator[_Value]:
+def _tbs_fields(certificate: bytes) -> Iterator[_Value]:
     """Return the fields of the TBSCertificate, from the validity on."""
     whole = _expect(_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate")
     signed = _expect(_next(whole.parts(), "signed part"), _SEQUENCE, "signed part")
     fields = signed.parts()
     if _next(fields, "serial number").tag == _VERSION:
         _next(fields, "serial number")
-    for what in ("signature algorithm", "issuer"):
-        _expect(_next(fields, what), _SEQUENCE, what)
+    for field_name in ("signature algorithm", "issuer"):
+        _expect(_next(fields, field_name), _SEQUENCE, field_name)
     return fields
 
 
@@ -150,8 +150,8 @@ def _attributes(name: _Value) -> Iterator[tuple[bytes, _Value]]:
 
 def _alternatives(extensions: _Value) -> Iterator[str]:
     """Yield the alternative names of the subject."""
-    listed = _expect(_next(extensions.parts(), "extensions"), _SEQUENCE, "extensions")
-    for extension in listed.parts():
+    extension_list = _expect(_next(extensions.parts(), "extensions"), _SEQUENCE, "extensions")
+    for extension in extension_list.parts():
         fields = list(_expect(extension, _SEQUENCE, "extension").parts())
         if not fields or fields[0].content != _ALTERNATIVE_NAME:
             continue
@@ -185,17 +185,17 @@ def _address(packed: bytes) -> str:
     return str(ipaddress.ip_address(packed))
 
 
-def _next(values: Iterator[_Value], what: str) -> _Value:
+def _next(values: Iterator[_Value], field_name: str) -> _Value:
     found = next(values, None)
     if found is None:
-        raise ValueError(f"malformed certificate: no {what}")
+        raise ValueError(f"malformed certificate: no {field_name}")
     return found
 
 
-def _expect(value: _Value, tag: int, what: str) -> _Value:
+def _expect(value: _Value, tag: int, field_name: str) -> _Value:
     if value.tag != tag:
         raise ValueError(
-            f"malformed certificate: the {what} has type 0x{value.tag:02x}, not 0x{tag:02x}"
+            f"malformed certificate: the {field_name} has type 0x{value.tag:02x}, not 0x{tag:02x}"
         )
     return value
 

@@ -54,21 +54,21 @@ class StreamReset:
 
 
 @dataclass(frozen=True, slots=True)
-class GoneAway:
+class GoAwayReceived:
     """The peer sent GOAWAY and accepts no new streams."""
 
     status: int
 
 
-Event = StreamOpened | Replied | DataReceived | StreamReset | GoneAway
+Event = StreamOpened | Replied | DataReceived | StreamReset | GoAwayReceived
 
 
 @dataclass(slots=True)
 class _Stream:
     """The half-close state of a stream."""
 
-    is_ours_over: bool = False
-    is_theirs_over: bool = False
+    is_local_closed: bool = False
+    is_remote_closed: bool = False
 
 
 class Connection:
@@ -85,7 +85,7 @@ class Connection:
         self._last_id = 0
         self._parity = 1 if is_server else 0
         """Clients open the odd-numbered streams."""
-        self._is_going = False
+        self._has_sent_goaway = False
 
     @property
     def streams_open(self) -> int:
@@ -118,7 +118,7 @@ class Connection:
         stream, self._next_id = self._next_id, self._next_id + 2
         payload = frames.pair(stream, 0) + b"\0\0" + self._headers_out.write(headers)
         self._out.append(frames.control(frames.SYN_STREAM, payload, frames.FIN if ends else 0))
-        self._streams[stream] = _Stream(is_ours_over=ends)
+        self._streams[stream] = _Stream(is_local_closed=ends)
         return stream
 
     def reply(self, stream: int, headers: Mapping[str, str] | None = None) -> None:
@@ -130,23 +130,23 @@ class Connection:
     def send(self, stream: int, data: bytes, *, ends: bool = False) -> None:
         """Send data on a stream; ignored if the stream is closed."""
         state = self._streams.get(stream)
-        if state is None or state.is_ours_over:
+        if state is None or state.is_local_closed:
             return
-        pieces = [
+        chunks = [
             data[at : at + frames.DATA_BYTES_MAX]
             for at in range(0, len(data), frames.DATA_BYTES_MAX)
         ] or ([b""] if ends else [])
-        for number, piece in enumerate(pieces, start=1):
-            is_last = ends and number == len(pieces)
-            self._out.append(frames.data(stream, piece, ends=is_last))
+        for number, chunk in enumerate(chunks, start=1):
+            is_last = ends and number == len(chunks)
+            self._out.append(frames.data(stream, chunk, ends=is_last))
         if ends:
-            state.is_ours_over = True
-            self._forget_if_over(stream)
+            state.is_local_closed = True
+            self._remove_if_closed(stream)
 
     def reset(self, stream: int, status: int = frames.CANCEL) -> None:
         """Reset a stream."""
         if self._streams.pop(stream, None) is not None:
-            self._refuse(stream, status)
+            self._send_reset(stream, status)
 
     def ping(self, number: int) -> None:
         """Send a PING."""
@@ -154,21 +154,21 @@ class Connection:
 
     def go_away(self, status: int = 0) -> None:
         """Send GOAWAY and refuse new streams."""
-        if not self._is_going:
-            self._is_going = True
+        if not self._has_sent_goaway:
+            self._has_sent_goaway = True
             self._out.append(frames.control(frames.GOAWAY, frames.pair(self._last_id, status)))
 
     # --- receiving ---
 
     def _data(self, frame: Data) -> Event | None:
         state = self._streams.get(frame.stream)
-        if state is None or state.is_theirs_over:
+        if state is None or state.is_remote_closed:
             if frame.stream == 0 or self._is_new(frame.stream):
                 raise SpdyError(f"data on stream {frame.stream}, which was never opened")
             return None  # sent before the peer learned that the stream is closed
         if frame.ends:
-            state.is_theirs_over = True
-            self._forget_if_over(frame.stream)
+            state.is_remote_closed = True
+            self._remove_if_closed(frame.stream)
         elif not frame.data:
             return None
         return DataReceived(frame.stream, frame.data, frame.ends)
@@ -191,7 +191,7 @@ class Connection:
                 if number % 2 == self._parity:  # else it is the reply to our own ping
                     self.ping(number)
             case frames.GOAWAY:
-                return GoneAway(frames.numbers(payload, 2)[1])
+                return GoAwayReceived(frames.numbers(payload, 2)[1])
             case frames.SETTINGS:
                 (count,) = frames.numbers(payload, 1)
                 if len(payload) != 4 + 8 * count:
@@ -209,13 +209,13 @@ class Connection:
         if not self._is_new(stream):
             raise SpdyError(f"stream {stream} cannot be opened")
         self._last_id = stream
-        if len(self._streams) >= self._streams_max or self._is_going:
-            self._refuse(stream, frames.REFUSED_STREAM)
+        if len(self._streams) >= self._streams_max or self._has_sent_goaway:
+            self._send_reset(stream, frames.REFUSED_STREAM)
             return None
         ends = bool(frame.flags & frames.FIN)
         state = _Stream(bool(frame.flags & frames.UNIDIRECTIONAL), ends)
         self._streams[stream] = state
-        self._forget_if_over(stream)
+        self._remove_if_closed(stream)
         return StreamOpened(stream, headers, ends)
 
     def _headers(self, stream: int, frame: Control, headers: Mapping[str, str]) -> Event | None:
@@ -223,18 +223,18 @@ class Connection:
         if state is None:
             return None
         if frame.flags & frames.FIN:
-            state.is_theirs_over = True
-            self._forget_if_over(stream)
+            state.is_remote_closed = True
+            self._remove_if_closed(stream)
         return Replied(stream, headers) if frame.kind == frames.SYN_REPLY else None
 
     def _is_new(self, stream: int) -> bool:
         """Return whether the peer may open a stream of this number now."""
         return stream % 2 == self._parity and stream > self._last_id
 
-    def _refuse(self, stream: int, status: int) -> None:
+    def _send_reset(self, stream: int, status: int) -> None:
         self._out.append(frames.control(frames.RST_STREAM, frames.pair(stream, status)))
 
-    def _forget_if_over(self, stream: int) -> None:
+    def _remove_if_closed(self, stream: int) -> None:
         state = self._streams[stream]
-        if state.is_ours_over and state.is_theirs_over:
+        if state.is_local_closed and state.is_remote_closed:
             del self._streams[stream]

@@ -30,8 +30,10 @@ _REST: Final = (
 )
 
 
-def _sized(word: str) -> bytes:
+def _length_prefixed(word: str) -> bytes:
     return len(word).to_bytes(4, "big") + word.encode()
 
 
-DICTIONARY: Final = b"".join(map(_sized, (*_WORDS.split(), *_PHRASES))) + b"\0\0\0\x06" + _REST
+DICTIONARY: Final = (
+    b"".join(map(_length_prefixed, (*_WORDS.split(), *_PHRASES))) + b"\0\0\0\x06" + _REST
+)

@@ -68,7 +68,7 @@ class FrameReader:
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._stream = 0
-        self._left = 0
+        self._remaining = 0
         self._ends = False
 
     def feed(self, data: bytes) -> list[Control | Data]:
@@ -81,8 +81,8 @@ class FrameReader:
 
     def _next(self) -> Control | Data | None:
         buffer = self._buffer
-        if self._left:
-            return self._piece() if buffer else None
+        if self._remaining:
+            return self._data_chunk() if buffer else None
         if len(buffer) < _HEAD.size:
             return None
         first, second = _HEAD.unpack_from(buffer)
@@ -90,10 +90,10 @@ class FrameReader:
         if first >> 31:
             return self._control(first, flags, size)
         del buffer[: _HEAD.size]
-        self._stream, self._left, self._ends = first, size, bool(flags & FIN)
+        self._stream, self._remaining, self._ends = first, size, bool(flags & FIN)
         if not size:
             return Data(self._stream, b"", self._ends)
-        return self._piece() if buffer else None
+        return self._data_chunk() if buffer else None
 
     def _control(self, first: int, flags: int, size: int) -> Control | None:
         version, kind = (first >> 16) & 0x7FFF, first & 0xFFFF
@@ -107,11 +107,11 @@ class FrameReader:
         del self._buffer[: _HEAD.size + size]
         return Control(kind, flags, payload)
 
-    def _piece(self) -> Data:
-        data = bytes(self._buffer[: self._left])
-        del self._buffer[: self._left]
-        self._left -= len(data)
-        return Data(self._stream, data, self._ends and not self._left)
+    def _data_chunk(self) -> Data:
+        data = bytes(self._buffer[: self._remaining])
+        del self._buffer[: self._remaining]
+        self._remaining -= len(data)
+        return Data(self._stream, data, self._ends and not self._remaining)
 
 
 class HeaderReader:

@@ -12,7 +12,7 @@ from typing import Protocol
 from pybernetes.machinery import service_accounts
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.transport.subjects import REMEMBERED_MAX, names_of, validity_of
+from pybernetes.transport.subjects import CACHE_ENTRIES_MAX, names_of, validity_of
 
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
@@ -103,7 +103,7 @@ def with_implied_group(user: User) -> User:
     return replace(user, groups=(*user.groups, AUTHENTICATED))
 
 
-@lru_cache(maxsize=REMEMBERED_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def service_account_groups(namespace: str) -> tuple[str, ...]:
     """Return the groups of every service account of a namespace."""
     return (*service_accounts.groups_of(namespace), AUTHENTICATED)
@@ -125,7 +125,7 @@ class CertificateIdentity:
     not_after: datetime
 
 
-@lru_cache(maxsize=REMEMBERED_MAX)
+@lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def certificate_identity(certificate: bytes) -> CertificateIdentity:
     """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:

@@ -5,7 +5,7 @@ import random
 from contextvars import copy_context
 
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.transport.log import Nowhere, write_to
+from pybernetes.transport.log import NullOutput, write_to
 from tests.support.tcp import TcpLoop
 
 from .clients import Client, Traffic
@@ -60,7 +60,7 @@ def run(seed: int, *, faults_s: float = FAULTS_S, has_operator: bool = False) ->
 
 
 def _run_silently(seed: int, faults_s: float, has_operator: bool) -> Outcome:
-    write_to(Nowhere())  # the trace replaces the members' logs
+    write_to(NullOutput())  # the trace replaces the members' logs
     trace: list[str] = []
     with asyncio.Runner(loop_factory=TcpLoop) as runner:
         try:

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.streaming.spdy import UNREAD_BYTES_MAX, SpdySession, SpdyStream
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.spdy import frames
-from pybernetes.transport.spdy.connection import Connection, DataReceived, GoneAway
+from pybernetes.transport.spdy.connection import Connection, DataReceived, GoAwayReceived
 
 WAIT_S = 5.0
 
@@ -131,5 +131,5 @@ async def test_a_client_that_breaks_the_rules_is_told_and_left(
     client, served = both
     client.say_raw(frames.data(7, b"never opened"))
     await settled()
-    assert client.heard == [GoneAway(frames.PROTOCOL_ERROR)]
+    assert client.heard == [GoAwayReceived(frames.PROTOCOL_ERROR)]
     assert len(served.failures) == 1

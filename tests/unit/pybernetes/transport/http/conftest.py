@@ -64,10 +64,14 @@ class Http2Peer:
         self.heads: dict[int, dict[bytes, bytes]] = {}
         self.ended: dict[int, int] = {}
         self.is_going_away = False
-        self.is_greedy = True
+        self.auto_acknowledges = True
 
     def ask(
-        self, path: str, method: str = "GET", body: bytes | None = None, *more: tuple[bytes, bytes]
+        self,
+        path: str,
+        method: str = "GET",
+        body: bytes | None = None,
+        *extra_headers: tuple[bytes, bytes],
     ) -> int:
         """Send a request; return its stream."""
         head = [
@@ -75,7 +79,7 @@ class Http2Peer:
             (b":scheme", b"http"),
             (b":path", path.encode()),
             (b":authority", b"here"),
-            *more,
+            *extra_headers,
         ]
         stream: int = self.engine.send_request(head, end_stream=body is None)
         self.bodies[stream] = bytearray()
@@ -96,16 +100,16 @@ class Http2Peer:
                 assert data, "the server closed"
                 self.engine.receive_data(data)
                 for event in self.engine.events():
-                    self._take(event)
+                    self._handle_event(event)
                 self.flush()
 
-    def _take(self, event: Any) -> None:
+    def _handle_event(self, event: Any) -> None:
         match event:
             case ngh2.ResponseReceived():
                 self.heads[event.stream_id] = dict(event.headers)
             case ngh2.DataReceived():
                 self.bodies[event.stream_id] += event.data
-                if self.is_greedy:
+                if self.auto_acknowledges:
                     self.engine.acknowledge_received_data(len(event.data), event.stream_id)
             case ngh2.StreamClosed():
                 self.ended[event.stream_id] = event.error_code
@@ -164,8 +168,8 @@ async def serving(
     **limits: Any,
 ) -> AsyncIterator[Served]:
     async with asyncio.TaskGroup() as tasks:
-        bounds = HttpLimits(**limits)
-        front = Front(handler, tasks, FakeClock(), grpc=grpc, context=context, limits=bounds)
+        http_limits = HttpLimits(**limits)
+        front = Front(handler, tasks, FakeClock(), grpc=grpc, context=context, limits=http_limits)
         await front.start("127.0.0.1:0")
         served = Served(front, [])
         try:

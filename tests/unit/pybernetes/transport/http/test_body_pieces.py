@@ -12,24 +12,24 @@ class Flow:
     """Counts the flow-control callbacks of a body."""
 
     def __init__(self) -> None:
-        self.wanted_times = self.taken_bytes = 0
+        self.read_starts = self.consumed_bytes = 0
 
     def wanted(self, body: Any) -> None:
-        self.wanted_times += 1
+        self.read_starts += 1
 
     def on_read_stopped(self) -> None:
         pass
 
     def taken(self, size: int) -> None:
-        self.taken_bytes += size
+        self.consumed_bytes += size
 
 
-async def test_each_piece_is_had_as_soon_as_it_comes() -> None:
+async def test_each_chunk_is_returned_as_it_arrives() -> None:
     flow = Flow()
     body = Body(flow, None)
     reading = asyncio.ensure_future(body.piece())
     await asyncio.sleep(0)
-    assert (flow.wanted_times, reading.done()) == (1, False)
+    assert (flow.read_starts, reading.done()) == (1, False)
     body.feed(b"one")
     assert await reading == b"one"
     body.feed(b"two")
@@ -37,10 +37,10 @@ async def test_each_piece_is_had_as_soon_as_it_comes() -> None:
     body.end()
     assert await body.piece() == b"twothree"
     assert await body.piece() == b""
-    assert flow.taken_bytes == 11
+    assert flow.consumed_bytes == 11
 
 
-async def test_a_body_that_is_cut_short_is_an_error_after_what_came() -> None:
+async def test_truncated_body_raises_after_its_received_chunks() -> None:
     body = Body(Flow(), 10)
     body.feed(b"half")
     body.fail(HttpError(400, "cut short"))
@@ -49,12 +49,12 @@ async def test_a_body_that_is_cut_short_is_an_error_after_what_came() -> None:
         await body.piece()
 
 
-async def test_large_bodies_pass_through_without_being_held(serve: Any) -> None:
+async def test_large_body_is_streamed_without_buffering(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         size = largest = 0
-        while piece := await request.body.piece():
-            size += len(piece)
-            largest = max(largest, len(piece))
+        while chunk := await request.body.piece():
+            size += len(chunk)
+            largest = max(largest, len(chunk))
             await asyncio.sleep(0)
         assert largest < 4 << 20
         await reply.respond(200, (), b"%d" % size)

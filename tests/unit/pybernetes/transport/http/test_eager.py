@@ -24,88 +24,88 @@ async def start(tasks: asyncio.TaskGroup, coroutine: Coroutine[Any, Any, None]) 
     return await started
 
 
-async def test_what_never_waits_needs_no_task() -> None:
-    seen: list[str] = []
+async def test_coroutine_that_never_suspends_needs_no_task() -> None:
+    events: list[str] = []
 
     async def work() -> None:
-        seen.append("done")
+        events.append("done")
 
     async with asyncio.TaskGroup() as tasks:
         assert await start(tasks, work()) is None
         assert eager.run(tasks, work(), "from a task") is None
-    assert seen == ["done", "done"]
+    assert events == ["done", "done"]
 
 
-async def test_what_waits_goes_on_as_a_task() -> None:
-    seen: list[Any] = []
+async def test_suspended_coroutine_continues_as_a_task() -> None:
+    events: list[Any] = []
     gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
     async def work() -> None:
-        seen.append("begun")
-        seen.append(await gate)
+        events.append("begun")
+        events.append(await gate)
         await asyncio.sleep(0)
         task = asyncio.current_task()
         assert task is not None
-        seen.append(task.get_name())
+        events.append(task.get_name())
 
     async with asyncio.TaskGroup() as tasks:
         task = await start(tasks, work())
-        assert seen == ["begun"]
+        assert events == ["begun"]
         gate.set_result("open")
         await task
-    assert seen == ["begun", "open", "test"]
+    assert events == ["begun", "open", "test"]
 
 
-async def test_cancelling_reaches_where_it_waits() -> None:
-    seen: list[str] = []
+async def test_cancellation_is_raised_at_the_await() -> None:
+    events: list[str] = []
 
     async def work() -> None:
         try:
             await asyncio.Event().wait()
         except asyncio.CancelledError:
-            seen.append("cancelled")
+            events.append("cancelled")
             await asyncio.sleep(0)
             raise
         finally:
-            seen.append("cleaned")
+            events.append("cleaned")
 
     async with asyncio.TaskGroup() as tasks:
         task = await start(tasks, work())
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-    assert seen == ["cancelled", "cleaned"]
+    assert events == ["cancelled", "cleaned"]
 
 
-async def test_timeouts_and_groups_of_the_first_step_work() -> None:
-    seen: list[str] = []
+async def test_timeouts_and_task_groups_work_in_the_first_step() -> None:
+    events: list[str] = []
 
-    async def part() -> None:
+    async def child() -> None:
         await asyncio.sleep(0)
-        seen.append("part")
+        events.append("part")
 
     async def work() -> None:
         try:
             async with asyncio.timeout(0.01):
                 await asyncio.Event().wait()
         except TimeoutError:
-            seen.append("late")
+            events.append("late")
         async with asyncio.timeout(5):
             await asyncio.sleep(0)
-            seen.append("in time")
+            events.append("in time")
 
     async def group() -> None:
         async with asyncio.TaskGroup() as inner:
-            inner.create_task(part())
-            inner.create_task(part())
+            inner.create_task(child())
+            inner.create_task(child())
 
     async with asyncio.TaskGroup() as tasks:
         await (await start(tasks, work()))
         await (await start(tasks, group()))
-    assert seen == ["late", "in time", "part", "part"]
+    assert events == ["late", "in time", "part", "part"]
 
 
-async def test_who_cancels_itself_at_once_is_cancelled() -> None:
+async def test_self_cancellation_in_the_first_step_cancels_the_task() -> None:
     async def work() -> None:
         task = asyncio.current_task()
         assert task is not None
@@ -119,7 +119,7 @@ async def test_who_cancels_itself_at_once_is_cancelled() -> None:
             await task
 
 
-async def test_errors_of_the_first_step_are_the_callers() -> None:
+async def test_first_step_errors_propagate_to_the_caller() -> None:
     async def work() -> None:
         raise LookupError("mine")
 
@@ -128,21 +128,21 @@ async def test_errors_of_the_first_step_are_the_callers() -> None:
             await start(tasks, work())
 
 
-async def test_what_it_sets_in_its_context_stays_there() -> None:
-    seen: list[str] = []
+async def test_context_variables_do_not_leak_to_the_caller() -> None:
+    events: list[str] = []
 
     async def work() -> None:
         VAR.set("inside")
         await asyncio.sleep(0)
-        seen.append(VAR.get())
+        events.append(VAR.get())
 
     async with asyncio.TaskGroup() as tasks:
         await (await start(tasks, work()))
-    assert seen == ["inside"]
+    assert events == ["inside"]
     assert VAR.get() == "outside"
 
 
-async def test_the_caller_is_still_itself_afterwards() -> None:
+async def test_callers_current_task_is_restored() -> None:
     async def work() -> None:
         await asyncio.sleep(0)
 
@@ -153,23 +153,23 @@ async def test_the_caller_is_still_itself_afterwards() -> None:
 
 
 async def test_a_timeout_that_expires_before_the_task_starts_raises_timeout_error() -> None:
-    seen: list[str] = []
+    events: list[str] = []
 
     async def work() -> None:
         try:
             async with asyncio.timeout(0):
                 await asyncio.Event().wait()
         except TimeoutError:
-            seen.append("late")
+            events.append("late")
 
     async with asyncio.TaskGroup() as tasks:
         eager.run(tasks, work(), "test")
-    assert seen == ["late"]
+    assert events == ["late"]
 
 
 @pytest.mark.parametrize("state", ["pending", "done", "none"])
 async def test_a_cancellation_before_the_task_starts_reaches_the_coroutine(state: str) -> None:
-    seen: list[tuple[str, ...]] = []
+    events: list[tuple[str, ...]] = []
     gate: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def work() -> None:
@@ -177,7 +177,7 @@ async def test_a_cancellation_before_the_task_starts_reaches_the_coroutine(state
             await (asyncio.sleep(0) if state == "none" else gate)
         except asyncio.CancelledError as error:
             await asyncio.sleep(0)
-            seen.append(error.args)
+            events.append(error.args)
             raise
 
     async with asyncio.TaskGroup() as tasks:
@@ -186,19 +186,19 @@ async def test_a_cancellation_before_the_task_starts_reaches_the_coroutine(state
         if state == "done":
             gate.set_result(None)
         task.cancel("gone")
-    assert (seen, task.cancelled(), gate.cancelled()) == ([("gone",)], True, state == "pending")
+    assert (events, task.cancelled(), gate.cancelled()) == ([("gone",)], True, state == "pending")
 
 
 async def test_two_coroutines_may_first_wait_for_the_same_future() -> None:
-    seen: list[str] = []
+    events: list[str] = []
     gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
     async def work() -> None:
-        seen.append(await gate)
+        events.append(await gate)
 
     async with asyncio.TaskGroup() as tasks:
         eager.run(tasks, work(), "first")
         eager.run(tasks, work(), "second")
         await asyncio.sleep(0)
         gate.set_result("open")
-    assert seen == ["open", "open"]
+    assert events == ["open", "open"]

@@ -132,12 +132,12 @@ async def test_a_slow_reader_holds_back_its_writer_only(serve: Any) -> None:
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        peer.is_greedy = False
+        peer.auto_acknowledges = False
         stream = peer.ask("/")
         for _ in range(20):
             assert (await peer.answer(peer.ask("/other")))[0] == 204
         assert 0 < written < 2_000_000
-        peer.is_greedy = True
+        peer.auto_acknowledges = True
         peer.engine.acknowledge_received_data(len(peer.bodies[stream]), stream)
         peer.flush()
         assert await peer.answer(stream) == (200, bytes(10_000_000))
@@ -185,7 +185,7 @@ async def test_a_reader_that_takes_nothing_is_given_up(serve: Any) -> None:
 
     async with serve(handle, stall_s=0.2) as served, asyncio.timeout(5):
         peer = await served.connect_http2()
-        peer.is_greedy = False
+        peer.auto_acknowledges = False
         stream = peer.ask("/")
         await peer.until(lambda: stream in peer.ended)
         assert peer.ended[stream] == CANCEL

@@ -12,7 +12,7 @@ from pybernetes.transport.spdy import frames
 from pybernetes.transport.spdy.connection import (
     Connection,
     DataReceived,
-    GoneAway,
+    GoAwayReceived,
     Replied,
     StreamOpened,
     StreamReset,
@@ -98,7 +98,7 @@ def test_more_streams_than_allowed_are_refused() -> None:
 def test_who_goes_away_takes_no_new_streams() -> None:
     client, server = ends()
     server.go_away()
-    assert client.receive(server.take()) == [GoneAway(0)]
+    assert client.receive(server.take()) == [GoAwayReceived(0)]
     stream = client.open(HEADERS)
     assert server.receive(client.take()) == []
     assert client.receive(server.take()) == [StreamReset(stream, frames.REFUSED_STREAM)]
