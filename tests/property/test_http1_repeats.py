@@ -40,13 +40,13 @@ HEADS = (
 class Flow:
     """Flow control callbacks that do nothing."""
 
-    def wanted(self, body: Body) -> None:
+    def on_read_started(self, body: Body) -> None:
         """Ignore the request for more body data."""
 
     def on_read_stopped(self) -> None:
         """Ignore the end of the wait for body data."""
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Ignore the consumed byte count."""
 
 

@@ -156,7 +156,7 @@ class Http1Connection(asyncio.Protocol):
                 if not reply.keeps_alive or self.is_lost:
                     break
                 if request.body is not NO_BODY:
-                    self.taken(request.body.discard())
+                    self.on_consumed(request.body.discard())
                 if request.upgrade:
                     parser.resume()
             else:
@@ -205,7 +205,7 @@ class Http1Connection(asyncio.Protocol):
 
     # --- called by the request body ---
 
-    def wanted(self, body: Body) -> None:
+    def on_read_started(self, body: Body) -> None:
         """Resume reading because a handler is waiting for the body."""
         self._awaited_body = body
         self._read_deadline = self._loop.time() + self._limits.body_s
@@ -219,7 +219,7 @@ class Http1Connection(asyncio.Protocol):
         self._awaited_body = None
         self._read_deadline = NEVER
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Account for body bytes that the handler has read."""
         self._parser.unread_bytes -= size
         self.throttle()

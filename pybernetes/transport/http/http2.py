@@ -134,7 +134,7 @@ class Http2Exchange:
 
     # --- called by the request body ---
 
-    def wanted(self, body: Body) -> None:
+    def on_read_started(self, body: Body) -> None:
         """Open the window and start the body timeout: the handler is waiting for the body."""
         self._is_reading_body = True
         timeout_error = HttpError(408, "the request took too long")
@@ -148,7 +148,7 @@ class Http2Exchange:
             self._timer.cancel()
             self._timer = None
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Replenish the window for the bytes that were read."""
         self._consume()
 

@@ -88,13 +88,13 @@ class Headers(Mapping[str, str]):
 class Flow(Protocol):
     """The flow-control callbacks from a request body to its connection."""
 
-    def wanted(self, body: "Body") -> None:
+    def on_read_started(self, body: "Body") -> None:
         """Resume receiving: a handler is waiting for the body."""
 
     def on_read_stopped(self) -> None:
         """Note that the handler has stopped waiting."""
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Allow `size` more bytes, after the handler has read that many."""
 
 
@@ -139,7 +139,7 @@ class Body:
         while not self.is_complete and self.size <= limit and self._error is None:
             self._waiter = asyncio.get_running_loop().create_future()
             try:
-                self._flow.wanted(self)
+                self._flow.on_read_started(self)
                 await self._waiter
             finally:
                 self._waiter = None
@@ -150,7 +150,7 @@ class Body:
             raise self._error
         chunks, self._chunks = self._chunks, []
         data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
-        self._flow.taken(len(data))
+        self._flow.on_consumed(len(data))
         return data
 
     async def piece(self) -> bytes:
@@ -162,7 +162,7 @@ class Body:
             self._limit = self.size  # the next byte wakes us
             self._waiter = asyncio.get_running_loop().create_future()
             try:
-                self._flow.wanted(self)
+                self._flow.on_read_started(self)
                 await self._waiter
             finally:
                 self._waiter = None
@@ -171,7 +171,7 @@ class Body:
             raise self._error
         data = b"".join(self._chunks)
         self._chunks.clear()
-        self._flow.taken(len(data))
+        self._flow.on_consumed(len(data))
         return data
 
     # --- called by the connection ---
@@ -207,13 +207,13 @@ class Body:
 class _NoFlow:
     """A no-op `Flow` for the empty body."""
 
-    def wanted(self, body: Body) -> None:
+    def on_read_started(self, body: Body) -> None:
         """Do nothing."""
 
     def on_read_stopped(self) -> None:
         """Do nothing."""
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Do nothing."""
 
 

@@ -13,13 +13,13 @@ HOST = b"Host: a\r\n"
 class Flow:
     """A connection that nobody waits on."""
 
-    def wanted(self, body: Body) -> None:
+    def on_read_started(self, body: Body) -> None:
         """Wait for more."""
 
     def on_read_stopped(self) -> None:
         """Wait no more."""
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         """Count nothing."""
 
 

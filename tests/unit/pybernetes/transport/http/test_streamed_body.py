@@ -14,13 +14,13 @@ class Flow:
     def __init__(self) -> None:
         self.read_starts = self.consumed_bytes = 0
 
-    def wanted(self, body: Any) -> None:
+    def on_read_started(self, body: Any) -> None:
         self.read_starts += 1
 
     def on_read_stopped(self) -> None:
         pass
 
-    def taken(self, size: int) -> None:
+    def on_consumed(self, size: int) -> None:
         self.consumed_bytes += size
 
 
