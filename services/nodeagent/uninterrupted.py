@@ -1,7 +1,7 @@
 """Shields work from cancellation: a cancelled caller waits until the work has finished.
 
-A thread cannot be stopped, and an engine finishes a request whose caller has gone. Somebody who did
-not wait would clean up beside them, and miss what they make last.
+A thread cannot be stopped, and an engine completes a request even after its client disconnects. A
+caller that did not wait would clean up concurrently and miss the resources created last.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ P = ParamSpec("P")
 
 
 async def finish(work: Coroutine[Any, Any, T]) -> T:
-    """Return the result of a coroutine, which has to have a deadline of its own."""
+    """Await a coroutine, deferring cancellation; it must have its own timeout."""
     return await _finished(asyncio.get_running_loop().create_task(work))
 
 
@@ -26,9 +26,9 @@ async def in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs)
 
 
 def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Run a function, and wait, in a thread that ends with it.
+    """Run a function in a dedicated thread, and wait for it.
 
-    For what a thread cannot undo: a namespace that it entered, a working directory of its own.
+    For changes that a thread cannot undo, such as entering a namespace or unsharing its cwd.
     """
     with ThreadPoolExecutor(max_workers=1) as thread:
         return thread.submit(function, *args, **kwargs).result()

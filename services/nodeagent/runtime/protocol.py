@@ -1,11 +1,11 @@
 """ContainerRuntime: the interface and the contract of every runtime.
 
-The contract, tested alike on every implementation:
+The same contract tests run against every implementation:
 
-- What runs outlives the agent; a new agent finds it by `pods` and `inspect` and goes on.
-- Every method may be repeated: making what is there and ending what is gone succeed.
-- A change of a container that nobody asked for calls `on_change` with the pod's uid. The call may
-  come too often or not at all after a crash; it only means "look again".
+- Containers outlive the agent; a new agent finds them through `pods` and `inspect`.
+- Every method is idempotent: creating what exists and removing what is gone both succeed.
+- An unrequested change of a container calls `on_change` with the pod's UID. The call may be
+  spurious, or lost in a crash; it only triggers a resync.
 """
 
 import socket
@@ -22,13 +22,13 @@ from ..core.pods.security import Security
 from ..core.resources.storage import Storage
 
 OnChange = Callable[[str], None]
-"""Told the uid of a pod of which something changed."""
+"""Called with the UID of a pod whose state has changed."""
 Tell = Callable[[str, str], None]
-"""Told reason and message of what a pod's events should say of a container's image."""
+"""Emits a pod event, given its reason and message."""
 
 
 def tell_nobody(_reason: str, _message: str) -> None:
-    """Let nobody know."""
+    """Discard an event."""
 
 
 class StartError(Exception):
@@ -38,7 +38,7 @@ class StartError(Exception):
         super().__init__(message)
         self.reason = reason
         self.event = event
-        """The reason of the event that tells of it."""
+        """The reason of the corresponding event."""
 
 
 class Rejected(Exception):
@@ -51,53 +51,53 @@ class Rejected(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SandboxConfig:
-    """What the containers of one pod share."""
+    """The configuration of a pod sandbox."""
 
     uid: str
     name: str
     namespace: str
     hostname: str
     ip: str
-    """The pod's address; of the node's network when `host_network`."""
+    """The pod's IP; the node's if `host_network` is set."""
     host_network: bool = False
     resolv_conf: str = ""
-    """Text of /etc/resolv.conf; empty: the machine's own."""
+    """Contents of /etc/resolv.conf; empty uses the host's."""
     hosts: str = ""
-    """Text of /etc/hosts."""
+    """Contents of /etc/hosts."""
     host_pid: bool = False
-    """Its programs see, and are among, those of the node."""
+    """Use the host's PID namespace."""
     host_ipc: bool = False
     privileged: bool = False
-    """One of its containers is."""
+    """Whether any of the pod's containers is privileged."""
     share_processes: bool = False
-    """Its containers see each other's programs."""
+    """Share one PID namespace between the containers."""
     sysctls: Mapping[str, str] = field(default_factory=dict)
     host_users: bool = True
-    """Otherwise its users are nobody on the node."""
+    """If false, the pod gets its own user namespace."""
     cgroup: str = ""
-    """Control group below which those of its containers go, as `/kubepods/burstable/podUID`."""
+    """The parent cgroup of the containers, such as `/kubepods/burstable/podUID`."""
     handler: str = ""
-    """Which of the runtime's ways of running pods is meant."""
+    """The runtime handler of the pod's RuntimeClass."""
 
 
 @dataclass(frozen=True, slots=True)
 class BoundMount:
-    """A path of the node that a container sees."""
+    """A bind mount of a host path into a container."""
 
     source: str
     target: str
     read_only: bool = False
     recursive_read_only: bool = False
-    """What is mounted below is read-only, too."""
+    """Submounts are read-only too."""
     propagation: str = ""
-    """HostToContainer or Bidirectional: mounts that are made later are seen; else they are not."""
+    """HostToContainer or Bidirectional; empty means that later mounts do not propagate."""
     optional: bool = False
-    """A runtime that cannot mount goes without."""
+    """A runtime that cannot mount may skip it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ContainerConfig:
-    """One run of one container."""
+    """The configuration of one container run."""
 
     name: str
     attempt: int
@@ -111,28 +111,28 @@ class ContainerConfig:
     user: int | None = None
     group: int | None = None
     groups: Sequence[int] = ()
-    """Further ones to which its programs belong."""
+    """Supplemental groups."""
     strict_groups: bool = False
-    """To none that only its image puts them into."""
+    """Ignore the group memberships in the image."""
     tty: bool = False
     stdin: bool = False
-    """Keep its input open for those who attach."""
+    """Keep stdin open for attached clients."""
     stdin_once: bool = False
-    """The first of them who leaves ends it."""
+    """Close stdin when the first client detaches."""
     target: str = ""
-    """The container whose processes this one sees, beside its own."""
+    """The container whose PID namespace this ephemeral container joins."""
     limits: Limits = Limits()
     oom_score: int = 0
-    """How readily the kernel ends it when the machine runs out of memory: -1000 to 1000."""
+    """The oom_score_adj, from -1000 to 1000."""
     security: Security = Security()
     stop_signal: str = ""
-    """As `SIGINT`; empty: its image's, or SIGTERM."""
+    """For example `SIGINT`; empty uses the image's, or SIGTERM."""
     logins: Mapping[str, Sequence[Login]] = field(default_factory=dict)
-    """For pulling its image, by registry and path as in a pull secret; tried in turn."""
+    """Pull credentials by registry and path, as in a pull secret; tried in order."""
     devices: Mapping[str, str] = field(default_factory=dict)
-    """Paths in the container, and what they are on the node."""
+    """Maps device paths in the container to paths on the host."""
     cdi_devices: Sequence[str] = ()
-    """Further devices, as `vendor.com/class=name`: for runtimes that read CDI's files."""
+    """CDI device names (`vendor.com/class=name`), for runtimes that support CDI."""
     annotations: Mapping[str, str] = field(default_factory=dict)
     """From device plugins, for a CRI runtime."""
     log_link: Path | None = None
@@ -141,137 +141,136 @@ class ContainerConfig:
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """A piece of a container's output."""
+    """A full or partial line of a container's output."""
 
     time: str
     """RFC 3339 with nanoseconds."""
     stream: str
     text: bytes
-    """With its line end, unless the line goes on in the next piece."""
+    """Includes the newline, unless the line is partial."""
 
 
 class ExecSession(Protocol):
     """A command that runs inside a container."""
 
     async def write(self, data: bytes) -> None:
-        """Send to its standard input; returns when it may take more."""
+        """Write to standard input, waiting for flow control."""
         ...
 
     async def close_stdin(self) -> None:
-        """End its standard input."""
+        """Close standard input."""
         ...
 
     def resize(self, width: int, height: int) -> None:
-        """Tell its terminal, if it has one, its size in characters."""
+        """Resize the terminal, if there is one; the size is in characters."""
         ...
 
     def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        """Yield (`stdout` or `stderr`, data) until it has ended."""
+        """Yield (`stdout` or `stderr`, data) until the command exits."""
         ...
 
     async def wait(self) -> int:
-        """Return its exit code."""
+        """Wait for the command and return its exit code."""
         ...
 
     async def close(self) -> None:
-        """End it if it still runs, and release what it holds."""
+        """Kill the command if it is still running, and release its resources."""
         ...
 
 
 class ContainerRuntime(Protocol):
-    """Makes sandboxes and containers. What a runtime does not say of itself is as it is here."""
+    """Manages sandboxes and containers. The attribute values here are the defaults."""
 
     name: str
     """As in a node's containerRuntimeVersion, before `://`."""
     version: str = ""
     handlers: Sequence[Handler] = (Handler(),)
-    """The ways in which it runs pods, the usual one first."""
+    """The supported runtime handlers, the default first."""
     keeps_strict_groups: bool = False
-    """Whether programs can be kept out of groups that only their image puts them into."""
+    """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
     shares_network: bool = False
-    """Whether all its pods are on the machine's own network."""
+    """Whether all pods use the host's network namespace."""
     uses_bridge: bool = True
     """False if another CNI plugin connects its pods."""
     uses_pod_cgroups: bool = True
     """False with the systemd cgroup driver: its containers are outside the cgroups that we make."""
     folder: Path | None = None
-    """Where images and writable layers are; None: with the node's own data."""
+    """The directory of images and writable layers; None if they are in the data directory."""
     fault: str = ""
-    """Why it can run nothing at the moment; empty: it can."""
+    """Why the runtime is currently unavailable; empty if it is healthy."""
 
     async def start(self, on_change: OnChange) -> None:
-        """Make what all pods share, and tell `on_change` of changes from now on."""
+        """Set up node-wide resources, and report changes to `on_change` from now on."""
         ...
 
     async def run_events(self) -> None:
-        """Follow what happens to containers, for ever."""
+        """Watch for container changes until cancelled."""
         ...
 
     async def pods(self) -> set[str]:
-        """Return the uids of all pods of which anything is left here."""
+        """Return the UIDs of all pods that still have state in the runtime."""
         ...
 
     async def inspect(self, uid: str) -> Observed:
-        """Return what there is of a pod."""
+        """Return a pod's observed state."""
         ...
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        """Make the pod's network and whatever else its containers share."""
+        """Create the pod's network and the other resources that its containers share."""
         ...
 
     async def start_container(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> None:
-        """Pull the image if need be, and start a run; returns once its program runs.
+        """Pull the image if necessary and start a run; return once its process runs.
 
-        Raises StartError. If the container was created but its program could not be started,
-        the run stays, as exited with the reason `StartError`.
+        Raises StartError. If the container was created but its program could not be started, the
+        run is kept as exited with the reason `StartError`.
         """
         ...
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        """SIGTERM, SIGKILL after `grace_s` seconds; returns when it has ended."""
+        """Send the stop signal, then SIGKILL after `grace_s` seconds; wait for the exit."""
         ...
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        """Give a running container other limits. Raises StartError when that cannot be."""
+        """Update a running container's limits. Raises StartError on failure."""
         ...
 
     async def release_network(self, uid: str) -> None:
-        """Remove the sandbox of a pod whose containers have all ended; they and their logs stay."""
+        """Remove the sandbox of a terminated pod, keeping its containers and logs."""
         ...
 
     async def remove_sandbox(self, uid: str) -> None:
-        """End and remove everything of a pod, its logs too."""
+        """Stop and remove a pod's sandbox, containers and logs."""
         ...
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return what each container of a pod keeps on disk. Costs a look at each of its files."""
+        """Return the disk usage of each container of a pod. This walks all their files."""
         ...
 
     async def images(self) -> Sequence[Image]:
-        """Return the images that are here. Raises ConnectionError while there is a `fault`."""
+        """List the images. Raises ConnectionError while there is a `fault`."""
         ...
 
     async def remove_image(self, id: str) -> None:
-        """Remove an image that no container uses; one that is used stays."""
+        """Remove an image unless a container uses it."""
         ...
 
     async def image_layers(
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
-        """Pull an image if need be, and return its layers as directories, the top first.
+        """Pull an image volume if necessary; return its layer directories, topmost first.
 
-        They stay as long as the pod's sandbox; if the agent starts anew, once it has asked again.
-        Of `config` its name, which is that of a volume, and what is about images counts.
-        Raises StartError.
+        The layers are kept as long as the pod's sandbox; a restarted agent must call this again.
+        Only the name (the volume's) and the image fields of `config` are used. Raises StartError.
         """
         ...
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        """Yield a run's output, or its last `tail` pieces; with `follow`, until it has ended."""
+        """Yield a run's log lines, or the last `tail`; with `follow`, until it exits."""
         ...
 
     async def exec(
@@ -281,20 +280,20 @@ class ContainerRuntime(Protocol):
         ...
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ExecSession:
-        """Join a running container's streams from now on. Raises StartError."""
+        """Attach to a running container's streams. Raises StartError."""
         ...
 
     async def socket_for(self, host: str) -> socket.socket | None:
-        """Return a TCP socket that can connect to `host`; None if any can. Raises OSError."""
+        """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
         return None
 
     async def dial(self, uid: str, port: int) -> socket.socket:
-        """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError.
+        """Connect to a TCP port on localhost in the pod's network. Raises OSError.
 
-        The socket does not block and is the caller's to close.
+        The socket is non-blocking, and the caller must close it.
         """
         ...
 
     async def close(self) -> None:
-        """Stop looking; what runs goes on."""
+        """Stop watching; containers keep running."""
         ...

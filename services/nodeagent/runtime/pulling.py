@@ -13,19 +13,19 @@ MILLI = 1000
 
 
 class ImageStore(Protocol):
-    """Where a runtime has its images."""
+    """A runtime's image operations."""
 
     async def find_image(self, name: str) -> Image | None:
-        """Return the image of this name, if it is there."""
+        """Look up an image by name."""
         ...
 
     async def pull_image(self, config: ContainerConfig) -> Image:
-        """Get a container's image from its registry. Raises StartError with what that said."""
+        """Pull a container's image. Raises StartError with the registry's error."""
         ...
 
 
 async def ensure_image(store: ImageStore, config: ContainerConfig, tell: Tell) -> Image:
-    """Return a container's image as its policy wants it. Raises StartError."""
+    """Return a container's image, applying its imagePullPolicy. Raises StartError."""
     name, policy = f'"{config.image}"', config.pull_policy or "IfNotPresent"
     found = None if policy == "Always" else await store.find_image(config.image)
     if found is not None:
@@ -50,7 +50,7 @@ async def ensure_image(store: ImageStore, config: ContainerConfig, tell: Tell) -
 
 
 def _seconds(span_s: float) -> str:
-    """Spell a time as Go does, to the millisecond: 250ms, 1.5s, 2m3.25s."""
+    """Format a duration as Go does, to the millisecond: 250ms, 1.5s, 2m3.25s."""
     millis = round(span_s * MILLI)
     if millis < MILLI:
         return f"{millis}ms"

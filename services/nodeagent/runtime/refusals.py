@@ -10,7 +10,7 @@ APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
 
 
 def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str) -> None:
-    """Raise StartError if a container would be root that must not be."""
+    """Raise StartError if a runAsNonRoot container would run as root."""
     if not config.security.must_not_be_root:
         return
     if why := non_root_violation(config.user, image_user):
@@ -19,7 +19,7 @@ def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str) ->
 
 
 def refuse_apparmor(config: ContainerConfig) -> None:
-    """Raise StartError if a container wants a profile where there are none."""
+    """Raise StartError if a container needs AppArmor and the host has not enabled it."""
     if config.security.apparmor in ("", UNCONFINED):
         return
     if not (APPARMOR.exists() and APPARMOR.read_text().startswith("Y")):
@@ -28,14 +28,14 @@ def refuse_apparmor(config: ContainerConfig) -> None:
 
 
 def seccomp_path(node: Config, profile: str) -> Path | None:
-    """Return where a profile of the node's own is; None for those that every node has."""
+    """Return the path of a Localhost seccomp profile; None for the built-in types."""
     if profile in (UNCONFINED, RUNTIME_DEFAULT):
         return None
     return node.data_dir.absolute() / "seccomp" / profile
 
 
 def seccomp_text(node: Config, profile: str) -> str:
-    """Return the text of a profile of the node's own. Raises StartError."""
+    """Read a Localhost seccomp profile. Raises StartError."""
     path = seccomp_path(node, profile)
     try:
         return path.read_text() if path else ""

@@ -1,7 +1,7 @@
 """The files that a pod's containers share, for runtimes that are separate daemons.
 
-PODS/uid/resolv.conf, hosts, hostname    seen under /etc
-PODS/uid/sandbox.json                    the SandboxConfig: containers are made to fit it
+- `PODS/uid/{resolv.conf,hosts,hostname}`: mounted under /etc
+- `PODS/uid/sandbox.json`: the SandboxConfig, from which containers are configured
 """
 
 from collections.abc import Iterator
@@ -19,21 +19,21 @@ SANDBOX = "sandbox.json"
 
 
 class SandboxFiles:
-    """Those of one node."""
+    """The sandbox files of one node."""
 
     def __init__(self, root: Path) -> None:
         self._root = root.absolute()
 
     def pods(self) -> set[str]:
-        """Return the uids of the pods that have some."""
+        """Return the UIDs of the pods that have a directory."""
         return {each.name for each in self._root.glob("*")}
 
     def folder(self, uid: str) -> Path:
-        """Return where a pod's are."""
+        """Return a pod's directory."""
         return self._root / uid
 
     def save(self, pod: SandboxConfig) -> None:
-        """Write a pod's."""
+        """Write a pod's files."""
         folder = self.folder(pod.uid)
         folder.mkdir(parents=True, exist_ok=True, mode=0o755)
         texts = (pod.resolv_conf, pod.hosts, f"{pod.hostname}\n")
@@ -43,14 +43,14 @@ class SandboxFiles:
         (folder / SANDBOX).write_bytes(orjson.dumps(asdict(pod)))
 
     def load(self, uid: str) -> SandboxConfig:
-        """Return what a pod's containers share; of a pod that has nothing noted, its uid."""
+        """Return a pod's SandboxConfig; a placeholder with only the UID if none is saved."""
         try:
             return SandboxConfig(**orjson.loads((self.folder(uid) / SANDBOX).read_bytes()))
         except FileNotFoundError:
             return SandboxConfig(uid=uid, name="", namespace="", hostname="", ip="")
 
     def mounts(self, uid: str, config: ContainerConfig) -> Iterator[BoundMount]:
-        """Yield a container's mounts, and the shared files where it has no others."""
+        """Yield a container's mounts, plus the shared files that it does not override."""
         taken = {normpath(each.target) for each in config.mounts}
         for name in ETC:
             path = self.folder(uid) / name
@@ -60,11 +60,11 @@ class SandboxFiles:
         yield from config.mounts
 
     def remove(self, uid: str) -> None:
-        """Remove a pod's, if it has any."""
+        """Remove a pod's directory if it exists."""
         if self.folder(uid).exists():
             rmtree(self.folder(uid))
 
     def remove_all(self) -> None:
-        """Remove those of all pods."""
+        """Remove the directories of all pods."""
         if self._root.exists():
             rmtree(self._root)

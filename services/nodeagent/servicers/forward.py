@@ -13,7 +13,7 @@ CHUNK_BYTES = 64 << 10
 async def carry(
     requests: AsyncIterator[pb.ForwardInput], made: socket.socket
 ) -> AsyncGenerator[pb.ForwardOutput, None]:
-    """Carry bytes both ways until both sides have ended, or either has broken off."""
+    """Relay bytes in both directions until both sides close or either one fails."""
     reader, writer = await asyncio.open_connection(sock=made)
     try:
         yield pb.ForwardOutput(connected=True)
@@ -25,7 +25,7 @@ async def carry(
                         yield pb.ForwardOutput(data=data)
                     yield pb.ForwardOutput(closed=True)
                     await sending
-            except GeneratorExit:  # the caller has gone
+            except GeneratorExit:  # the client has disconnected
                 return
             finally:
                 sending.cancel()
@@ -36,7 +36,7 @@ async def carry(
 
 
 async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.StreamWriter) -> None:
-    """Hand on what the caller sends; its end ends our side only."""
+    """Write the client's data to the socket; `closed` only half-closes it."""
     with suppress(ConnectionError):
         async for message in requests:
             match message.WhichOneof("input"):

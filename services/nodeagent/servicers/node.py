@@ -26,23 +26,23 @@ from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine, StartErro
 from . import forward
 
 ADMINISTRATORS = "system:masters"
-"""Who may read logs and run commands: the API server, which asks on behalf of users."""
+"""The group that may read logs and run commands: the API server, acting for users."""
 
 KNOWN_S = 10.0
-"""An agent that has just started may take so long to hear which pods there are."""
+"""How long to wait for the pod informer to sync after the agent starts."""
 
 Caller = grpc.aio.ServicerContext[Any, Any] | None
-"""None: our own HTTPS API, which has judged who calls."""
+"""None for in-process calls from the HTTPS API, which has already authorized them."""
 
 
 class PodLookup(Protocol):
-    """Where the pods of this node are found."""
+    """Looks up the pods of this node."""
 
     known: asyncio.Event
-    """Set once it is known which pods there are: not yet when an agent has just started."""
+    """Set once the pod informer has synced."""
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
-        """Return a pod of this node; an empty uid means whichever pod has the name now."""
+        """Return a pod of this node; an empty UID matches any pod with that name."""
         ...
 
 
@@ -67,14 +67,14 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         self._meter = meter or Meter(runtime, self._clock)
 
     async def Logs(self, request: pb.LogsRequest, context: Caller) -> AsyncIterator[pb.LogsChunk]:
-        """Send a container's output, from before or as it comes."""
+        """Stream a container's log."""
         authorize(context)
         async with aclosing(await self.open_logs(request)) as pieces:
             async for piece in pieces:
                 yield pb.LogsChunk(data=piece)
 
     async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
-        """Return a container's output. Raises ApiError when there is none."""
+        """Return a container's log stream. Raises ApiError if there is none."""
         pod, name = await self._container(request.container)
         selection = self._selection(request)
         tail = request.tail_lines if request.HasField("tail_lines") else None
@@ -89,7 +89,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
-        """Run a command inside a container; what it says comes before how it ended."""
+        """Run a command in a container; stream its output, then its exit code."""
         authorize(context)
         start = await _start(requests)
         if not start.command:
@@ -105,7 +105,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def Attach(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
-        """Join the streams of a container's program until it ends or the caller goes."""
+        """Attach to a container until it exits or the client disconnects."""
         authorize(context)
         start = await _start(requests)
         pod, name = await self._container(start.container)
@@ -118,7 +118,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def Forward(
         self, requests: AsyncIterator[pb.ForwardInput], context: Caller
     ) -> AsyncIterator[pb.ForwardOutput]:
-        """Carry one TCP connection to a pod's port, or to one of the node itself."""
+        """Forward one TCP connection to a port of a pod or of the node."""
         authorize(context)
         start = await _start(requests)
         if not 0 < start.port < 1 << 16:
@@ -132,7 +132,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
                 yield output
 
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
-        """Tell what the node and some of its pods take of processors and memory."""
+        """Return the CPU and memory usage of the node and the requested pods."""
         authorize(context)
         measured = await self._meter.measure(set(request.pod_uids))
         pods = {uid: pb.PodUsage(uid=uid) for uid, _, _ in measured.runs}
@@ -153,7 +153,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             raise BadRequest(f"pod {pod.metadata.name} shows a host process and has no container")
 
     async def _dial(self, start: pb.ForwardStart) -> socket.socket:
-        """Connect as asked. Raises OSError."""
+        """Connect to the requested port. Raises OSError."""
         if not start.pod:
             return await localhost.dial_first((self._node_ip,), start.port)
         pod = await self._find(start.namespace, start.pod, start.pod_uid)
@@ -170,7 +170,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         return await localhost.dial_first((sandbox.ip,), start.port)
 
     async def _find(self, namespace: str, name: str, uid: str) -> Pod:
-        """Return a pod. Raises NotFound, once it is known which there are."""
+        """Look up a pod, waiting for the informer to sync if needed. Raises NotFound."""
         pod = self._pods.find(namespace, name, uid)
         if pod is None:
             with suppress(TimeoutError):
@@ -182,7 +182,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         return pod
 
     async def _container(self, ref: pb.ContainerRef) -> tuple[Pod, str]:
-        """Return the pod and the name of the container that is meant."""
+        """Resolve a ContainerRef to a pod and a container name."""
         pod = await self._find(ref.namespace, ref.pod, ref.pod_uid)
         if ref.container:
             if ref.container not in container_names(pod):
@@ -196,7 +196,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         return pod, pod.spec.containers[0].name
 
     async def _run(self, pod: Pod, name: str, *, previous: bool) -> ContainerRun:
-        """Return the run whose output is asked for. Raises BadRequest when there is none."""
+        """Return the run whose log is requested. Raises BadRequest if there is none."""
         observed = await self._runtime.inspect(pod.metadata.uid)
         runs = observed.runs.get(name, ())
         status = _status(pod, name)
@@ -227,7 +227,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             except ValueError as error:
                 raise BadRequest(f"sinceTime: Invalid value: {error}") from error
         elif request.HasField("since_seconds"):
-            with suppress(OverflowError):  # longer than time has been: everything
+            with suppress(OverflowError):  # before the earliest datetime: no filtering
                 since = self._clock.now() - timedelta(seconds=request.since_seconds)
         size = request.limit_bytes if request.HasField("limit_bytes") else None
         return Selection(since=since, with_times=request.timestamps, bytes_left=size)
@@ -241,7 +241,7 @@ def container_names(pod: Pod) -> list[str]:
 
 
 def has_terminal(pod: Pod, container: str) -> bool:
-    """Return whether the program of a container speaks to a terminal."""
+    """Return whether a container has a TTY."""
     spec = pod.spec
     terminals = {each.name for each in (*spec.init_containers, *spec.containers) if each.tty}
     terminals |= {each.name for each in spec.ephemeral_containers if each.tty}
@@ -251,7 +251,7 @@ def has_terminal(pod: Pod, container: str) -> bool:
 async def _selected(
     lines: AsyncGenerator[LogLine, None], selection: Selection, stream: str
 ) -> AsyncGenerator[bytes, None]:
-    """Yield what is wanted of a log; `stream` is empty for both."""
+    """Yield the selected parts of a log; an empty `stream` means both streams."""
     async with aclosing(lines):
         async for line in lines:
             if stream and line.stream != stream:
@@ -267,7 +267,7 @@ def _usage(taken: MeasuredUsage) -> pb.Usage:
 
 
 async def _start(requests: AsyncIterator[Any]) -> Any:
-    """Return what a conversation begins with. Raises BadRequest if that is something else."""
+    """Return a stream's `start` message. Raises BadRequest if it does not come first."""
     first = await anext(requests, None)
     if first is None or first.WhichOneof("input") != "start":
         raise BadRequest("the first message must be `start`")
@@ -277,7 +277,7 @@ async def _start(requests: AsyncIterator[Any]) -> Any:
 async def _converse(
     requests: AsyncIterator[pb.ExecInput], starting: Awaitable[ExecSession]
 ) -> AsyncGenerator[pb.ExecOutput, None]:
-    """Say that it has begun, carry bytes both ways, and say last how it ended."""
+    """Run a session: yield `started`, relay input and output, then yield the exit code."""
     try:
         session = await starting
     except StartError as error:
@@ -295,7 +295,7 @@ async def _converse(
                         else:
                             yield pb.ExecOutput(stdout=data)
                 yield pb.ExecOutput(exit=pb.ExecExit(code=await session.wait()))
-            except GeneratorExit:  # the caller has gone
+            except GeneratorExit:  # the client has disconnected
                 return
             finally:
                 carrying.cancel()
@@ -304,7 +304,7 @@ async def _converse(
 
 
 async def _carry_input(requests: AsyncIterator[pb.ExecInput], session: ExecSession) -> None:
-    """Hand on what the caller sends until it sends no more, or the command takes no more."""
+    """Forward the client's input until it ends or the command stops accepting it."""
     with suppress(ConnectionError):
         async for message in requests:
             match message.WhichOneof("input"):
@@ -327,7 +327,7 @@ def _status(pod: Pod, name: str) -> ContainerStatus:
 
 
 def authorize(context: Caller) -> None:
-    """Let the API server in, and nobody else. Without TLS (tests) nobody can be told apart."""
+    """Allow only the API server. Without TLS, as in tests, all clients are allowed."""
     identity = peer_identity(context) if context is not None else None
     if identity is not None and ADMINISTRATORS not in identity.groups:
         raise Forbidden(f'user "{identity.user}" may not read logs or run commands on this node')

@@ -23,14 +23,14 @@ Caller = grpc.aio.ServicerContext[Any, Any]
 
 
 class SimulatedAgent(pb_grpc.NodeAgentServicer):
-    """Answers for every node."""
+    """Serves the NodeAgent API for all simulated nodes."""
 
     def __init__(self, client: ObjectsClient, pods: Pods) -> None:
         self._client = client
         self._pods = pods
 
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
-        """Tell what nodes and pods take, as the settings say."""
+        """Return the configured usage of nodes and pods."""
         authorize(context)
         held = self._pods.held
         loads = Loads(self._pods.rules, self._pods.sharers)
@@ -50,7 +50,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         )
 
     async def Logs(self, request: pb.LogsRequest, context: Caller) -> AsyncIterator[pb.LogsChunk]:
-        """Send what the pod is said to have written."""
+        """Return the pod's configured log text."""
         authorize(context)
         ref = request.container
         pod = await self._client.get(Pod, ref.pod, ref.namespace)
@@ -62,21 +62,21 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
-        """Refuse."""
+        """Reject the call: simulated pods have no processes."""
         raise _nothing_runs()
-        yield  # a generator, as the service wants it
+        yield  # makes this a generator, as the servicer requires
 
     async def Attach(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
-        """Refuse."""
+        """Reject the call: simulated pods have no processes."""
         raise _nothing_runs()
         yield
 
     async def Forward(
         self, requests: AsyncIterator[pb.ForwardInput], context: Caller
     ) -> AsyncIterator[pb.ForwardOutput]:
-        """Refuse."""
+        """Reject the call: simulated pods have no processes."""
         raise _nothing_runs()
         yield
 

@@ -24,7 +24,7 @@ from .volumes import Volumes
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Make the nodes, then run their pods; return once all are registered."""
+    """Register the nodes, then start running their pods."""
     settings = read(config.config, config.nodes)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     clock, rng = SystemClock(), random.Random()
@@ -52,7 +52,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
 
 async def _follow(config: Config, settings: Settings, nodes: Nodes, pods: Pods) -> None:
-    """Take up what the file says anew, for ever."""
+    """Apply changes of the configuration file until cancelled."""
     assert config.config is not None
     async with aclosing(changes(config.config, config.nodes, settings)) as found:
         async for each in found:

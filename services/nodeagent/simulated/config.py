@@ -24,6 +24,6 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
-        """Refuse a malformed address: ValueError."""
+        """Validate --apiserver. Raises ValueError."""
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 
 class DelayingQueue:
-    """Names keys when their time has come. A key that is put off again is named for each time."""
+    """Calls `due` with each key when its delay expires, once per `add`."""
 
     def __init__(self, due: Callable[[str], None]) -> None:
         self._due = due
@@ -14,14 +14,14 @@ class DelayingQueue:
         self._sooner = asyncio.Event()
 
     def add(self, key: str, delay_s: float) -> None:
-        """Name `key` after so many seconds."""
+        """Schedule `key` after `delay_s` seconds."""
         at_s = asyncio.get_running_loop().time() + delay_s
         if not self._heap or at_s < self._heap[0][0]:
             self._sooner.set()
         heapq.heappush(self._heap, (at_s, key))
 
     async def run(self) -> None:
-        """Do so, for ever."""
+        """Deliver due keys until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             self._sooner.clear()

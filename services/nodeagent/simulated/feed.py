@@ -20,22 +20,22 @@ log = get_logger("feed")
 
 
 class Handler(Protocol):
-    """Who is told of pods."""
+    """Receives pod events."""
 
     def see(self, pod: Pod) -> None:
-        """Take note of a pod as it is now."""
+        """Handle the current state of a pod."""
         ...
 
     def forget(self, uid: str) -> None:
-        """Take note that a pod is no more."""
+        """Handle a deleted pod."""
         ...
 
     def uids(self) -> Iterable[str]:
-        """Return all pods that it knows."""
+        """Return the UIDs of all tracked pods."""
         ...
 
     async def caught_up(self) -> None:
-        """Wait until it can be told of many more."""
+        """Wait until the handler can accept another page; this applies backpressure."""
         ...
 
 
@@ -46,7 +46,7 @@ class Feed:
 
     def __init__(self, client: ObjectsClient, handler: Handler, rng: random.Random) -> None:
         self.revision = 0
-        """The newest one of which the handler has been told."""
+        """The latest resourceVersion delivered to the handler."""
         self._client = client
         self._handler = handler
         self._rng = rng
@@ -54,7 +54,7 @@ class Feed:
         client.progress.follow(self)
 
     async def run(self) -> None:
-        """Tell of every pod, and of every change, for ever."""
+        """List and watch pods until cancelled."""
         failures = 0
         while True:
             try:
@@ -73,13 +73,13 @@ class Feed:
             await asyncio.sleep(wait_s)
 
     async def visit(self, node: str) -> None:
-        """Tell once more of the pods of one node. Raises ApiError."""
+        """Relist the pods of one node. Raises ApiError."""
         found = await self._client.list(Pod, field_selector=f"spec.nodeName={node}")
         for pod in found.items:
             self._handler.see(pod)
 
     async def tell_all(self) -> tuple[Set[str], str]:
-        """Tell of every pod; return their uids, and the revision. Raises ApiError."""
+        """Deliver all pods; return their UIDs and the resourceVersion. Raises ApiError."""
         told = set()
         pages = self._client.pages(Pod, limit=PAGE, field_selector=PLACED)
         async with aclosing(pages):
@@ -98,7 +98,7 @@ class Feed:
         self._reached(version)
 
     async def _watch(self) -> bool:
-        """Tell of changes until the stream ends; return whether there were any."""
+        """Deliver events until the watch ends; return whether there were any."""
         heard = False
         events = self._client.watch(Pod, resource_version=self._resume, field_selector=PLACED)
         async with aclosing(events):

@@ -24,18 +24,18 @@ from ..core.simulated.settings import Group, Settings
 from .workers import work
 
 WORKERS: Final = 32
-"""Writes in flight at once."""
+"""The number of concurrent writes."""
 HEARTBEATS: Final = 3
-"""In the time that a node may be silent."""
+"""Heartbeats per `silence` period."""
 SILENCED_S: Final = 1
-"""What the Lease of an unreachable node says: it counts as silent as soon as any node does."""
+"""The Lease duration of an unreachable node, so that the default grace period applies."""
 LEASE_NAMESPACE: Final = "kube-node-lease"
 
 log = get_logger("nodes")
 
 
 class Nodes:
-    """All nodes with our label."""
+    """Manages all Nodes that have the simulated label."""
 
     name = "nodes"
 
@@ -48,9 +48,9 @@ class Nodes:
         clock: Clock,
         rng: random.Random,
     ) -> None:
-        """`agent` is where we listen, for all nodes."""
+        """`agent` is the listen address that all nodes share."""
         self.on_reached: Callable[[str], None] = lambda _name: None
-        """Called with the name of a node that is ours, or reachable, from now on."""
+        """Called with a node's name when it is first managed, or becomes reachable again."""
         self._client = client
         self._settings = settings
         self._agent = agent
@@ -58,7 +58,7 @@ class Nodes:
         self._rng = rng
         self._blocks = Blocks()
         self._due_s: dict[str, float] = {}
-        """When each is to be heard of next."""
+        """The time of each node's next heartbeat."""
         self._unreachable: set[str] = set()
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._cache = informers.of(Node, label_selector=nodes.LABEL)
@@ -66,26 +66,26 @@ class Nodes:
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Name the nodes of which something is still to be told."""
+        """Yield the nodes that still have pending work."""
         return self._queue.left()
 
     def block(self, name: str) -> Block | None:
-        """Return the addresses of a node; None: it is not ours."""
+        """Return a node's address block; None if this process does not simulate the node."""
         return self._blocks.get(name)
 
     def is_reachable(self, name: str) -> bool:
-        """Whether anybody can hear of a node and its pods."""
+        """Return whether a node is simulated here and not marked Unreachable."""
         return name in self._blocks and name not in self._unreachable
 
     async def follow(self, settings: Settings) -> None:
-        """Have other nodes from now on. Raises ApiError."""
+        """Apply new settings. Raises ApiError."""
         self._settings = settings
         await self.register()
         for node in self._cache.list():
             self._queue.add(node.metadata.name)
 
     async def register(self) -> None:
-        """Make the nodes that are wanted and not there. Raises ApiError."""
+        """Create the configured nodes that are missing. Raises ApiError."""
         await self._cache.synced.wait()
         wanted = ((group, i + 1) for group in self._settings.nodes for i in range(group.count or 0))
         missing = (each for each in wanted if nodes.name_of(*each) not in self._blocks)
@@ -94,7 +94,7 @@ class Nodes:
                 tasks.create_task(self._make(missing), name="register")
 
     async def run(self) -> None:
-        """Keep them right, for ever."""
+        """Reconcile the nodes until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="node")
@@ -106,8 +106,8 @@ class Nodes:
             try:
                 node = await self._client.create(Node, tree)
             except AlreadyExists:
-                continue  # the cache will tell
-            # At once: who is not heard of is soon taken for dead.
+                continue  # the informer will deliver it
+            # Renew at once, or the node is soon marked NotReady.
             self._due_s[node.metadata.name] = self._first_beat_s()
             await self._renew(node, self._settings.silence_s, is_new=True)
 
@@ -159,7 +159,7 @@ class Nodes:
             )
 
     async def _beat(self, node: Node) -> None:
-        """Renew a node's Lease if it is time, and come back when it is time again."""
+        """Renew a node's Lease if it is due, and schedule the next renewal."""
         name, now_s = node.metadata.name, self._clock.monotonic_s()
         if self._due_s.get(name, now_s) <= now_s:
             is_first = name not in self._due_s
@@ -169,12 +169,12 @@ class Nodes:
         self._queue.recheck_after(name, self._due_s[name] - now_s)
 
     def _first_beat_s(self) -> float:
-        """Return when a node is to be heard of for the second time: they spread over the time."""
+        """Return a random time for a node's second heartbeat, which spreads the load."""
         period_s = self._settings.silence_s / HEARTBEATS
         return self._clock.monotonic_s() + period_s * self._rng.random()
 
     async def _renew(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
-        """Renew a node's Lease; make it if there is none."""
+        """Renew a node's Lease, creating it if necessary."""
         name, uid = node.metadata.name, node.metadata.uid
         spec: Json = {
             "holderIdentity": name,

@@ -1,7 +1,7 @@
 """Watches the pods of all simulated nodes, and reports their status.
 
-What is kept of a pod is small, as there may be hundreds of thousands. One with something ahead of
-it is read again when the time has come.
+Little state is kept per pod, since there may be hundreds of thousands. A pod with a scheduled
+transition is fetched again when that is due.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from .nodes import Nodes
 from .workers import work
 
 WORKERS: Final = 64
-"""Writes in flight at once."""
+"""The number of concurrent writes."""
 NEWS_MAX: Final = 2_000
 
 log = get_logger("pods")
@@ -49,14 +49,14 @@ class _Meta(Struct, frozen=True, rename="camel", gc=False):
 
 
 class _Written(Struct, frozen=True, gc=False):
-    """All that we want to know of a pod that we wrote."""
+    """The part of a patch response that is decoded."""
 
     resource: ClassVar[Resource] = Pod.resource
     metadata: _Meta = _Meta()
 
 
 class TrackedPod:
-    """All that is kept of a pod."""
+    """The state kept for each pod."""
 
     __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "taken")
 
@@ -65,16 +65,16 @@ class TrackedPod:
         self.name = pod.metadata.name
         self.node = sys.intern(pod.spec.node_name)
         self.offset = offset
-        """Of its address among those of the node; None: it has none of them."""
+        """The offset of the pod's IP in its node's block; None if it has no address there."""
         self.revision = 0
-        """Of our last write; what is older is no news."""
+        """The resourceVersion of the last write; older events are ignored."""
         self.taken = NO_USAGE
         self.changes_at: datetime | None = None
-        """When it is to be looked at again."""
+        """The time of the next scheduled transition."""
 
 
 class Pods:
-    """One queue for all pods, by uid."""
+    """Reconciles all simulated pods through one work queue, keyed by UID."""
 
     name = "pods"
 
@@ -94,29 +94,29 @@ class Pods:
         self.sharers: Counter[int | None] = Counter()
         """How many pods share the load of each rule, by its index."""
         self._news: dict[str, Pod] = {}
-        """As they were heard of last, until somebody sees to them."""
+        """The latest version of each pod that is waiting in the queue."""
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._moved)
         self._has_room = asyncio.Event()
         self._delayed = DelayingQueue(self._due)
         self._feed = Feed(client, self, rng)
         self._reached: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
-        """Nodes whose pods are to be looked at."""
+        """Nodes whose pods must be relisted."""
         self._missed: set[str] = set()
-        """Nodes whose pods were let be, as the node was not ours then, or out of reach."""
+        """Nodes whose pods were skipped because the node was unknown or unreachable."""
         client.progress.add(self)
 
     @property
     def held(self) -> Mapping[str, TrackedPod]:
-        """What is known of each pod, by uid."""
+        """The tracked pods, by UID."""
         return self._held
 
     def left(self) -> Iterator[str]:
-        """Name the pods of which something is still to be told."""
+        """Yield the pods and nodes that still have pending work."""
         yield from self._queue.left()
         yield from self._reached.left()
 
     async def run(self) -> None:
-        """Follow the API, for ever."""
+        """Watch and reconcile pods until cancelled."""
         self._nodes.on_reached = self._node_reached
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
@@ -126,16 +126,15 @@ class Pods:
                 tasks.create_task(work(self._queue, self._sync), name="pod")
 
     async def follow(self, rules: Sequence[Rule]) -> None:
-        """Have all pods do what other rules say. Raises ApiError."""
+        """Apply new rules to all pods. Raises ApiError."""
         self.rules = rules
         for held in self._held.values():
             held.revision = 0
         await self._feed.tell_all()
 
-    # --- what the feed tells ---
+    # --- feed handler ---
 
     def see(self, pod: Pod) -> None:
-        """Take note of a pod as it is now."""
         uid, block = pod.metadata.uid, self._nodes.block(pod.spec.node_name)
         if block is None:
             self._missed.add(pod.spec.node_name)
@@ -157,14 +156,12 @@ class Pods:
             self._queue.add(uid)
 
     def forget(self, uid: str) -> None:
-        """Take note that a pod is no more."""
         self._news.pop(uid, None)
         if held := self._held.pop(uid, None):
             self._take(held, NO_USAGE)
             self._free_address(held)
 
     def uids(self) -> Collection[str]:
-        """Return all pods that are known."""
         return self._held.keys()
 
     def _node_reached(self, name: str) -> None:
@@ -173,7 +170,7 @@ class Pods:
             self._reached.add(name)
 
     async def caught_up(self) -> None:
-        """Wait until not too many are waiting: what is kept of those is large."""
+        """Wait until few enough pods are pending, since each holds a full object."""
         while len(self._news) > NEWS_MAX:
             self._has_room.clear()
             await self._has_room.wait()
@@ -182,7 +179,7 @@ class Pods:
         self._has_room.set()
         self._client.progress.moved()
 
-    # --- what we tell ---
+    # --- status updates ---
 
     async def _sync(self, uid: str) -> None:
         """Bring a pod's status up to date, or remove the pod."""
@@ -193,7 +190,7 @@ class Pods:
             held.revision = 0
             self._missed.add(held.node)
             return
-        if pod is None:  # its time has come
+        if pod is None:  # a scheduled transition is due
             with suppress(NotFound):
                 pod = await self._client.get(Pod, held.name, held.namespace)
         if pod is None or pod.metadata.uid != uid:
@@ -202,7 +199,7 @@ class Pods:
         now, behaviour = self._clock.now(), behaviour_of(pod, self.rules)
         life = advance(pod, behaviour, self._place(pod, held), now)
         self._take(held, usage_of(life.status, behaviour))
-        if not life.is_removed or pod.metadata.finalizers:  # else nobody would see it
+        if not life.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
             await self._tell(pod, held, life)
         if is_terminal(life.status):
             self._free_address(held)
@@ -214,19 +211,19 @@ class Pods:
         held.changes_at = life.changes_at
 
     def _due(self, uid: str) -> None:
-        """Look at a pod whose time has come."""
+        """Queue a pod whose transition is due."""
         if held := self._held.get(uid):
             held.changes_at = None
             self._queue.add(uid)
 
     def _take(self, held: TrackedPod, found: PodUsage) -> None:
-        """Note what a pod takes from now on."""
+        """Record a pod's current usage."""
         self.sharers[held.taken.load] -= 1
         self.sharers[found.load] += 1
         held.taken = found
 
     def _place(self, pod: Pod, held: TrackedPod) -> PodIps:
-        """Return where a pod is. Raises LookupError when its node has no address left."""
+        """Return a pod's IPs, allocating one if needed. Raises LookupError if none is left."""
         block = self._nodes.block(held.node)
         if block is None:
             raise LookupError(f"there is no node {held.node}")

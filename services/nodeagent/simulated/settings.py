@@ -15,9 +15,9 @@ log = get_logger("settings")
 
 
 def read(file: Path | None, count: int | None) -> Settings:
-    """Return what a file says, with the number of nodes from the command line.
+    """Read the file; `count` is the number of nodes from the command line.
 
-    Raises ConfigError, which names the field.
+    Raises ConfigError that names the invalid field.
     """
     if file is None:
         return settings_of({}, count)
@@ -28,7 +28,7 @@ def read(file: Path | None, count: int | None) -> Settings:
 
 
 async def changes(file: Path, count: int | None, known: Settings) -> AsyncGenerator[Settings, None]:
-    """Yield what the file says whenever that is something else; what is wrong is only told of."""
+    """Yield the settings whenever the file changes; an invalid file is logged and skipped."""
     folder = DirectoryWatcher(file.parent)
     try:
         while True:

@@ -14,7 +14,7 @@ from .workers import work
 
 
 class Volumes:
-    """Follows the volumes that are directories of any node."""
+    """Watches the local PVs of all simulated nodes."""
 
     name = "volumes"
 
@@ -27,11 +27,11 @@ class Volumes:
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Name the volumes that are to go."""
+        """Yield the PVs that are waiting for deletion."""
         return self._queue.left()
 
     async def run(self) -> None:
-        """Let them go, for ever."""
+        """Delete released PVs until cancelled."""
         await work(self._queue, self._sync)
 
     def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:

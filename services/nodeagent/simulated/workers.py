@@ -10,7 +10,7 @@ log = get_logger("workers")
 
 
 async def work(queue: WorkQueue[str], do: Callable[[str], Awaitable[None]]) -> None:
-    """Do this with one key after the other, for ever."""
+    """Process keys from the queue until cancelled."""
     while True:
         key = await queue.get()
         try:

@@ -16,12 +16,12 @@ from ..privileges import is_root
 from .ownership import give
 
 OPEN_MODE = 0o755
-"""Of the directories; who may read is said of each file."""
+"""The mode of directories; access is restricted per file."""
 DATA = "..data"
 
 
 def write(directory: Path, files: Iterable[File], group: int | None) -> None:
-    """Make a directory hold just these files; nothing is touched that is right already."""
+    """Update a directory to hold exactly these files; do nothing if it is up to date."""
     chosen = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
     for file in chosen:
@@ -57,7 +57,7 @@ def _write(target: Path, files: Iterable[File]) -> None:
 
 
 def _tidy(directory: Path, target: Path, tops: Set[str]) -> None:
-    """Link to what there is, and remove what was before, or was begun and never finished."""
+    """Create the top-level symlinks, and remove old and unfinished versions."""
     for name in sorted(tops):
         if not (directory / name).is_symlink():
             (directory / name).symlink_to(Path(DATA) / name)

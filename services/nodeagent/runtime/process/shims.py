@@ -22,16 +22,16 @@ from .files import PodFiles, RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
-"""What a shim's process is for: the word before a directory in its command line."""
+"""The verbs of shim processes, which precede the directory in their command lines."""
 ROOM = " " * 512
-"""Each process writes that directory over this."""
+"""Padding in the command line, which each process overwrites with its directory."""
 LENGTH = struct.Struct(">I")
 
 Answer = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class ShimServer:
-    """Forks shims for the pods below `root`. It ends with its agent; they do not."""
+    """Forks shims for the pods below `root`. It exits with its agent; the shims do not."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -40,7 +40,7 @@ class ShimServer:
         self._has_namespaces = False
 
     def start(self) -> socket.socket:
-        """Start the server unless it is there; return the socket to it."""
+        """Start the server if it is not running; return its control socket."""
         if self._control is not None and self._process is not None:
             if self._process.poll() is None:
                 return self._control
@@ -59,7 +59,7 @@ class ShimServer:
     async def ask(
         self, verb: str, directory: Path, descriptors: Sequence[int] = (), **more: object
     ) -> Answer:
-        """Have a process forked; return the streams on which it answers."""
+        """Request a forked process; return the streams of its connection."""
         text = json.dumps({"verb": verb, "directory": str(directory), **more}).encode()
         ours, theirs = socket.socketpair()
         with theirs:
@@ -67,26 +67,26 @@ class ShimServer:
                 socket.send_fds(ours, [LENGTH.pack(len(text))], descriptors)
             else:
                 ours.sendall(LENGTH.pack(len(text)))
-            # Hundreds of these fit into the socket, and the server takes one in a millisecond.
+            # This does not block: hundreds fit into the buffer, and each takes a millisecond.
             socket.send_fds(self.start(), [b"."], [theirs.fileno()])
         reader, writer = await asyncio.open_unix_connection(sock=ours)
         writer.write(text)
         return reader, writer
 
     async def run(self, run: Path) -> str:
-        """Start the container of a run; return `ok`, or why it cannot be started."""
+        """Start the container of a run; return `ok` or the error message."""
         return await self._told(RUN, run)
 
     async def make_users(self, pod: Path, first: int) -> str:
-        """Make a pod's namespaces of users, network and messages; return `ok`, or why not."""
+        """Create a pod's user, network and IPC namespaces; return `ok` or the error message."""
         return await self._told(USERS, pod, first=first)
 
     async def restriction(self) -> Restriction | None:
-        """Return what forbids the namespaces of containers. It may be lifted at any time."""
+        """Return the restriction that forbids namespaces, if any; only success is cached."""
         if self._has_namespaces:
             return None
         said = await self._told(PROBE, self._root, is_root=is_root())
-        if not said.isdigit():  # out of processes, or killed: starting the container will tell
+        if not said.isdigit():  # fork failed or the probe was killed; the container start will show
             return None
         found = namespaces.explain(int(said))
         self._has_namespaces = found is None
@@ -100,7 +100,7 @@ class ShimServer:
             writer.close()
 
     async def pause(self, pod: Path) -> dict[str, object]:
-        """Start the first of the processes that a pod's containers share; return who it is."""
+        """Start a pod's pause process; return the PIDs of the process and its shim."""
         reader, writer = await self.ask(PAUSE, pod)
         try:
             said = json.loads(await reader.read())
@@ -109,10 +109,10 @@ class ShimServer:
         return {**said, "shim_started": start_time(said["shim"])}
 
     async def close(self) -> None:
-        """End the server; what it has started goes on."""
+        """Stop the server; the shims that it started keep running."""
         if self._control is not None:
-            with suppress(OSError):  # it has ended by itself
-                self._control.shutdown(socket.SHUT_RDWR)  # others may have got it when we forked
+            with suppress(OSError):  # the server has already exited
+                self._control.shutdown(socket.SHUT_RDWR)  # forked children may hold copies
             self._control.close()
         if self._process is not None:
             await in_thread(self._process.wait)
@@ -120,7 +120,7 @@ class ShimServer:
 
 
 def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
-    """Yield the pid of each shim that is there for one thing, and its directory, below `root`."""
+    """Yield the PID and directory of each shim process with this verb below `root`."""
     begin = b"\0%s\0%s\0" % (os.fsencode(SHIM), verb.encode())
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
@@ -134,12 +134,12 @@ def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
 
 
 async def end_unready(root: Path) -> None:
-    """End what an agent that is gone had begun below `root`: nobody waits for it any more.
+    """Kill the unfinished work that a previous agent left below `root`.
 
-    That is its server, shims whose program does not run yet, and what was to be a pod's processes.
+    That is its fork server, shims whose container has not started, and unrecorded pause processes.
     """
     while servers := [pid for pid, _ in await in_thread(lambda: list(shims(root, SERVE)))]:
-        await _kill(servers)  # again, until none is left to start another shim
+        await _kill(servers)  # repeat until no server can fork another shim
     started = await in_thread(lambda: list(shims(root, RUN)))
     await _kill([pid for pid, run in started if RunFiles(run).state() is None])
     await _kill([pid for pid, _ in await in_thread(lambda: list(shims(root, USERS)))])
@@ -148,7 +148,7 @@ async def end_unready(root: Path) -> None:
 
 
 async def end_run(run: Path) -> None:
-    """End the shim of one run, and with it the container, however far that has come."""
+    """Kill the shim of one run, and with it the container, at any stage."""
     await _kill([pid for pid, _ in await in_thread(lambda: list(shims(run, RUN)))])
 
 

@@ -17,7 +17,7 @@ from .modes import is_dispensable, rootless_mode
 
 SHM: Final = "/dev/shm"
 SCRATCH_BYTES: Final = 1 << 30
-"""How much a container may write outside its volumes; it is memory."""
+"""The size limit of a container's writable layer, which is in memory."""
 
 
 def spec_of(
@@ -29,7 +29,7 @@ def spec_of(
     target_pid: int | None,
     restriction: Restriction | None,
 ) -> dict[str, object]:
-    """Return all but its control groups. Raises StartError for what cannot be."""
+    """Return the spec without its cgroup fields. Raises StartError if unsupported."""
     if not config.command and image is None:
         raise StartError(
             "CreateContainerError",
@@ -82,7 +82,7 @@ def spec_of(
 
 
 def _environment(mode: str, sandbox: dict[str, Any], config: ContainerConfig) -> dict[str, str]:
-    """Return what a container's environment has unless it says otherwise."""
+    """Return the defaults of a container's environment."""
     is_switched = mode == "plain" and config.user not in (None, os.getuid())
     home = "/" if is_switched else os.environ.get("HOME", "/")
     return {

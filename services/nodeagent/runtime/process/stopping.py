@@ -10,7 +10,7 @@ from .files import RunFiles
 
 
 def number_of(name: str) -> int:
-    """Return a signal's number: `SIGINT`, `INT`, `2` or `SIGRTMIN+3`; empty: SIGTERM's.
+    """Parse a signal such as `SIGINT`, `INT`, `2` or `SIGRTMIN+3`; empty means SIGTERM.
 
     Raises ValueError.
     """
@@ -24,7 +24,7 @@ def number_of(name: str) -> int:
 
 
 async def stop(run: RunFiles, grace_s: float) -> None:
-    """End a run if it goes on; return when it has ended."""
+    """Stop a run if it is running, and wait until it has exited."""
     state = run.state()
     if state is None or not run.is_running():
         return
@@ -43,7 +43,7 @@ async def stop(run: RunFiles, grace_s: float) -> None:
 
 
 def _signal(pid: int, number: int, *, whole_group: bool) -> None:
-    """Send a signal, unless its container is gone already."""
+    """Send a signal, ignoring a process that has already exited."""
     try:
         if whole_group and os.getpgid(pid) == pid:
             os.killpg(pid, number)

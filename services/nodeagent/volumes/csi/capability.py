@@ -19,11 +19,11 @@ _PRECISE = {
     "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
 }
-"""For drivers that tell one writer of a node from several."""
+"""For drivers with the SINGLE_NODE_MULTI_WRITER capability."""
 
 
 def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.VolumeCapability:
-    """Return how a volume shall be usable; the driver gives it to the group if it can."""
+    """Build the capability; it includes the fsGroup if the driver can apply it."""
     modes = _MODES | (_PRECISE if Feature.SINGLE_NODE_MULTI_WRITER in features else {})
     mode = Mode(mode=modes.get(volume.access_mode or "ReadWriteOnce", Mode.SINGLE_NODE_WRITER))
     if volume.is_device:

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class Driver:
-    """What a driver does on its node; each call may be repeated. All raise ConfigError."""
+    """The client of a driver's Node service. Calls are idempotent and raise ConfigError."""
 
     def __init__(self, name: str, endpoint: str) -> None:
         self.name = name
@@ -26,16 +26,15 @@ class Driver:
         self._features: frozenset[int] | None = None
 
     async def close(self) -> None:
-        """Close the connection."""
         await self._channel.close()
 
     async def info(self) -> pb.NodeGetInfoResponse:
-        """Return what the node is called by the driver, and how many volumes fit."""
+        """Call NodeGetInfo, which returns the node's ID and volume limit."""
         request = pb.NodeGetInfoRequest()
         return await _answer(self._stub.NodeGetInfo(request, timeout=CALL_TIMEOUT_S))
 
     async def features(self) -> frozenset[int]:
-        """Return what the driver can do on a node."""
+        """Return the driver's node capabilities; the result is cached."""
         if self._features is None:
             request = pb.NodeGetCapabilitiesRequest()
             call = self._stub.NodeGetCapabilities(request, timeout=CALL_TIMEOUT_S)
@@ -43,25 +42,25 @@ class Driver:
         return self._features
 
     async def stage(self, request: pb.NodeStageVolumeRequest) -> None:
-        """Make a volume ready on this node."""
+        """Call NodeStageVolume."""
         await _answer(self._stub.NodeStageVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def unstage(self, volume_id: str, path: str) -> None:
-        """Undo that."""
+        """Call NodeUnstageVolume."""
         request = pb.NodeUnstageVolumeRequest(volume_id=volume_id, staging_target_path=path)
         await _answer(self._stub.NodeUnstageVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def publish(self, request: pb.NodePublishVolumeRequest) -> None:
-        """Mount a volume for a pod."""
+        """Call NodePublishVolume."""
         await _answer(self._stub.NodePublishVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def unpublish(self, volume_id: str, path: str) -> None:
-        """Undo that."""
+        """Call NodeUnpublishVolume."""
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume_id, target_path=path)
         await _answer(self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def expand(self, request: pb.NodeExpandVolumeRequest) -> None:
-        """Let a volume that has grown be used whole."""
+        """Call NodeExpandVolume."""
         await _answer(self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S))
 
 

@@ -1,7 +1,7 @@
 """Stages CSI volumes once per node, publishes them for each pod, and undoes both.
 
-volumes/UID/..csi/NAME.json     which volume of which driver a pod has; written before it is asked
-csi/DRIVER/HASH/globalmount     where a driver has made a volume ready for all its pods
+- `volumes/UID/..csi/NAME.json`: a pod volume's driver and handle; written before the first call
+- `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share
 
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go).
 """
@@ -46,7 +46,7 @@ NOTES = "..csi"
 
 
 class _Note(msgspec.Struct, array_like=True, frozen=True):
-    """Which volume of which driver a pod has."""
+    """The on-disk record of a pod's CSI volume."""
 
     driver: str
     handle: str
@@ -54,7 +54,7 @@ class _Note(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CsiMounter:
-    """Has the drivers of this node mount what pods ask for."""
+    """Mounts pods' CSI volumes through this node's drivers."""
 
     def __init__(self, client: ObjectsClient, config: Config, registry: Registry) -> None:
         self._client = client
@@ -63,9 +63,9 @@ class CsiMounter:
         self._locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
 
     async def mount(self, pod: Pod, volume: Csi, root: Path, *, again: bool = False) -> Path:
-        """Return where a volume is, mounted if need be. Raises ConfigError, ApiError, OSError.
+        """Mount a volume if necessary and return its path. Raises ConfigError, ApiError, OSError.
 
-        `again`: ask the driver even if it is, in case it wants to bring something new.
+        With `again`, a mounted volume is republished if its driver has `requiresRepublish`.
         """
         target = root / volume.name
         here = await in_thread(mounting.below, target)
@@ -104,9 +104,9 @@ class CsiMounter:
         return target
 
     async def grow(self, pod: Pod, volume: Csi, root: Path) -> bool:
-        """Let a volume that has grown be used whole; say whether that was to do.
+        """Expand a volume on the node if a resize is pending; return whether it was expanded.
 
-        Raises ConfigError, or ApiError.
+        Raises ConfigError or ApiError.
         """
         if not volume.grown_to:
             return False
@@ -138,7 +138,7 @@ class CsiMounter:
     async def _stage(
         self, driver: Driver, volume: Csi, published: pb.NodePublishVolumeRequest
     ) -> str:
-        """Have a volume made ready on this node; return where."""
+        """Stage a volume and return its staging path."""
         staging = self._staging(volume.driver, volume.handle)
         await in_thread(partial(staging.mkdir, parents=True, exist_ok=True, mode=0o750))
         wanted = pb.NodeStageVolumeRequest(
@@ -153,7 +153,7 @@ class CsiMounter:
         return str(staging)
 
     async def _tokens(self, pod: Pod, about: CSIDriver | None) -> dict[str, str]:
-        """Return the tokens that a driver wants, to act for the pod."""
+        """Return the service account tokens in the CSIDriver's `tokenRequests`."""
         wanted = about.spec.token_requests if about is not None else ()
         found = {
             each.audience: await request(
@@ -166,10 +166,11 @@ class CsiMounter:
         return {csi.TOKENS: json.dumps(found)} if found else {}
 
     async def unmount_all(self, root: Path) -> None:
-        """Have the volumes of a pod taken away by those who brought them. Raises OSError."""
+        """Unpublish a pod's CSI volumes, and unstage the unused ones. Raises OSError."""
         notes = [*_notes(root)]
         if notes:
-            await in_thread(files.unbind, root)  # or the drivers would find their volumes used
+            # otherwise the drivers would find their volumes busy
+            await in_thread(files.unbind, root)
         for path, note in notes:
             try:
                 driver = self._driver(note.driver)
@@ -194,7 +195,7 @@ class CsiMounter:
         return found
 
     async def _attached(self, volume: Csi, about: CSIDriver | None) -> Mapping[str, str]:
-        """Return what was said when a volume was attached to this node."""
+        """Return the publish context from the volume's VolumeAttachment."""
         if not csi.requires_attach(volume, about):
             return {}
         name = csi.attachment_of(volume, self._config.node_name)
@@ -206,7 +207,8 @@ class CsiMounter:
         if not found.status.attached:
             error = found.status.attach_error
             if error and csi.is_limit_exceeded(error, about):
-                await self._registry.refresh(volume.driver)  # so that no other pod is sent here
+                # so that no other pod is scheduled here
+                await self._registry.refresh(volume.driver)
                 text = f"Node has reached its volume attachment limit: {error.message}"
                 raise Rejected(text, "VolumeAttachmentLimitExceeded")
             text = f"volume {volume.handle} is not attached yet"
@@ -238,7 +240,7 @@ class CsiMounter:
         return staging_root(self._config.data_dir) / driver / digest / "globalmount"
 
     def _is_used(self, path: Path, note: _Note) -> bool:
-        """Whether another volume of a pod of this node is the same."""
+        """Return whether another pod volume on this node refers to the same CSI volume."""
         volumes = self._config.data_dir / "volumes"
         others = (each for pod in volumes.iterdir() for each in _notes(pod))
         return any(
@@ -248,14 +250,14 @@ class CsiMounter:
 
 
 def staging_root(data_dir: Path) -> Path:
-    """Return below which drivers make volumes ready."""
+    """Return the parent directory of all staging paths."""
     return data_dir.absolute() / files.STAGED
 
 
 def in_use(data_dir: Path) -> list[str]:
-    """Return the volumes that pods of this node have and that were attached to it first.
+    """Return the attached volumes that this node's pods use.
 
-    So a node's status names them: nobody may detach them.
+    They are reported in `status.volumesInUse`, which prevents their detachment.
     """
     found = {
         f"kubernetes.io/csi/{note.driver}^{note.handle}"

@@ -9,19 +9,20 @@ from contextlib import suppress
 from .system import CLONE_NEWIPC, CLONE_NEWNET, CLONE_NEWUSER, MS_BIND, StartError, call, mount
 
 USERS = 1 << 16
-"""How many a pod has for itself. As the kubelet's."""
+"""UIDs per pod, as in the kubelet."""
 
 
 def hold(directory: str, first: int, asker: socket.socket) -> int:
-    """Make a pod's user namespace, whose users are `first` and up on the machine.
+    """Create a pod's user namespace, mapped to the host UIDs from `first` on.
 
-    Files `userns`, `netns` and `ipcns` hold it and what belongs to it. Says `ok`.
+    It and its network and IPC namespaces are bind-mounted at `userns`, `netns` and `ipcns`. Sends
+    `ok` to the client.
     """
     ours, its = socket.socketpair()
     pid = os.fork()
     if pid == 0:
         ours.close()
-        with suppress(OSError):  # whoever waits for us sees that we have ended
+        with suppress(OSError):  # the parent sees EOF if this fails
             for kinds in (CLONE_NEWUSER, CLONE_NEWNET | CLONE_NEWIPC):
                 call("unshare", kinds)
                 its.sendall(b"1")
@@ -49,15 +50,14 @@ def hold(directory: str, first: int, asker: socket.socket) -> int:
 
 
 def enter_own() -> bool:
-    """Enter a user namespace of who is not root; say whether it has more than one user.
+    """Enter a new unprivileged user namespace as root; return whether it maps several UIDs.
 
-    We are its root. Others are there if the machine's administrator has set some apart for us
-    (subuid(5)), and has the programs that may give them.
+    It does if the user has subordinate IDs (subuid(5)), and newuidmap and newgidmap are installed.
     """
     uid, gid = os.geteuid(), os.getegid()
     ours, its = socket.socketpair()
     us, helper = os.getpid(), os.fork()
-    if helper == 0:  # may do from outside what we may not do from within
+    if helper == 0:  # the ID maps must be written from outside the namespace
         ours.close()
         given = bool(its.recv(1)) and all(
             give(program, us, own, apart(file, uid))
@@ -86,7 +86,7 @@ def join(path: str) -> bool:
 
 
 def apart(path: str, uid: int) -> list[str] | None:
-    """Return the first and the number of the ids that are set apart for a user; None: no ids."""
+    """Return the start and count of a user's subordinate IDs; None if there are none."""
     names = {str(uid)}
     with suppress(KeyError):
         names.add(pwd.getpwuid(uid).pw_name)
@@ -99,7 +99,7 @@ def apart(path: str, uid: int) -> list[str] | None:
 
 
 def give(program: str, pid: int, own: int, ids: Sequence[str] | None) -> bool:
-    """Map root of a process's new namespace to us, and the others to ids; say whether that went."""
+    """Run newuidmap or newgidmap to map root to `own_id` and the rest to `ids`."""
     if ids is None:
         return False
     null = os.open("/dev/null", os.O_WRONLY)
@@ -113,14 +113,14 @@ def give(program: str, pid: int, own: int, ids: Sequence[str] | None) -> bool:
 
 
 def enter(uid: int, gid: int) -> None:
-    """Enter a user namespace in which there is only one user, who has these numbers."""
+    """Enter a new user namespace that maps only this UID and GID."""
     was = (os.geteuid(), os.getegid())
     unshare_users()
     be_alone(uid, was[0], gid, was[1])
 
 
 def unshare_users() -> None:
-    """Enter a new user namespace, in which nobody is yet."""
+    """Enter a new user namespace, without ID mappings yet."""
     try:
         call("unshare", CLONE_NEWUSER)
     except OSError as error:
@@ -131,7 +131,7 @@ def unshare_users() -> None:
 
 
 def be_alone(uid: int, outer_uid: int, gid: int, outer_gid: int) -> None:
-    """Be the only user of a new namespace, unless some are there already."""
+    """Map a single UID and GID, unless the maps are already written."""
     texts = {"uid_map": f"{uid} {outer_uid} 1", "gid_map": f"{gid} {outer_gid} 1"}
     for name, text in texts.items():
         with open(f"/proc/self/{name}") as file:
