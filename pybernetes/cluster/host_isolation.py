@@ -31,7 +31,7 @@ def subordinate_id_restriction() -> Restriction | None:
     """Return why the programs of a rootless cluster's images cannot switch users."""
     if (uid := os.geteuid()) == 0:
         return None
-    if not all(users.apart(file, uid) for file in ID_FILES):
+    if not all(users.subordinate_ids(file, uid) for file in ID_FILES):
         first = max(FIRST_ID, *map(_first_free_id, ID_FILES))
         ids = f"{first}-{first + ID_COUNT - 1}"
         return Restriction(

@@ -26,7 +26,7 @@ IMAGE = "python:3.11-slim"
 
 def main() -> None:
     print(f"# {interpreter.machine()}")
-    runtimes = ["process"] + (["docker"] if asyncio.run(DockerRuntime.answers()) else [])
+    runtimes = ["process"] + (["docker"] if asyncio.run(DockerRuntime.is_available()) else [])
     with tempfile.TemporaryDirectory() as scratch:
         for runtime in runtimes:
             with running(LocalCluster(Path(scratch) / runtime, runtime=runtime)) as cluster:

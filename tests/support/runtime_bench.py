@@ -187,7 +187,7 @@ async def missing(kind: str) -> str:
         return "needs root"
     if kind == "cri":
         return local_containerd.missing()
-    if kind == "docker" and not await DockerRuntime.answers():
+    if kind == "docker" and not await DockerRuntime.is_available():
         return "no Docker engine answers"
     return ""
 

@@ -19,7 +19,7 @@ from ..core.images.pull_credentials import matching, may_use
 from ..core.images.references import Reference, parse
 from ..core.images.sources import NEVER, mirrors, wants_image
 from ..core.pods.observed import Image
-from ..runtime.protocol import ContainerConfig, StartError, Tell
+from ..runtime.protocol import ContainerConfig, EmitEvent, StartError
 from ..runtime.pulling import ensure_image
 from ..uninterrupted import in_thread
 from .store import Store, StoredImage
@@ -88,18 +88,20 @@ class LocalImages:
             self._mode, config.command, is_present=is_present, has_program=has_program
         )
 
-    async def root_of(self, config: ContainerConfig, locks: ExitStack, tell: Tell) -> ImageRoot:
+    async def root_of(
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
+    ) -> ImageRoot:
         """Return a container's image, pulling it if needed. Raises StartError.
 
         Its layers stay locked until `locks` is closed.
         """
-        image = await self._acquire(config, locks, tell)
+        image = await self._acquire(config, locks, emit)
         return ImageRoot(
             image, _reference(config.image), tuple(map(self._store.layer, image.layers))
         )
 
     async def layers_of(
-        self, config: ContainerConfig, locks: ExitStack, tell: Tell
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
     ) -> tuple[Path, ...]:
         """Return an image volume's layers, topmost first. Raises StartError.
 
@@ -108,12 +110,14 @@ class LocalImages:
         if self._mode == NEVER:
             text = f"volume {config.name}: this node does not use images"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
-        image = await self._acquire(config, locks, tell)
+        image = await self._acquire(config, locks, emit)
         return tuple(map(self._store.layer, image.layers))
 
-    async def _acquire(self, config: ContainerConfig, locks: ExitStack, tell: Tell) -> StoredImage:
+    async def _acquire(
+        self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
+    ) -> StoredImage:
         while True:
-            await ensure_image(_ImagesOf(self, config), config, tell)
+            await ensure_image(_ImagesOf(self, config), config, emit)
             image = self.usable(config)
             if image is not None and await in_thread(self._store.hold_all, image, locks):
                 break  # otherwise the image was just removed

@@ -29,12 +29,12 @@ from . import localhost
 from .protocol import (
     ContainerConfig,
     ContainerRuntime,
+    EmitEvent,
     LogLine,
     OnChange,
     SandboxConfig,
     StartError,
-    Tell,
-    tell_nobody,
+    discard_event,
 )
 
 KEPT_RUNS = 2
@@ -121,7 +121,7 @@ class FakeRuntime(ContainerRuntime):
         self._world.pods.setdefault(config.uid, _Pod()).sandbox = config
 
     async def start_container(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
@@ -195,7 +195,7 @@ class FakeRuntime(ContainerRuntime):
         """Do nothing."""
 
     async def image_layers(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         return ()
 

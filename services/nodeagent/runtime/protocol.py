@@ -23,11 +23,11 @@ from ..core.resources.storage import Storage
 
 OnChange = Callable[[str], None]
 """Called with the UID of a pod whose state has changed."""
-Tell = Callable[[str, str], None]
+EmitEvent = Callable[[str, str], None]
 """Emits a pod event, given its reason and message."""
 
 
-def tell_nobody(_reason: str, _message: str) -> None:
+def discard_event(_reason: str, _message: str) -> None:
     """Discard an event."""
 
 
@@ -220,7 +220,7 @@ class ContainerRuntime(Protocol):
         ...
 
     async def start_container(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
         """Pull the image if necessary and start a run; return once its process runs.
 
@@ -258,7 +258,7 @@ class ContainerRuntime(Protocol):
         ...
 
     async def image_layers(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Pull an image volume if necessary; return its layer directories, topmost first.
 

@@ -7,7 +7,7 @@ import asyncio
 from typing import Protocol
 
 from ..core.pods.observed import Image
-from .protocol import ContainerConfig, StartError, Tell
+from .protocol import ContainerConfig, EmitEvent, StartError
 
 MILLI = 1000
 
@@ -24,28 +24,31 @@ class ImageStore(Protocol):
         ...
 
 
-async def ensure_image(store: ImageStore, config: ContainerConfig, tell: Tell) -> Image:
+async def ensure_image(store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
     """Return a container's image, applying its imagePullPolicy. Raises StartError."""
     name, policy = f'"{config.image}"', config.pull_policy or "IfNotPresent"
     found = None if policy == "Always" else await store.find_image(config.image)
     if found is not None:
         present = "already present on machine and can be accessed by the pod"
-        tell("Pulled", f"Container image {name} {present}")
+        emit("Pulled", f"Container image {name} {present}")
         return found
     if policy == "Never":
         text = f"Container image {name} is not present with pull policy of Never"
-        tell("ErrImageNeverPull", text)
+        emit("ErrImageNeverPull", text)
         raise StartError("ErrImageNeverPull", text)
-    tell("Pulling", f"Pulling image {name}")
-    began_s = asyncio.get_running_loop().time()
+    emit("Pulling", f"Pulling image {name}")
+    started_s = asyncio.get_running_loop().time()
     try:
         pulled = await store.pull_image(config)
     except StartError as error:
-        tell("Failed", f"Failed to pull image {name}: {error}")
+        emit("Failed", f"Failed to pull image {name}: {error}")
         raise
-    took = _seconds(asyncio.get_running_loop().time() - began_s)
+    duration = _seconds(asyncio.get_running_loop().time() - started_s)
     size = f"Image size: {pulled.size_bytes} bytes."
-    tell("Pulled", f"Successfully pulled image {name} in {took} ({took} including waiting). {size}")
+    emit(
+        "Pulled",
+        f"Successfully pulled image {name} in {duration} ({duration} including waiting). {size}",
+    )
     return pulled
 
 

@@ -13,9 +13,9 @@ def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str) ->
     """Raise StartError if a runAsNonRoot container would run as root."""
     if not config.security.must_not_be_root:
         return
-    if why := non_root_violation(config.user, image_user):
-        where = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
-        raise StartError("CreateContainerConfigError", f"{why} {where}")
+    if message := non_root_violation(config.user, image_user):
+        subject = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
+        raise StartError("CreateContainerConfigError", f"{message} {subject}")
 
 
 def refuse_apparmor(config: ContainerConfig) -> None:

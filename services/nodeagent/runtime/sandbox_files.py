@@ -51,12 +51,12 @@ class SandboxFiles:
 
     def mounts(self, uid: str, config: ContainerConfig) -> Iterator[BoundMount]:
         """Yield a container's mounts, plus the shared files that it does not override."""
-        taken = {normpath(each.target) for each in config.mounts}
+        targets = {normpath(each.target) for each in config.mounts}
         for name in ETC:
             path = self.folder(uid) / name
-            if path.exists() and f"/etc/{name}" not in taken:
-                is_fixed = config.security.read_only_root and name != "hosts"
-                yield BoundMount(str(path), f"/etc/{name}", is_fixed)
+            if path.exists() and f"/etc/{name}" not in targets:
+                read_only = config.security.read_only_root and name != "hosts"
+                yield BoundMount(str(path), f"/etc/{name}", read_only)
         yield from config.mounts
 
     def remove(self, uid: str) -> None:

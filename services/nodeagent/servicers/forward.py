@@ -10,11 +10,11 @@ from pybernetes.rpc.node import v1_pb2 as pb
 CHUNK_BYTES = 64 << 10
 
 
-async def carry(
-    requests: AsyncIterator[pb.ForwardInput], made: socket.socket
+async def relay(
+    requests: AsyncIterator[pb.ForwardInput], sock: socket.socket
 ) -> AsyncGenerator[pb.ForwardOutput, None]:
     """Relay bytes in both directions until both sides close or either one fails."""
-    reader, writer = await asyncio.open_connection(sock=made)
+    reader, writer = await asyncio.open_connection(sock=sock)
     try:
         yield pb.ForwardOutput(connected=True)
         async with asyncio.TaskGroup() as tasks:

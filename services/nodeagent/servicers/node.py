@@ -28,7 +28,7 @@ from . import forward
 ADMINISTRATORS = "system:masters"
 """The group that may read logs and run commands: the API server, acting for users."""
 
-KNOWN_S = 10.0
+SYNC_TIMEOUT_S = 10.0
 """How long to wait for the pod informer to sync after the agent starts."""
 
 Caller = grpc.aio.ServicerContext[Any, Any] | None
@@ -69,9 +69,9 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def Logs(self, request: pb.LogsRequest, context: Caller) -> AsyncIterator[pb.LogsChunk]:
         """Stream a container's log."""
         authorize(context)
-        async with aclosing(await self.open_logs(request)) as pieces:
-            async for piece in pieces:
-                yield pb.LogsChunk(data=piece)
+        async with aclosing(await self.open_logs(request)) as chunks:
+            async for chunk in chunks:
+                yield pb.LogsChunk(data=chunk)
 
     async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
         """Return a container's log stream. Raises ApiError if there is none."""
@@ -98,7 +98,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         self._require_container(pod)
         uid, command = pod.metadata.uid, list(start.command)
         session = self._runtime.exec(uid, name, command, tty=start.tty, stdin=start.stdin)
-        async with aclosing(_converse(requests, session)) as outputs:
+        async with aclosing(_run_session(requests, session)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -111,7 +111,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         pod, name = await self._container(start.container)
         self._require_container(pod)
         session = self._runtime.attach(pod.metadata.uid, name, stdin=start.stdin)
-        async with aclosing(_converse(requests, session)) as outputs:
+        async with aclosing(_run_session(requests, session)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -124,10 +124,10 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if not 0 < start.port < 1 << 16:
             raise BadRequest(f"port {start.port} is not valid")
         try:
-            made = await self._dial(start)
+            sock = await self._dial(start)
         except OSError as error:
             raise Unavailable(f"failed to connect to port {start.port}: {error}") from error
-        async with aclosing(forward.carry(requests, made)) as outputs:
+        async with aclosing(forward.relay(requests, sock)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -136,8 +136,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         authorize(context)
         measured = await self._meter.measure(set(request.pod_uids))
         pods = {uid: pb.PodUsage(uid=uid) for uid, _, _ in measured.runs}
-        for run, taken in measured.runs.items():
-            pods[run.uid].containers[run.container].CopyFrom(_usage(taken))
+        for run, usage in measured.runs.items():
+            pods[run.uid].containers[run.container].CopyFrom(_usage(usage))
         return pb.UsageReply(
             window_s=measured.window_s, node=_usage(measured.node), pods=pods.values()
         )
@@ -165,8 +165,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         sandbox = (await self._runtime.inspect(uid)).sandbox
         if sandbox is None:
             raise ConnectionRefusedError("the pod has no address")
-        if made := await self._runtime.socket_for(sandbox.ip):
-            return await localhost.connected(made, sandbox.ip, start.port)
+        if sock := await self._runtime.socket_for(sandbox.ip):
+            return await localhost.connected(sock, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)
 
     async def _find(self, namespace: str, name: str, uid: str) -> Pod:
@@ -174,7 +174,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         pod = self._pods.find(namespace, name, uid)
         if pod is None:
             with suppress(TimeoutError):
-                async with asyncio.timeout(KNOWN_S):
+                async with asyncio.timeout(SYNC_TIMEOUT_S):
                     await self._pods.known.wait()
             pod = self._pods.find(namespace, name, uid)
         if pod is None:
@@ -205,12 +205,12 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             last = status.last_state.terminated
             if not (runs and last and last.container_id == runs[-1].id):
                 runs = runs[:-1]
-            ended = [run for run in runs if run.phase is Phase.EXITED]
-            if not ended:
+            exited = [run for run in runs if run.phase is Phase.EXITED]
+            if not exited:
                 raise BadRequest(
                     f'previous terminated container "{name}" in pod "{pod.metadata.name}" not found'
                 )
-            return ended[-1]
+            return exited[-1]
         if runs:
             return runs[-1]
         subject, waiting = f'container "{name}" in pod "{pod.metadata.name}"', status.state.waiting
@@ -262,8 +262,8 @@ async def _selected(
                 return
 
 
-def _usage(taken: MeasuredUsage) -> pb.Usage:
-    return pb.Usage(cpu_nanocores=taken.cpu_nanocores, memory_bytes=taken.memory_bytes)
+def _usage(usage: MeasuredUsage) -> pb.Usage:
+    return pb.Usage(cpu_nanocores=usage.cpu_nanocores, memory_bytes=usage.memory_bytes)
 
 
 async def _start(requests: AsyncIterator[Any]) -> Any:
@@ -274,7 +274,7 @@ async def _start(requests: AsyncIterator[Any]) -> Any:
     return first.start
 
 
-async def _converse(
+async def _run_session(
     requests: AsyncIterator[pb.ExecInput], starting: Awaitable[ExecSession]
 ) -> AsyncGenerator[pb.ExecOutput, None]:
     """Run a session: yield `started`, relay input and output, then yield the exit code."""
@@ -286,7 +286,7 @@ async def _converse(
     try:
         yield pb.ExecOutput(started=True)
         async with asyncio.TaskGroup() as tasks:
-            carrying = tasks.create_task(_carry_input(requests, session), name="exec-input")
+            forwarding = tasks.create_task(_forward_input(requests, session), name="exec-input")
             try:
                 async with aclosing(session.output()) as outputs:
                     async for stream, data in outputs:
@@ -298,12 +298,12 @@ async def _converse(
             except GeneratorExit:  # the client has disconnected
                 return
             finally:
-                carrying.cancel()
+                forwarding.cancel()
     finally:
         await session.close()
 
 
-async def _carry_input(requests: AsyncIterator[pb.ExecInput], session: ExecSession) -> None:
+async def _forward_input(requests: AsyncIterator[pb.ExecInput], session: ExecSession) -> None:
     """Forward the client's input until it ends or the command stops accepting it."""
     with suppress(ConnectionError):
         async for message in requests:
@@ -318,12 +318,12 @@ async def _carry_input(requests: AsyncIterator[pb.ExecInput], session: ExecSessi
 
 def _status(pod: Pod, name: str) -> ContainerStatus:
     status = pod.status
-    every = (
+    statuses = (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    return next((each for each in every if each.name == name), ContainerStatus(name=name))
+    return next((each for each in statuses if each.name == name), ContainerStatus(name=name))
 
 
 def authorize(context: Caller) -> None:

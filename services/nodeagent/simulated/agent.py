@@ -32,20 +32,20 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
         """Return the configured usage of nodes and pods."""
         authorize(context)
-        held = self._pods.held
-        loads = Loads(self._pods.rules, self._pods.sharers)
+        tracked = self._pods.tracked
+        loads = Loads(self._pods.rules, self._pods.pods_per_load)
         nodes = {name: pb.Usage() for name in request.nodes}
-        for each in held.values() if nodes else ():
+        for each in tracked.values() if nodes else ():
             if (node := nodes.get(each.node)) is not None:
-                node.cpu_nanocores += round(loads.cpu(each.taken) * NANOCORES)
-                node.memory_bytes += each.taken.memory_bytes
+                node.cpu_nanocores += round(loads.cpu(each.usage) * NANOCORES)
+                node.memory_bytes += each.usage.memory_bytes
         return pb.UsageReply(
             window_s=WINDOW_S,
             nodes=nodes,
             pods=(
-                pb.PodUsage(uid=uid, containers=_usages(held[uid].taken, loads))
+                pb.PodUsage(uid=uid, containers=_usages(tracked[uid].usage, loads))
                 for uid in request.pod_uids
-                if uid in held
+                if uid in tracked
             ),
         )
 
@@ -63,32 +63,32 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
         """Reject the call: simulated pods have no processes."""
-        raise _nothing_runs()
+        raise _not_supported()
         yield  # makes this a generator, as the servicer requires
 
     async def Attach(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
         """Reject the call: simulated pods have no processes."""
-        raise _nothing_runs()
+        raise _not_supported()
         yield
 
     async def Forward(
         self, requests: AsyncIterator[pb.ForwardInput], context: Caller
     ) -> AsyncIterator[pb.ForwardOutput]:
         """Reject the call: simulated pods have no processes."""
-        raise _nothing_runs()
+        raise _not_supported()
         yield
 
 
-def _usages(taken: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
-    count = len(taken.containers) or 1
+def _usages(usage: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
+    count = len(usage.containers) or 1
     each = pb.Usage(
-        cpu_nanocores=round(loads.cpu(taken) * NANOCORES / count),
-        memory_bytes=taken.memory_bytes // count,
+        cpu_nanocores=round(loads.cpu(usage) * NANOCORES / count),
+        memory_bytes=usage.memory_bytes // count,
     )
-    return dict.fromkeys(taken.containers, each)
+    return dict.fromkeys(usage.containers, each)
 
 
-def _nothing_runs() -> BadRequest:
+def _not_supported() -> BadRequest:
     return BadRequest("the pod is simulated: no program runs in it")

@@ -11,24 +11,24 @@ class DelayingQueue:
     def __init__(self, due: Callable[[str], None]) -> None:
         self._due = due
         self._heap: list[tuple[float, str]] = []
-        self._sooner = asyncio.Event()
+        self._head_changed = asyncio.Event()
 
     def add(self, key: str, delay_s: float) -> None:
         """Schedule `key` after `delay_s` seconds."""
         at_s = asyncio.get_running_loop().time() + delay_s
         if not self._heap or at_s < self._heap[0][0]:
-            self._sooner.set()
+            self._head_changed.set()
         heapq.heappush(self._heap, (at_s, key))
 
     async def run(self) -> None:
         """Deliver due keys until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
-            self._sooner.clear()
+            self._head_changed.clear()
             while self._heap and self._heap[0][0] <= loop.time():
                 self._due(heapq.heappop(self._heap)[1])
             try:
                 async with asyncio.timeout_at(self._heap[0][0] if self._heap else None):
-                    await self._sooner.wait()
+                    await self._head_changed.wait()
             except TimeoutError:
                 continue

@@ -12,7 +12,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 
-PLACED: Final = "spec.nodeName!="
+SCHEDULED: Final = "spec.nodeName!="
 PAGE: Final = 500
 BACKOFF_INITIAL_S, BACKOFF_MAX_S = 0.1, 2.0
 
@@ -22,7 +22,7 @@ log = get_logger("feed")
 class Handler(Protocol):
     """Receives pod events."""
 
-    def see(self, pod: Pod) -> None:
+    def on_pod(self, pod: Pod) -> None:
         """Handle the current state of a pod."""
         ...
 
@@ -72,44 +72,44 @@ class Feed:
             failures += 1
             await asyncio.sleep(wait_s)
 
-    async def visit(self, node: str) -> None:
+    async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
         found = await self._client.list(Pod, field_selector=f"spec.nodeName={node}")
         for pod in found.items:
-            self._handler.see(pod)
+            self._handler.on_pod(pod)
 
-    async def tell_all(self) -> tuple[Set[str], str]:
+    async def list_all(self) -> tuple[Set[str], str]:
         """Deliver all pods; return their UIDs and the resourceVersion. Raises ApiError."""
-        told = set()
-        pages = self._client.pages(Pod, limit=PAGE, field_selector=PLACED)
+        listed = set()
+        pages = self._client.pages(Pod, limit=PAGE, field_selector=SCHEDULED)
         async with aclosing(pages):
             async for page in pages:
                 version = page.resource_version
                 for pod in page.items:
-                    told.add(pod.metadata.uid)
-                    self._handler.see(pod)
+                    listed.add(pod.metadata.uid)
+                    self._handler.on_pod(pod)
                 await self._handler.caught_up()
-        return told, version
+        return listed, version
 
     async def _list(self) -> None:
-        told, version = await self.tell_all()
-        for uid in [uid for uid in self._handler.uids() if uid not in told]:
+        listed, version = await self.list_all()
+        for uid in [uid for uid in self._handler.uids() if uid not in listed]:
             self._handler.forget(uid)
         self._reached(version)
 
     async def _watch(self) -> bool:
         """Deliver events until the watch ends; return whether there were any."""
-        heard = False
-        events = self._client.watch(Pod, resource_version=self._resume, field_selector=PLACED)
+        has_events = False
+        events = self._client.watch(Pod, resource_version=self._resume, field_selector=SCHEDULED)
         async with aclosing(events):
             async for event in events:
-                heard = True
+                has_events = True
                 if event.type == "DELETED":
                     self._handler.forget(event.object.metadata.uid)
                 elif event.type != "BOOKMARK":
-                    self._handler.see(event.object)
+                    self._handler.on_pod(event.object)
                 self._reached(event.object.metadata.resource_version)
-        return heard
+        return has_events
 
     def _reached(self, version: str) -> None:
         self._resume = version

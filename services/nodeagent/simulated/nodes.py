@@ -49,7 +49,7 @@ class Nodes:
         rng: random.Random,
     ) -> None:
         """`agent` is the listen address that all nodes share."""
-        self.on_reached: Callable[[str], None] = lambda _name: None
+        self.on_reachable: Callable[[str], None] = lambda _name: None
         """Called with a node's name when it is first managed, or becomes reachable again."""
         self._client = client
         self._settings = settings
@@ -87,8 +87,10 @@ class Nodes:
     async def register(self) -> None:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._cache.synced.wait()
-        wanted = ((group, i + 1) for group in self._settings.nodes for i in range(group.count or 0))
-        missing = (each for each in wanted if nodes.name_of(*each) not in self._blocks)
+        desired = (
+            (group, i + 1) for group in self._settings.nodes for i in range(group.count or 0)
+        )
+        missing = (each for each in desired if nodes.name_of(*each) not in self._blocks)
         async with asyncio.TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(self._make(missing), name="register")
@@ -102,7 +104,7 @@ class Nodes:
     async def _make(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
             block = self._blocks.take(nodes.name_of(group, index))
-            tree = nodes.new(group, index, self._place(block), self._clock.now())
+            tree = nodes.new(group, index, self._addresses(block), self._clock.now())
             try:
                 node = await self._client.create(Node, tree)
             except AlreadyExists:
@@ -111,7 +113,7 @@ class Nodes:
             self._due_s[node.metadata.name] = self._first_beat_s()
             await self._renew(node, self._settings.silence_s, is_new=True)
 
-    def _place(self, block: Block) -> NodeAddresses:
+    def _addresses(self, block: Block) -> NodeAddresses:
         return NodeAddresses(block.cidr, block.node_ip, self._agent)
 
     def _changed(self, old: Node | None, new: Node | None) -> None:
@@ -128,7 +130,7 @@ class Nodes:
                 log.error("node cannot be simulated", node=name, why=str(error))
                 return
         if old is None:
-            self.on_reached(name)
+            self.on_reachable(name)
         self._queue.add(name)
 
     async def _sync(self, name: str) -> None:
@@ -148,11 +150,11 @@ class Nodes:
         if name in self._unreachable:
             self._unreachable.discard(name)
             self._due_s.pop(name, None)
-            self.on_reached(name)
+            self.on_reachable(name)
         await self._beat(node)
-        place = self._place(block)
+        addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
-            node, self._settings, place, self._clock.now()
+            node, self._settings, addresses, self._clock.now()
         ):
             await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource

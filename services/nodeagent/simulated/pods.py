@@ -34,7 +34,7 @@ from .workers import work
 
 WORKERS: Final = 64
 """The number of concurrent writes."""
-NEWS_MAX: Final = 2_000
+PENDING_MAX: Final = 2_000
 
 log = get_logger("pods")
 
@@ -58,7 +58,7 @@ class _Written(Struct, frozen=True, gc=False):
 class TrackedPod:
     """The state kept for each pod."""
 
-    __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "taken")
+    __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "usage")
 
     def __init__(self, pod: Pod, offset: int | None) -> None:
         self.namespace = sys.intern(pod.metadata.namespace)
@@ -68,7 +68,7 @@ class TrackedPod:
         """The offset of the pod's IP in its node's block; None if it has no address there."""
         self.revision = 0
         """The resourceVersion of the last write; older events are ignored."""
-        self.taken = NO_USAGE
+        self.usage = NO_USAGE
         self.changes_at: datetime | None = None
         """The time of the next scheduled transition."""
 
@@ -90,88 +90,90 @@ class Pods:
         self._nodes = nodes
         self.rules = rules
         self._clock = clock
-        self._held: dict[str, TrackedPod] = {}
-        self.sharers: Counter[int | None] = Counter()
+        self._tracked: dict[str, TrackedPod] = {}
+        self.pods_per_load: Counter[int | None] = Counter()
         """How many pods share the load of each rule, by its index."""
-        self._news: dict[str, Pod] = {}
+        self._pending: dict[str, Pod] = {}
         """The latest version of each pod that is waiting in the queue."""
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._moved)
         self._has_room = asyncio.Event()
         self._delayed = DelayingQueue(self._due)
         self._feed = Feed(client, self, rng)
-        self._reached: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
+        self._relist_queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         """Nodes whose pods must be relisted."""
         self._missed: set[str] = set()
         """Nodes whose pods were skipped because the node was unknown or unreachable."""
         client.progress.add(self)
 
     @property
-    def held(self) -> Mapping[str, TrackedPod]:
+    def tracked(self) -> Mapping[str, TrackedPod]:
         """The tracked pods, by UID."""
-        return self._held
+        return self._tracked
 
     def left(self) -> Iterator[str]:
         """Yield the pods and nodes that still have pending work."""
         yield from self._queue.left()
-        yield from self._reached.left()
+        yield from self._relist_queue.left()
 
     async def run(self) -> None:
         """Watch and reconcile pods until cancelled."""
-        self._nodes.on_reached = self._node_reached
+        self._nodes.on_reachable = self._on_node_reachable
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
             tasks.create_task(self._delayed.run(), name="delayed")
-            tasks.create_task(work(self._reached, self._feed.visit), name="nodes-reached")
+            tasks.create_task(
+                work(self._relist_queue, self._feed.relist_node), name="nodes-reached"
+            )
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="pod")
 
     async def follow(self, rules: Sequence[Rule]) -> None:
         """Apply new rules to all pods. Raises ApiError."""
         self.rules = rules
-        for held in self._held.values():
-            held.revision = 0
-        await self._feed.tell_all()
+        for tracked in self._tracked.values():
+            tracked.revision = 0
+        await self._feed.list_all()
 
     # --- feed handler ---
 
-    def see(self, pod: Pod) -> None:
+    def on_pod(self, pod: Pod) -> None:
         uid, block = pod.metadata.uid, self._nodes.block(pod.spec.node_name)
         if block is None:
             self._missed.add(pod.spec.node_name)
             return
-        held = self._held.get(uid)
-        if held is None:
+        tracked = self._tracked.get(uid)
+        if tracked is None:
             address = "" if is_terminal(pod.status) else pod.status.pod_ip
-            offset = block.keep(address) if address else None
-            held = self._held[uid] = TrackedPod(pod, offset)
+            offset = block.reserve(address) if address else None
+            tracked = self._tracked[uid] = TrackedPod(pod, offset)
         revision = int(pod.metadata.resource_version)
-        if revision <= held.revision:
+        if revision <= tracked.revision:
             return
         behaviour = behaviour_of(pod, self.rules)
-        if uid not in self._news and is_steady(pod, behaviour):
-            held.revision = revision
-            self._take(held, usage_of(pod.status, behaviour))
+        if uid not in self._pending and is_steady(pod, behaviour):
+            tracked.revision = revision
+            self._set_usage(tracked, usage_of(pod.status, behaviour))
         else:
-            self._news[uid] = pod
+            self._pending[uid] = pod
             self._queue.add(uid)
 
     def forget(self, uid: str) -> None:
-        self._news.pop(uid, None)
-        if held := self._held.pop(uid, None):
-            self._take(held, NO_USAGE)
-            self._free_address(held)
+        self._pending.pop(uid, None)
+        if tracked := self._tracked.pop(uid, None):
+            self._set_usage(tracked, NO_USAGE)
+            self._free_address(tracked)
 
     def uids(self) -> Collection[str]:
-        return self._held.keys()
+        return self._tracked.keys()
 
-    def _node_reached(self, name: str) -> None:
+    def _on_node_reachable(self, name: str) -> None:
         if name in self._missed:
             self._missed.discard(name)
-            self._reached.add(name)
+            self._relist_queue.add(name)
 
     async def caught_up(self) -> None:
         """Wait until few enough pods are pending, since each holds a full object."""
-        while len(self._news) > NEWS_MAX:
+        while len(self._pending) > PENDING_MAX:
             self._has_room.clear()
             await self._has_room.wait()
 
@@ -183,77 +185,79 @@ class Pods:
 
     async def _sync(self, uid: str) -> None:
         """Bring a pod's status up to date, or remove the pod."""
-        pod, held = self._news.pop(uid, None), self._held.get(uid)
-        if held is None or (pod and int(pod.metadata.resource_version) <= held.revision):
+        pod, tracked = self._pending.pop(uid, None), self._tracked.get(uid)
+        if tracked is None or (pod and int(pod.metadata.resource_version) <= tracked.revision):
             return
-        if not self._nodes.is_reachable(held.node):
-            held.revision = 0
-            self._missed.add(held.node)
+        if not self._nodes.is_reachable(tracked.node):
+            tracked.revision = 0
+            self._missed.add(tracked.node)
             return
         if pod is None:  # a scheduled transition is due
             with suppress(NotFound):
-                pod = await self._client.get(Pod, held.name, held.namespace)
+                pod = await self._client.get(Pod, tracked.name, tracked.namespace)
         if pod is None or pod.metadata.uid != uid:
             self.forget(uid)
             return
         now, behaviour = self._clock.now(), behaviour_of(pod, self.rules)
-        life = advance(pod, behaviour, self._place(pod, held), now)
-        self._take(held, usage_of(life.status, behaviour))
-        if not life.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
-            await self._tell(pod, held, life)
-        if is_terminal(life.status):
-            self._free_address(held)
-        if life.is_removed:
+        state = advance(pod, behaviour, self._ips(pod, tracked), now)
+        self._set_usage(tracked, usage_of(state.status, behaviour))
+        if not state.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
+            await self._write_status(pod, tracked, state)
+        if is_terminal(state.status):
+            self._free_address(tracked)
+        if state.is_removed:
             with suppress(NotFound):
-                await self._client.delete(Pod, held.name, held.namespace, uid=uid, grace_period_s=0)
-        elif life.changes_at not in (None, held.changes_at):
-            self._delayed.add(uid, (life.changes_at - now).total_seconds())
-        held.changes_at = life.changes_at
+                await self._client.delete(
+                    Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
+                )
+        elif state.changes_at not in (None, tracked.changes_at):
+            self._delayed.add(uid, (state.changes_at - now).total_seconds())
+        tracked.changes_at = state.changes_at
 
     def _due(self, uid: str) -> None:
         """Queue a pod whose transition is due."""
-        if held := self._held.get(uid):
-            held.changes_at = None
+        if tracked := self._tracked.get(uid):
+            tracked.changes_at = None
             self._queue.add(uid)
 
-    def _take(self, held: TrackedPod, found: PodUsage) -> None:
+    def _set_usage(self, tracked: TrackedPod, found: PodUsage) -> None:
         """Record a pod's current usage."""
-        self.sharers[held.taken.load] -= 1
-        self.sharers[found.load] += 1
-        held.taken = found
+        self.pods_per_load[tracked.usage.load] -= 1
+        self.pods_per_load[found.load] += 1
+        tracked.usage = found
 
-    def _place(self, pod: Pod, held: TrackedPod) -> PodIps:
+    def _ips(self, pod: Pod, tracked: TrackedPod) -> PodIps:
         """Return a pod's IPs, allocating one if needed. Raises LookupError if none is left."""
-        block = self._nodes.block(held.node)
+        block = self._nodes.block(tracked.node)
         if block is None:
-            raise LookupError(f"there is no node {held.node}")
+            raise LookupError(f"there is no node {tracked.node}")
         if pod.spec.host_network:
             return PodIps(block.node_ip, block.node_ip)
-        if held.offset is None and not pod.status.pod_ip:
-            held.offset = block.take()
-        ip = pod.status.pod_ip if held.offset is None else block.address(held.offset)
+        if tracked.offset is None and not pod.status.pod_ip:
+            tracked.offset = block.take()
+        ip = pod.status.pod_ip if tracked.offset is None else block.address(tracked.offset)
         return PodIps(ip, block.node_ip)
 
-    def _free_address(self, held: TrackedPod) -> None:
-        block, offset = self._nodes.block(held.node), held.offset
-        held.offset = None
+    def _free_address(self, tracked: TrackedPod) -> None:
+        block, offset = self._nodes.block(tracked.node), tracked.offset
+        tracked.offset = None
         if block and offset is not None:
             block.release(offset)
 
-    async def _tell(self, pod: Pod, held: TrackedPod, life: PodState) -> None:
-        patch = status_patch(pod, life.status)
+    async def _write_status(self, pod: Pod, tracked: TrackedPod, state: PodState) -> None:
+        patch = status_patch(pod, state.status)
         if patch is None:
             return
         try:
             written = await self._client.patch(
                 _Written,
-                held.name,
+                tracked.name,
                 patch,
-                held.namespace,
+                tracked.namespace,
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
         except NotFound:
             self.forget(pod.metadata.uid)
         else:
-            held.revision = max(held.revision, int(written.metadata.resource_version))
+            tracked.revision = max(tracked.revision, int(written.metadata.resource_version))

@@ -27,19 +27,21 @@ def read(file: Path | None, count: int | None) -> Settings:
         raise ConfigError(f"{file}: {error}") from error
 
 
-async def changes(file: Path, count: int | None, known: Settings) -> AsyncGenerator[Settings, None]:
+async def changes(
+    file: Path, count: int | None, current: Settings
+) -> AsyncGenerator[Settings, None]:
     """Yield the settings whenever the file changes; an invalid file is logged and skipped."""
-    folder = DirectoryWatcher(file.parent)
+    watcher = DirectoryWatcher(file.parent)
     try:
         while True:
-            await folder.changed()
+            await watcher.changed()
             try:
                 found = await in_thread(read, file, count)
             except ConfigError as error:
                 log.error("keeping the previous settings", why=str(error))
                 continue
-            if found != known:
-                known = found
+            if found != current:
+                current = found
                 yield found
     finally:
-        folder.close()
+        watcher.close()

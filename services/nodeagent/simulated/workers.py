@@ -9,12 +9,12 @@ from pybernetes.machinery.errors import ApiError
 log = get_logger("workers")
 
 
-async def work(queue: WorkQueue[str], do: Callable[[str], Awaitable[None]]) -> None:
+async def work(queue: WorkQueue[str], sync: Callable[[str], Awaitable[None]]) -> None:
     """Process keys from the queue until cancelled."""
     while True:
         key = await queue.get()
         try:
-            await do(key)
+            await sync(key)
         except ApiError as error:
             log.warning("sync failed, will retry", key=key, why=error.message)
             queue.retry(key, error)

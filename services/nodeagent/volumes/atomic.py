@@ -15,16 +15,16 @@ from ..core.volumes.kinds import File
 from ..privileges import is_root
 from .ownership import give
 
-OPEN_MODE = 0o755
+DIRECTORY_MODE = 0o755
 """The mode of directories; access is restricted per file."""
 DATA = "..data"
 
 
 def write(directory: Path, files: Iterable[File], group: int | None) -> None:
     """Update a directory to hold exactly these files; do nothing if it is up to date."""
-    chosen = sorted(files, key=lambda file: file.path)
+    ordered = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
-    for file in chosen:
+    for file in ordered:
         digest.update(
             repr((file.path, file.mode, file.user)).encode() + b"\0" + file.content + b"\0"
         )
@@ -32,37 +32,37 @@ def write(directory: Path, files: Iterable[File], group: int | None) -> None:
     data = directory / DATA
     if not (data.is_symlink() and os.readlink(data) == target.name and target.is_dir()):
         shutil.rmtree(target, ignore_errors=True)
-        _write(target, chosen)
+        _write(target, ordered)
         give(target, group, read_only=True)
-        fresh = directory / f"{DATA}.new"
-        fresh.unlink(missing_ok=True)
-        fresh.symlink_to(target.name)
-        fresh.rename(data)
-    _tidy(directory, target, {file.path.split("/", 1)[0] for file in chosen})
+        temporary = directory / f"{DATA}.new"
+        temporary.unlink(missing_ok=True)
+        temporary.symlink_to(target.name)
+        temporary.rename(data)
+    _link_and_prune(directory, target, {file.path.split("/", 1)[0] for file in ordered})
 
 
 def _write(target: Path, files: Iterable[File]) -> None:
     target.mkdir()
-    target.chmod(OPEN_MODE)
+    target.chmod(DIRECTORY_MODE)
     for file in files:
         path = target / file.path
         for parent in reversed(path.relative_to(target).parents[:-1]):
             if not (target / parent).exists():
                 (target / parent).mkdir()
-                (target / parent).chmod(OPEN_MODE)
+                (target / parent).chmod(DIRECTORY_MODE)
         path.write_bytes(file.content)
         path.chmod(file.mode)
         if file.user is not None and is_root():
             os.chown(path, file.user, -1)
 
 
-def _tidy(directory: Path, target: Path, tops: Set[str]) -> None:
+def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
     """Create the top-level symlinks, and remove old and unfinished versions."""
-    for name in sorted(tops):
+    for name in sorted(top_names):
         if not (directory / name).is_symlink():
             (directory / name).symlink_to(Path(DATA) / name)
     for path in directory.iterdir():
-        if path.name in tops or path.name in (DATA, target.name):
+        if path.name in top_names or path.name in (DATA, target.name):
             continue
         if path.is_symlink():
             path.unlink()

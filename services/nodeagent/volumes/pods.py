@@ -18,7 +18,7 @@ from ..core.volumes.contents import contents
 from ..core.volumes.kinds import Content, Csi, Image, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import failed
-from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, tell_nobody
+from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from ..uninterrupted import in_thread
 from . import files, layers, mounting, ownership, remote
 from .csi.driver import Driver
@@ -170,7 +170,7 @@ class PodVolumes:
             type_ = "Normal" if reason in ("Pulling", "Pulled") else "Warning"
             self._recorder.event(pod, type_, reason, message)
 
-        found = await self._runtime.image_layers(uid, config, tell if is_new else tell_nobody)
+        found = await self._runtime.image_layers(uid, config, tell if is_new else discard_event)
         self._kept.setdefault(uid, set()).add(volume.name)
         try:
             return await in_thread(layers.mount, found, target)

@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.runtime.process.shims import (
     RUN,
     SERVE,
     ShimServer,
-    end_run,
+    kill_run,
     shims,
 )
 
@@ -111,7 +111,7 @@ async def test_a_container_that_never_starts_is_ended_with_its_shim(
         async with asyncio.timeout(0.5):
             await server.run(tmp_path / "0")
     assert list(shims(tmp_path, RUN))
-    await end_run(tmp_path / "0")
+    await kill_run(tmp_path / "0")
     assert list(shims(tmp_path, RUN)) == []
 
 

@@ -48,7 +48,7 @@ class Block:
         self._used |= 1 << self._last
         return self._last
 
-    def keep(self, address: str) -> int | None:
+    def reserve(self, address: str) -> int | None:
         """Mark an address as used and return its offset; None if it is outside this block."""
         if ":" in address:
             return None

@@ -30,12 +30,12 @@ from ..process import network as bridges
 from ..protocol import (
     ContainerConfig,
     ContainerRuntime,
+    EmitEvent,
     LogLine,
     OnChange,
     SandboxConfig,
     StartError,
-    Tell,
-    tell_nobody,
+    discard_event,
 )
 from ..pulling import ensure_image
 from ..refusals import refuse_apparmor, refuse_root, seccomp_path
@@ -127,11 +127,11 @@ class CriRuntime(ContainerRuntime):
         await in_thread(self._files.remove, uid)
 
     async def start_container(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
         pod = self._files.load(uid)
         refuse_apparmor(config)
-        image = await ensure_image(self._images, config, tell)
+        image = await ensure_image(self._images, config, emit)
         refuse_root(pod, config, image.user)
         sandbox = await self._sandboxes.ready(uid)
         if sandbox is None:
@@ -229,7 +229,7 @@ class CriRuntime(ContainerRuntime):
             await self._images.remove(id)
 
     async def image_layers(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Raise StartError: CRI does not expose an image's files."""
         text = f"volume {config.name}: this runtime does not support image volumes"

@@ -32,12 +32,12 @@ from ..process import network
 from ..protocol import (
     ContainerConfig,
     ContainerRuntime,
+    EmitEvent,
     LogLine,
     OnChange,
     SandboxConfig,
     StartError,
-    Tell,
-    tell_nobody,
+    discard_event,
 )
 from ..pulling import ensure_image
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
@@ -98,7 +98,7 @@ class DockerRuntime(ContainerRuntime):
         self._on_change: OnChange = lambda _uid: None
 
     @staticmethod
-    async def answers() -> bool:
+    async def is_available() -> bool:
         """Return whether a usable engine responds."""
         return (await detect_runtime()).runtime == "docker"
 
@@ -186,12 +186,12 @@ class DockerRuntime(ContainerRuntime):
         await self._sandboxes.create(config, before)
 
     async def start_container(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
         pod = self._files.load(uid)
         refuse_apparmor(config)
         seccomp = seccomp_text(self._config, config.security.seccomp)
-        image = await ensure_image(self._images, config, tell)
+        image = await ensure_image(self._images, config, emit)
         refuse_root(pod, config, image.user)
         await self._remove_old_runs(uid, config)
         name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"
@@ -274,10 +274,10 @@ class DockerRuntime(ContainerRuntime):
         await self._images.remove(id)
 
     async def image_layers(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers; a container that is never started pins them for the pod."""
-        image = await ensure_image(self._images, config, tell)
+        image = await ensure_image(self._images, config, emit)
         labels = labels_of(self._config, uid) | {NAME: f"{config.name}.image", ATTEMPT: "0"}
         tree: dict[str, Any] = {"Image": image.id, "Cmd": ["none"], "Labels": labels}
         name = f"{self._config.node_name}-{uid}-{config.name}.image"

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from .files import KILLED
-from .shims import Answer
+from .shims import Connection
 
 CHUNK_BYTES = 1 << 16
 QUEUE_CHUNKS_MAX = 64
@@ -25,7 +25,7 @@ TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
 """Linux ioctls on a PTY master: unlock the peer, and open it."""
 
 Chunk = tuple[str, bytes] | None
-Start = Callable[..., Awaitable[Answer]]
+Start = Callable[..., Awaitable[Connection]]
 """Starts the command with `descriptors` as its stdin, stdout and stderr."""
 
 
@@ -50,7 +50,12 @@ class ProcessExec:
     """An exec session; the command blocks unless its output is consumed."""
 
     def __init__(
-        self, shim: Answer, outputs: Mapping[str, Output], stdin: int | None, *, is_terminal: bool
+        self,
+        shim: Connection,
+        outputs: Mapping[str, Output],
+        stdin: int | None,
+        *,
+        is_terminal: bool,
     ) -> None:
         self._code, self._shim = shim
         self._code_text = b""

@@ -35,12 +35,12 @@ from .. import localhost
 from ..protocol import (
     ContainerConfig,
     ContainerRuntime,
+    EmitEvent,
     LogLine,
     OnChange,
     SandboxConfig,
     StartError,
-    Tell,
-    tell_nobody,
+    discard_event,
 )
 from . import network, rootless
 from .attach import ProcessAttach, attach
@@ -49,7 +49,7 @@ from .files import PodFiles, RunFiles
 from .logs import read_log
 from .modes import refuse
 from .sandbox import create_shared, first_user, refused, remove_shared, set_sysctls
-from .shims import ENTER, ShimServer, end_run, end_unready
+from .shims import ENTER, ShimServer, kill_run, kill_unfinished
 from .spec import spec_of
 from .stopping import number_of, stop
 
@@ -105,7 +105,7 @@ class ProcessRuntime(ContainerRuntime):
             await in_thread(rootless.add_node, self._holder, self._config)
         await self._images.start()
         if not is_first:
-            await end_unready(self._root)
+            await kill_unfinished(self._root)
         for uid in await self.pods():
             for files in PodFiles(self._root / uid).all_runs():
                 self._watch(uid, files)
@@ -195,7 +195,7 @@ class ProcessRuntime(ContainerRuntime):
         return shared
 
     async def start_container(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
@@ -205,12 +205,12 @@ class ProcessRuntime(ContainerRuntime):
         group = str(sandbox.get("cgroup", ""))
         is_shared = self.shares_network and not sandbox.get("host_network")
         if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
-            tell("SharedHostNetwork", warning)
+            emit("SharedHostNetwork", warning)
         restriction, image = await self._restriction(), None
         with ExitStack() as locks:
             if self._images.is_needed(config):
                 refuse("images", restriction)
-                image = await self._images.root_of(config, locks, tell)
+                image = await self._images.root_of(config, locks, emit)
             target_pid = target["pid"] if target else None
             spec = spec_of(
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
@@ -228,10 +228,10 @@ class ProcessRuntime(ContainerRuntime):
                 log_links.add(config.log_link, digest)
             await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
         if text := self._groups.not_enforced(group, config.limits):
-            tell("LimitsNotEnforced", text)
+            emit("LimitsNotEnforced", text)
         if image is None and self._config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
-            tell("Created", f"Container created on {text}")
+            emit("Created", f"Container created on {text}")
 
     async def _restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
@@ -251,7 +251,7 @@ class ProcessRuntime(ContainerRuntime):
         # The shim opens the log once the process runs. It must then not be started again, even if
         # the response was lost because this agent was paused or the shim was killed.
         if not response and not run.log.exists():
-            await end_run(run.path)
+            await kill_run(run.path)
             remove(run.path)
             raise StartError("RunContainerError", "the container did not start in time")
         if response not in ("ok", ""):
@@ -311,12 +311,12 @@ class ProcessRuntime(ContainerRuntime):
         await self._images.remove(id)
 
     async def image_layers(
-        self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
+        self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
         refuse("volumes", await self._restriction())
         with ExitStack() as locks:
-            found = await self._images.layers_of(config, locks, tell)
+            found = await self._images.layers_of(config, locks, emit)
             volumes = self._mounted.setdefault(uid, {})
             previous, volumes[config.name] = volumes.get(config.name), locks.pop_all()
         if previous is not None:
@@ -400,7 +400,7 @@ class ProcessRuntime(ContainerRuntime):
 async def cleanup(config: Config, clock: Clock) -> None:
     """Stop and remove all pods of this node, and its part of the network."""
     runtime = ProcessRuntime(config, clock)
-    await end_unready(config.data_dir.absolute() / "pods")
+    await kill_unfinished(config.data_dir.absolute() / "pods")
     async with asyncio.TaskGroup() as tasks:
         for uid in sorted(await runtime.pods()):
             tasks.create_task(runtime.remove_sandbox(uid))

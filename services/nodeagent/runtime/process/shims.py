@@ -23,11 +23,11 @@ from .files import PodFiles, RunFiles
 SHIM = Path(__file__).with_name("shim") / "main.py"
 SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
 """The verbs of shim processes, which precede the directory in their command lines."""
-ROOM = " " * 512
+ARGV_PADDING = " " * 512
 """Padding in the command line, which each process overwrites with its directory."""
 LENGTH = struct.Struct(">I")
 
-Answer = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class ShimServer:
@@ -45,55 +45,57 @@ class ShimServer:
             if self._process.poll() is None:
                 return self._control
             self._control.close()
-        ours, theirs = socket.socketpair()
-        with theirs:
+        agent_socket, shim_socket = socket.socketpair()
+        with shim_socket:
             self._process = subprocess.Popen(
-                [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ROOM],
-                stdin=theirs.fileno(),
+                [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ARGV_PADDING],
+                stdin=shim_socket.fileno(),
                 stdout=subprocess.DEVNULL,
                 start_new_session=True,
             )
-        self._control = ours
-        return ours
+        self._control = agent_socket
+        return agent_socket
 
     async def ask(
-        self, verb: str, directory: Path, descriptors: Sequence[int] = (), **more: object
-    ) -> Answer:
+        self, verb: str, directory: Path, descriptors: Sequence[int] = (), **fields: object
+    ) -> Connection:
         """Request a forked process; return the streams of its connection."""
-        text = json.dumps({"verb": verb, "directory": str(directory), **more}).encode()
-        ours, theirs = socket.socketpair()
-        with theirs:
+        text = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
+        agent_socket, shim_socket = socket.socketpair()
+        with shim_socket:
             if descriptors:
-                socket.send_fds(ours, [LENGTH.pack(len(text))], descriptors)
+                socket.send_fds(agent_socket, [LENGTH.pack(len(text))], descriptors)
             else:
-                ours.sendall(LENGTH.pack(len(text)))
+                agent_socket.sendall(LENGTH.pack(len(text)))
             # This does not block: hundreds fit into the buffer, and each takes a millisecond.
-            socket.send_fds(self.start(), [b"."], [theirs.fileno()])
-        reader, writer = await asyncio.open_unix_connection(sock=ours)
+            socket.send_fds(self.start(), [b"."], [shim_socket.fileno()])
+        reader, writer = await asyncio.open_unix_connection(sock=agent_socket)
         writer.write(text)
         return reader, writer
 
     async def run(self, run: Path) -> str:
         """Start the container of a run; return `ok` or the error message."""
-        return await self._told(RUN, run)
+        return await self._call(RUN, run)
 
     async def make_users(self, pod: Path, first: int) -> str:
         """Create a pod's user, network and IPC namespaces; return `ok` or the error message."""
-        return await self._told(USERS, pod, first=first)
+        return await self._call(USERS, pod, first=first)
 
     async def restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces, if any; only success is cached."""
         if self._has_namespaces:
             return None
-        said = await self._told(PROBE, self._root, is_root=is_root())
-        if not said.isdigit():  # fork failed or the probe was killed; the container start will show
+        response = await self._call(PROBE, self._root, is_root=is_root())
+        if (
+            not response.isdigit()
+        ):  # fork failed or the probe was killed; the container start will show
             return None
-        found = namespaces.explain(int(said))
+        found = namespaces.explain(int(response))
         self._has_namespaces = found is None
         return found
 
-    async def _told(self, verb: str, directory: Path, **more: int) -> str:
-        reader, writer = await self.ask(verb, directory, (), **more)
+    async def _call(self, verb: str, directory: Path, **fields: int) -> str:
+        reader, writer = await self.ask(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")
         finally:
@@ -103,10 +105,10 @@ class ShimServer:
         """Start a pod's pause process; return the PIDs of the process and its shim."""
         reader, writer = await self.ask(PAUSE, pod)
         try:
-            said = json.loads(await reader.read())
+            response = json.loads(await reader.read())
         finally:
             writer.close()
-        return {**said, "shim_started": start_time(said["shim"])}
+        return {**response, "shim_started": start_time(response["shim"])}
 
     async def close(self) -> None:
         """Stop the server; the shims that it started keep running."""
@@ -121,19 +123,19 @@ class ShimServer:
 
 def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
     """Yield the PID and directory of each shim process with this verb below `root`."""
-    begin = b"\0%s\0%s\0" % (os.fsencode(SHIM), verb.encode())
+    marker = b"\0%s\0%s\0" % (os.fsencode(SHIM), verb.encode())
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
-                _, is_one, rest = file.read().partition(begin)
+                _, matches, rest = file.read().partition(marker)
         except (FileNotFoundError, ProcessLookupError):
             continue
         directory = Path(os.fsdecode(rest.partition(b"\0")[0]))
-        if is_one and directory.is_relative_to(root):
+        if matches and directory.is_relative_to(root):
             yield int(pid), directory
 
 
-async def end_unready(root: Path) -> None:
+async def kill_unfinished(root: Path) -> None:
     """Kill the unfinished work that a previous agent left below `root`.
 
     That is its fork server, shims whose container has not started, and unrecorded pause processes.
@@ -147,7 +149,7 @@ async def end_unready(root: Path) -> None:
     await _kill([pid for pid, pod in pauses if PodFiles(pod).pause() != pid])
 
 
-async def end_run(run: Path) -> None:
+async def kill_run(run: Path) -> None:
     """Kill the shim of one run, and with it the container, at any stage."""
     await _kill([pid for pid, _ in await in_thread(lambda: list(shims(run, RUN)))])
 

@@ -16,9 +16,9 @@ def number_of(name: str) -> int:
     """
     if name.isdigit():
         return int(name)
-    base, _, more = (name or "SIGTERM").upper().removeprefix("SIG").partition("+")
+    base, _, offset = (name or "SIGTERM").upper().removeprefix("SIG").partition("+")
     try:
-        return signal.Signals[f"SIG{base}"] + int(more or 0)
+        return signal.Signals[f"SIG{base}"] + int(offset or 0)
     except KeyError as error:
         raise ValueError(f'invalid signal: "{name}"') from error
 

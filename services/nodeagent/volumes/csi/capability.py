@@ -28,10 +28,10 @@ def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.
     mode = Mode(mode=modes.get(volume.access_mode or "ReadWriteOnce", Mode.SINGLE_NODE_WRITER))
     if volume.is_device:
         return pb.VolumeCapability(block=pb.VolumeCapability.BlockVolume(), access_mode=mode)
-    gives = group is not None and Feature.VOLUME_MOUNT_GROUP in features
+    applies_group = group is not None and Feature.VOLUME_MOUNT_GROUP in features
     mount = pb.VolumeCapability.MountVolume(
         fs_type=volume.type,
         mount_flags=volume.options,
-        volume_mount_group=str(group) if gives else "",
+        volume_mount_group=str(group) if applies_group else "",
     )
     return pb.VolumeCapability(mount=mount, access_mode=mode)

@@ -31,40 +31,40 @@ class Driver:
     async def info(self) -> pb.NodeGetInfoResponse:
         """Call NodeGetInfo, which returns the node's ID and volume limit."""
         request = pb.NodeGetInfoRequest()
-        return await _answer(self._stub.NodeGetInfo(request, timeout=CALL_TIMEOUT_S))
+        return await _call(self._stub.NodeGetInfo(request, timeout=CALL_TIMEOUT_S))
 
     async def features(self) -> frozenset[int]:
         """Return the driver's node capabilities; the result is cached."""
         if self._features is None:
             request = pb.NodeGetCapabilitiesRequest()
             call = self._stub.NodeGetCapabilities(request, timeout=CALL_TIMEOUT_S)
-            self._features = frozenset(each.rpc.type for each in (await _answer(call)).capabilities)
+            self._features = frozenset(each.rpc.type for each in (await _call(call)).capabilities)
         return self._features
 
     async def stage(self, request: pb.NodeStageVolumeRequest) -> None:
         """Call NodeStageVolume."""
-        await _answer(self._stub.NodeStageVolume(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.NodeStageVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def unstage(self, volume_id: str, path: str) -> None:
         """Call NodeUnstageVolume."""
         request = pb.NodeUnstageVolumeRequest(volume_id=volume_id, staging_target_path=path)
-        await _answer(self._stub.NodeUnstageVolume(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.NodeUnstageVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def publish(self, request: pb.NodePublishVolumeRequest) -> None:
         """Call NodePublishVolume."""
-        await _answer(self._stub.NodePublishVolume(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.NodePublishVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def unpublish(self, volume_id: str, path: str) -> None:
         """Call NodeUnpublishVolume."""
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume_id, target_path=path)
-        await _answer(self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S))
 
     async def expand(self, request: pb.NodeExpandVolumeRequest) -> None:
         """Call NodeExpandVolume."""
-        await _answer(self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S))
+        await _call(self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S))
 
 
-async def _answer(call: Awaitable[T]) -> T:
+async def _call(call: Awaitable[T]) -> T:
     try:
         return await call
     except grpc.aio.AioRpcError as error:

@@ -41,11 +41,11 @@ from .capability import Feature, capability
 from .driver import Driver
 from .registry import Registry
 
-NOTES = "..csi"
+RECORDS_DIR = "..csi"
 """No volume can have this name."""
 
 
-class _Note(msgspec.Struct, array_like=True, frozen=True):
+class _VolumeRecord(msgspec.Struct, array_like=True, frozen=True):
     """The on-disk record of a pod's CSI volume."""
 
     driver: str
@@ -68,24 +68,24 @@ class CsiMounter:
         With `again`, a mounted volume is republished if its driver has `requiresRepublish`.
         """
         target = root / volume.name
-        here = await in_thread(mounting.below, target)
-        if here and not again:
+        mounted = await in_thread(mounting.below, target)
+        if mounted and not again:
             return target
-        about = await self._get(CSIDriver, volume.driver)
-        if again and not (about is not None and about.spec.requires_republish):
+        csi_driver = await self._get(CSIDriver, volume.driver)
+        if again and not (csi_driver is not None and csi_driver.spec.requires_republish):
             return target
         driver = self._driver(volume.driver)
-        if why := csi.lifecycle_mode_error(volume, about):
-            raise ConfigError(f"kubernetes.io/csi: {why}")
+        if message := csi.lifecycle_mode_error(volume, csi_driver):
+            raise ConfigError(f"kubernetes.io/csi: {message}")
         features, group = await driver.features(), fs_group(pod)
         secrets = await self._secret(volume.publish_secret)
-        context = csi.context(pod, volume, about)
-        (secrets if csi.has_secret_tokens(about) else context).update(
-            await self._tokens(pod, about)
+        context = csi.context(pod, volume, csi_driver)
+        (secrets if csi.has_secret_tokens(csi_driver) else context).update(
+            await self._tokens(pod, csi_driver)
         )
-        wanted = pb.NodePublishVolumeRequest(
+        publish_request = pb.NodePublishVolumeRequest(
             volume_id=volume.handle,
-            publish_context=await self._attached(volume, about),
+            publish_context=await self._publish_context(volume, csi_driver),
             target_path=str(target),
             volume_capability=capability(volume, features, group),
             readonly=volume.read_only,
@@ -93,12 +93,16 @@ class CsiMounter:
             volume_context=context,
         )
         async with self._lock(volume.driver, volume.handle):
-            is_attached = csi.requires_attach(volume, about)
-            _write_note(root / volume.name, _Note(volume.driver, volume.handle, is_attached))
+            is_attached = csi.requires_attach(volume, csi_driver)
+            _write_record(
+                root / volume.name, _VolumeRecord(volume.driver, volume.handle, is_attached)
+            )
             if volume.volume and Feature.STAGE_UNSTAGE_VOLUME in features:
-                wanted.staging_target_path = await self._stage(driver, volume, wanted)
-            await driver.publish(wanted)
-        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, about):
+                publish_request.staging_target_path = await self._stage(
+                    driver, volume, publish_request
+                )
+            await driver.publish(publish_request)
+        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, csi_driver):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, policy=policy)
         return target
@@ -116,7 +120,7 @@ class CsiMounter:
             return False
         staging = self._staging(volume.driver, volume.handle)
         size = pb.CapacityRange(required_bytes=int(quantity.parse(volume.grown_to)))
-        wanted = pb.NodeExpandVolumeRequest(
+        expand_request = pb.NodeExpandVolumeRequest(
             volume_id=volume.handle,
             volume_path=str(root / volume.name),
             capacity_range=size,
@@ -124,7 +128,7 @@ class CsiMounter:
             volume_capability=capability(volume, features, fs_group(pod)),
             secrets=await self._secret(volume.expand_secret),
         )
-        await driver.expand(wanted)
+        await driver.expand(expand_request)
         await self._client.patch(
             PersistentVolumeClaim,
             volume.claim,
@@ -141,7 +145,7 @@ class CsiMounter:
         """Stage a volume and return its staging path."""
         staging = self._staging(volume.driver, volume.handle)
         await in_thread(partial(staging.mkdir, parents=True, exist_ok=True, mode=0o750))
-        wanted = pb.NodeStageVolumeRequest(
+        stage_request = pb.NodeStageVolumeRequest(
             volume_id=volume.handle,
             publish_context=published.publish_context,
             staging_target_path=str(staging),
@@ -149,36 +153,36 @@ class CsiMounter:
             secrets=await self._secret(volume.stage_secret),
             volume_context=volume.attributes,
         )
-        await driver.stage(wanted)
+        await driver.stage(stage_request)
         return str(staging)
 
-    async def _tokens(self, pod: Pod, about: CSIDriver | None) -> dict[str, str]:
+    async def _tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens in the CSIDriver's `tokenRequests`."""
-        wanted = about.spec.token_requests if about is not None else ()
+        token_requests = csi_driver.spec.token_requests if csi_driver is not None else ()
         found = {
             each.audience: await request(
                 self._client,
                 pod,
                 TokenKey(each.audience, each.expiration_seconds or TOKEN_LIFETIME_S),
             )
-            for each in wanted
+            for each in token_requests
         }
         return {csi.TOKENS: json.dumps(found)} if found else {}
 
     async def unmount_all(self, root: Path) -> None:
         """Unpublish a pod's CSI volumes, and unstage the unused ones. Raises OSError."""
-        notes = [*_notes(root)]
-        if notes:
+        records = [*_records(root)]
+        if records:
             # otherwise the drivers would find their volumes busy
             await in_thread(files.unbind, root)
-        for path, note in notes:
+        for path, record in records:
             try:
-                driver = self._driver(note.driver)
-                async with self._lock(note.driver, note.handle):
-                    await driver.unpublish(note.handle, str(root / path.stem))
-                    staging = self._staging(note.driver, note.handle)
-                    if staging.exists() and not self._is_used(path, note):
-                        await driver.unstage(note.handle, str(staging))
+                driver = self._driver(record.driver)
+                async with self._lock(record.driver, record.handle):
+                    await driver.unpublish(record.handle, str(root / path.stem))
+                    staging = self._staging(record.driver, record.handle)
+                    if staging.exists() and not self._is_used(path, record):
+                        await driver.unstage(record.handle, str(staging))
                         mounting.unmount_below(staging)
                         staging.rmdir()
                         staging.parent.rmdir()
@@ -190,39 +194,41 @@ class CsiMounter:
     def _driver(self, name: str) -> Driver:
         found = self._registry.find(name)
         if found is None:
-            why = f"driver name {name} not found in the list of registered CSI drivers"
-            raise ConfigError(f"kubernetes.io/csi: failed to get CSI client: {why}")
+            message = f"driver name {name} not found in the list of registered CSI drivers"
+            raise ConfigError(f"kubernetes.io/csi: failed to get CSI client: {message}")
         return found
 
-    async def _attached(self, volume: Csi, about: CSIDriver | None) -> Mapping[str, str]:
+    async def _publish_context(
+        self, volume: Csi, csi_driver: CSIDriver | None
+    ) -> Mapping[str, str]:
         """Return the publish context from the volume's VolumeAttachment."""
-        if not csi.requires_attach(volume, about):
+        if not csi.requires_attach(volume, csi_driver):
             return {}
         name = csi.attachment_of(volume, self._config.node_name)
         found = await self._get(VolumeAttachment, name)
         if found is None:
-            what = f'volumeattachments.storage.k8s.io "{name}" not found'
-            text = f"volume {volume.handle} has GET error for volume attachment {name}: {what}"
+            detail = f'volumeattachments.storage.k8s.io "{name}" not found'
+            text = f"volume {volume.handle} has GET error for volume attachment {name}: {detail}"
             raise ConfigError(text)
         if not found.status.attached:
             error = found.status.attach_error
-            if error and csi.is_limit_exceeded(error, about):
+            if error and csi.is_limit_exceeded(error, csi_driver):
                 # so that no other pod is scheduled here
                 await self._registry.refresh(volume.driver)
                 text = f"Node has reached its volume attachment limit: {error.message}"
                 raise Rejected(text, "VolumeAttachmentLimitExceeded")
             text = f"volume {volume.handle} is not attached yet"
             raise ConfigError(error.message if error and error.message else text)
-        said: Mapping[str, str] = found.status.attachment_metadata
-        return said
+        metadata: Mapping[str, str] = found.status.attachment_metadata
+        return metadata
 
-    async def _secret(self, which: tuple[str, str] | None) -> dict[str, str]:
-        if which is None:
+    async def _secret(self, ref: tuple[str, str] | None) -> dict[str, str]:
+        if ref is None:
             return {}
-        found = await self._get(Secret, which[1], which[0])
+        found = await self._get(Secret, ref[1], ref[0])
         if found is None:
             raise ConfigError(
-                f'failed to get secret {which[0]}/{which[1]}: secrets "{which[1]}" not found'
+                f'failed to get secret {ref[0]}/{ref[1]}: secrets "{ref[1]}" not found'
             )
         return {key: base64.b64decode(value).decode() for key, value in found.data.items()}
 
@@ -239,13 +245,13 @@ class CsiMounter:
         digest = hashlib.sha256(handle.encode()).hexdigest()
         return staging_root(self._config.data_dir) / driver / digest / "globalmount"
 
-    def _is_used(self, path: Path, note: _Note) -> bool:
+    def _is_used(self, path: Path, record: _VolumeRecord) -> bool:
         """Return whether another pod volume on this node refers to the same CSI volume."""
         volumes = self._config.data_dir / "volumes"
-        others = (each for pod in volumes.iterdir() for each in _notes(pod))
+        others = (each for pod in volumes.iterdir() for each in _records(pod))
         return any(
-            where != path and (each.driver, each.handle) == (note.driver, note.handle)
-            for where, each in others
+            other_path != path and (each.driver, each.handle) == (record.driver, record.handle)
+            for other_path, each in others
         )
 
 
@@ -260,20 +266,20 @@ def in_use(data_dir: Path) -> list[str]:
     They are reported in `status.volumesInUse`, which prevents their detachment.
     """
     found = {
-        f"kubernetes.io/csi/{note.driver}^{note.handle}"
-        for path in (data_dir / "volumes").glob(f"*/{NOTES}")
-        for _, note in _notes(path.parent)
-        if note.is_attached
+        f"kubernetes.io/csi/{record.driver}^{record.handle}"
+        for path in (data_dir / "volumes").glob(f"*/{RECORDS_DIR}")
+        for _, record in _records(path.parent)
+        if record.is_attached
     }
     return sorted(found)
 
 
-def _write_note(target: Path, note: _Note) -> None:
-    path = target.parent / NOTES / f"{target.name}.json"
+def _write_record(target: Path, record: _VolumeRecord) -> None:
+    path = target.parent / RECORDS_DIR / f"{target.name}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(path, msgspec.json.encode(note), 0o666, fsync=False)
+    replace_file(path, msgspec.json.encode(record), 0o666, fsync=False)
 
 
-def _notes(root: Path) -> Iterator[tuple[Path, _Note]]:
-    for path in sorted((root / NOTES).glob("*.json")):
-        yield path, msgspec.json.decode(path.read_bytes(), type=_Note)
+def _records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
+    for path in sorted((root / RECORDS_DIR).glob("*.json")):
+        yield path, msgspec.json.decode(path.read_bytes(), type=_VolumeRecord)

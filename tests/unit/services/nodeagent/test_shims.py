@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pybernetes.services.nodeagent.runtime.process.shims import RUN, SHIM, end_unready, shims
+from pybernetes.services.nodeagent.runtime.process.shims import RUN, SHIM, kill_unfinished, shims
 
 
 def start(run: Path) -> "subprocess.Popen[bytes]":
@@ -28,7 +28,7 @@ async def test_only_those_whose_program_does_not_run_are_ended(tmp_path: Path) -
         (runs[0] / "state.json").write_text(json.dumps({"pid": 1}))
         pids = {process.pid: run for run, process in started.items() if run != elsewhere}
         assert dict(shims(tmp_path / "pods", RUN)) == pids
-        await end_unready(tmp_path / "pods")
+        await kill_unfinished(tmp_path / "pods")
         assert [process.poll() for process in started.values()] == [None, -9, None]
     finally:
         for process in started.values():

@@ -32,7 +32,7 @@ def probe(*, is_root: bool, more: int = 0) -> int:
             uid, gid = os.geteuid(), os.getegid()
             call("unshare", CLONE_NEWUSER)
             result = NO_CAPABILITIES  # Ubuntu allows the namespace, but nothing in it
-            users.be_alone(0, uid, 0, gid)
+            users.map_single_user(0, uid, 0, gid)
         call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | more)
         result = NO_MOUNTS
         if (first := os.fork()) != 0:

@@ -66,7 +66,7 @@ def handle(client: socket.socket) -> int:
             case "pause":
                 return pause(client)
             case "users":
-                return users.hold(request["directory"], request["first"], client)
+                return users.create_for_pod(request["directory"], request["first"], client)
             case "probe":
                 client.sendall(b"%d" % probe(is_root=request["is_root"]))
                 return 0

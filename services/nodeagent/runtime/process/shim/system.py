@@ -49,7 +49,7 @@ def pidfd_open(pid: int) -> int:
 def mount(
     source: str | None, target: str, kind: str | None, flags: int = 0, data: str = ""
 ) -> None:
-    """Call mount(2). Raises StartError."""
+    """Wrap the mount system call. Raises StartError."""
     try:
         call(
             "mount",

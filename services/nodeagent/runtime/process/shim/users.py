@@ -12,40 +12,40 @@ USERS = 1 << 16
 """UIDs per pod, as in the kubelet."""
 
 
-def hold(directory: str, first: int, asker: socket.socket) -> int:
+def create_for_pod(directory: str, first: int, client: socket.socket) -> int:
     """Create a pod's user namespace, mapped to the host UIDs from `first` on.
 
     It and its network and IPC namespaces are bind-mounted at `userns`, `netns` and `ipcns`. Sends
     `ok` to the client.
     """
-    ours, its = socket.socketpair()
+    parent_socket, child_socket = socket.socketpair()
     pid = os.fork()
     if pid == 0:
-        ours.close()
+        parent_socket.close()
         with suppress(OSError):  # the parent sees EOF if this fails
             for kinds in (CLONE_NEWUSER, CLONE_NEWNET | CLONE_NEWIPC):
                 call("unshare", kinds)
-                its.sendall(b"1")
-                its.recv(1)
+                child_socket.sendall(b"1")
+                child_socket.recv(1)
         os._exit(0)
-    its.close()
+    child_socket.close()
     try:
-        if not ours.recv(1):
+        if not parent_socket.recv(1):
             raise StartError("user namespaces are not available")
         for name in ("uid_map", "gid_map"):
             with open(f"/proc/{pid}/{name}", "w") as file:
                 file.write(f"0 {first} {USERS}")
-        ours.sendall(b"1")
-        if not ours.recv(1):
+        parent_socket.sendall(b"1")
+        if not parent_socket.recv(1):
             raise StartError("namespaces cannot be created inside a user namespace")
         for name in ("user", "net", "ipc"):
             path = f"{directory}/{name}ns"
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
             mount(f"/proc/{pid}/ns/{name}", path, None, MS_BIND)
     finally:
-        ours.close()
+        parent_socket.close()
         os.waitpid(pid, 0)
-    asker.sendall(b"ok")
+    client.sendall(b"ok")
     return 0
 
 
@@ -55,25 +55,25 @@ def enter_own() -> bool:
     It does if the user has subordinate IDs (subuid(5)), and newuidmap and newgidmap are installed.
     """
     uid, gid = os.geteuid(), os.getegid()
-    ours, its = socket.socketpair()
-    us, helper = os.getpid(), os.fork()
+    parent_socket, child_socket = socket.socketpair()
+    parent_pid, helper = os.getpid(), os.fork()
     if helper == 0:  # the ID maps must be written from outside the namespace
-        ours.close()
-        given = bool(its.recv(1)) and all(
-            give(program, us, own, apart(file, uid))
-            for program, own, file in (
+        parent_socket.close()
+        mapped = bool(child_socket.recv(1)) and all(
+            map_ids(program, parent_pid, own_id, subordinate_ids(file, uid))
+            for program, own_id, file in (
                 ("newuidmap", uid, "/etc/subuid"),
                 ("newgidmap", gid, "/etc/subgid"),
             )
         )
-        os._exit(0 if given else 1)
-    its.close()
+        os._exit(0 if mapped else 1)
+    child_socket.close()
     unshare_users()
-    ours.sendall(b"1")
+    parent_socket.sendall(b"1")
     _, status = os.waitpid(helper, 0)
-    ours.close()
+    parent_socket.close()
     if status != 0:
-        be_alone(0, uid, 0, gid)
+        map_single_user(0, uid, 0, gid)
     return status == 0
 
 
@@ -85,7 +85,7 @@ def join(path: str) -> bool:
         return len(file.readlines()) > 1
 
 
-def apart(path: str, uid: int) -> list[str] | None:
+def subordinate_ids(path: str, uid: int) -> list[str] | None:
     """Return the start and count of a user's subordinate IDs; None if there are none."""
     names = {str(uid)}
     with suppress(KeyError):
@@ -98,15 +98,15 @@ def apart(path: str, uid: int) -> list[str] | None:
     return None
 
 
-def give(program: str, pid: int, own: int, ids: Sequence[str] | None) -> bool:
+def map_ids(program: str, pid: int, own_id: int, ids: Sequence[str] | None) -> bool:
     """Run newuidmap or newgidmap to map root to `own_id` and the rest to `ids`."""
     if ids is None:
         return False
     null = os.open("/dev/null", os.O_WRONLY)
     quiet = [(os.POSIX_SPAWN_DUP2, null, 2)]
-    words = [program, str(pid), "0", str(own), "1", "1", *ids]
+    argv = [program, str(pid), "0", str(own_id), "1", "1", *ids]
     try:
-        tool = os.posix_spawnp(program, words, {"PATH": "/usr/bin:/bin"}, file_actions=quiet)
+        tool = os.posix_spawnp(program, argv, {"PATH": "/usr/bin:/bin"}, file_actions=quiet)
     except FileNotFoundError:
         return False
     return os.waitpid(tool, 0)[1] == 0
@@ -114,9 +114,9 @@ def give(program: str, pid: int, own: int, ids: Sequence[str] | None) -> bool:
 
 def enter(uid: int, gid: int) -> None:
     """Enter a new user namespace that maps only this UID and GID."""
-    was = (os.geteuid(), os.getegid())
+    outer = (os.geteuid(), os.getegid())
     unshare_users()
-    be_alone(uid, was[0], gid, was[1])
+    map_single_user(uid, outer[0], gid, outer[1])
 
 
 def unshare_users() -> None:
@@ -130,13 +130,13 @@ def unshare_users() -> None:
         ) from error
 
 
-def be_alone(uid: int, outer_uid: int, gid: int, outer_gid: int) -> None:
+def map_single_user(uid: int, outer_uid: int, gid: int, outer_gid: int) -> None:
     """Map a single UID and GID, unless the maps are already written."""
     texts = {"uid_map": f"{uid} {outer_uid} 1", "gid_map": f"{gid} {outer_gid} 1"}
     for name, text in texts.items():
         with open(f"/proc/self/{name}") as file:
-            is_there = bool(file.read())
-        if is_there:
+            is_mapped = bool(file.read())
+        if is_mapped:
             continue
         if name == "gid_map":
             with open("/proc/self/setgroups", "w") as file:
