@@ -1,8 +1,8 @@
 """Pod counts by topology domain, updated incrementally so that no decision scans all pods.
 
-Pods with the same labels are alike: a question about others is asked about one of them, and
-counted for all of them at first, from then on with each pod that comes, changes or goes.
-What pods that have their place ask about those to come is kept once for all that ask the same.
+Pods with the same labels form a group, and a query is matched against one example per group. A
+query is counted in full once, and then updated as pods are added, changed or removed. The affinity
+terms of assigned pods are stored once for all pods with the same term.
 """
 
 from collections import Counter, OrderedDict
@@ -18,49 +18,49 @@ from .pod_needs import Likeness
 from .pod_terms import Preference, Term
 
 QUESTIONS_MAX = 2000
-"""Questions that are kept counted in each namespace; beyond, the one not asked longest goes."""
+"""The most cached queries per namespace; beyond it, the least recently used is evicted."""
 
 SAID_MIN = 100
-"""Terms of pods with a node that are kept at least, even if no such pod is left."""
+"""The minimum number of assigned pods' terms before unused ones are pruned."""
 
 NODE = ""
-"""Stands for a topology key that every node has: its own name."""
+"""A pseudo topology key whose value is the node's name."""
 
 ANYWHERE = ""
-"""Stands for the namespaces of a term that is not about one alone."""
+"""The namespace key of a term that may span several namespaces."""
 
 
 @dataclass(frozen=True, slots=True)
 class CountQuery:
-    """How many pods are meant by all of some terms?"""
+    """A query for the number of pods that match all of some terms."""
 
     terms: tuple[Term, ...]
     with_leaving: bool = True
-    """Whether pods count that are being deleted."""
+    """Whether terminating pods count."""
 
     def means(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
-        """Whether a pod counts; `namespace` are the labels of its namespace."""
+        """Whether a pod counts; `namespace` holds the labels of its namespace."""
         if not self.with_leaving and pod.metadata.deletion_timestamp is not None:
             return False
         return all(term.means(pod, namespace) for term in self.terms)
 
     @property
     def only_namespace(self) -> str:
-        """The one namespace that all terms are about; `ANYWHERE` if there may be several."""
+        """The single namespace of all terms; `ANY_NAMESPACE` if there may be several."""
         about = {term.only_namespace for term in self.terms}
         return next(iter(about)) if len(about) == 1 else ANYWHERE
 
 
 class Tally(Counter[str]):
-    """Number of pods by place; places without any are absent."""
+    """The number of pods by topology domain; empty domains are omitted."""
 
     touched: set[str] | None = None
-    """Places whose number changed since somebody who copies them looked; None if nobody does."""
+    """The domains changed since the array copy was last synced; None if there is no copy."""
     copy_of: object = None
-    """What that somebody keeps."""
+    """The array copy, owned by columns/counts.py."""
 
     def shift(self, place: str, by: int) -> None:
-        """Count pods that came, or went."""
+        """Add `delta` to a domain's count."""
         self[place] += by
         if not self[place]:
             del self[place]
@@ -75,14 +75,13 @@ K = TypeVar("K")
 
 
 class PodMatcher:
-    """Says whether a pod is meant, 0 or 1; pods that are alike are asked about once."""
+    """A pod predicate that returns 0 or 1, cached for pods with equal labels."""
 
     def __init__(self, means: Callable[[Pod], bool]) -> None:
         self._means = means
         self._known: dict[Likeness, bool] = {}
 
     def __call__(self, pod: PodInfo) -> int:
-        """Ask about a pod."""
         found = self._known.get(pod.alike)
         if found is None:
             found = self._known[pod.alike] = self._means(pod.pod)
@@ -91,17 +90,17 @@ class PodMatcher:
 
 @dataclass(slots=True)
 class _PodGroup:
-    """Pods to which each question has one answer."""
+    """Pods with the same namespace, labels and termination state, which match the same queries."""
 
     example: Pod
     nodes: Counter[str] = field(default_factory=Counter)
-    """Number of them by node."""
+    """The number of these pods by node."""
     counted: dict[CountQuery, Places] = field(default_factory=dict)
-    """Questions that mean them."""
+    """The queries that match these pods."""
 
 
 class _PlacedTerms(Generic[K]):
-    """What pods that have their place say about others, and where they are."""
+    """The affinity terms of assigned pods, with the pod count per topology domain."""
 
     def __init__(self, term_of: Callable[[K], Term]) -> None:
         self._term_of = term_of
@@ -110,7 +109,7 @@ class _PlacedTerms(Generic[K]):
         self._known: OrderedDict[Likeness, list[tuple[K, Tally]]] = OrderedDict()
 
     def count(self, entry: K, node: NodeInfo, by: int) -> None:
-        """Count a pod that says so, on a node."""
+        """Add `delta` pods with this term on a node."""
         places = self._places.get(entry)
         if places is None:
             if len(self._places) >= self._room:
@@ -122,7 +121,7 @@ class _PlacedTerms(Generic[K]):
             places.shift(place, by)
 
     def about(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
-        """Yield what is said about a pod, and by how many in which places."""
+        """Yield the terms that match a pod, each with its pod count per domain."""
         found = self._known.get(pod.alike)
         if found is None:
             found = self._known[pod.alike] = [
@@ -135,21 +134,22 @@ class _PlacedTerms(Generic[K]):
         return ((entry, places) for entry, places in found if places)
 
     def forget_namespaces(self) -> None:
-        """Ask again whom terms mean: labels of a namespace changed."""
+        """Clear the match cache after a namespace's labels changed."""
         self._known.clear()
 
 
 class PodCounts:
-    """Pods on nodes that exist, counted. Owned by Cluster; plugins only read it."""
+    """Counts of the pods on existing nodes. Owned by Cluster; plugins only read it."""
 
     def __init__(self) -> None:
         self.revision = 0
-        """Grows with every change of pods, nodes or namespaces."""
+        """Incremented on every change of pods, nodes or namespaces."""
         self._labels: dict[str, Mapping[str, str]] = {}  # of namespaces
         self._pods: dict[str, dict[Likeness, _PodGroup]] = {}  # by namespace
         self._nodes: dict[str, NodeInfo] = {}
         self._values: dict[str, Counter[str]] = {}  # number of nodes by label and value
-        self._questions: dict[str, dict[CountQuery, Places]] = {}  # by namespace, or `ANYWHERE`
+        # by namespace, or `ANY_NAMESPACE`
+        self._questions: dict[str, dict[CountQuery, Places]] = {}
         self._apart: _PlacedTerms[Term] = _PlacedTerms(lambda term: term)
         self._wishes: _PlacedTerms[Preference] = _PlacedTerms(lambda wish: wish.term)
 
@@ -158,7 +158,7 @@ class PodCounts:
         return self._labels.get(namespace, {})
 
     def set_namespace(self, name: str, labels: Mapping[str, str]) -> bool:
-        """Take a namespace's labels; return whether they changed."""
+        """Update a namespace's labels; return whether they changed."""
         if self.labels_of(name) == labels:
             return False
         self._labels[name] = labels
@@ -170,7 +170,6 @@ class PodCounts:
         return True
 
     def remove_namespace(self, name: str) -> None:
-        """Take a namespace away."""
         self._labels.pop(name, None)
 
     def places(self, topology_key: str) -> Collection[str]:
@@ -178,14 +177,14 @@ class PodCounts:
         return self._values.get(topology_key, ())
 
     def add_node(self, node: NodeInfo) -> None:
-        """Take a node, and count the pods on it."""
+        """Add a node, and count its pods."""
         self._nodes[node.name] = node
         self._count_node(node, 1)
         for pod in node.pods.values():
             self.add(pod, node)
 
     def remove_node(self, node: NodeInfo) -> None:
-        """Take a node away, and count the pods on it no more."""
+        """Remove a node, and uncount its pods."""
         self._count_node(node, -1)
         for pod in node.pods.values():
             self.remove(pod, node)
@@ -196,11 +195,11 @@ class PodCounts:
         self._count(pod, node, 1)
 
     def remove(self, pod: PodInfo, node: NodeInfo) -> None:
-        """Count a pod no more; the node must be as it was when the pod was added."""
+        """Uncount a pod; the node must be unchanged since the pod was added."""
         self._count(pod, node, -1)
 
     def answer(self, question: CountQuery) -> Places:
-        """Return where the pods are that a question means. It changes with the next event."""
+        """Return a query's pod counts per domain. The result is live: the next event changes it."""
         known = self._questions.setdefault(question.only_namespace, {})
         places = known.pop(question, None)
         if places is None:
@@ -211,13 +210,13 @@ class PodCounts:
         return places
 
     def kept_apart(self, pod: PodInfo) -> list[tuple[Term, Tally]]:
-        """Return where pods are that want none like `pod` near them, and how they say it."""
+        """Return the existing pods' anti-affinity terms that match `pod`, with their counts."""
         return list(self._apart.about(pod, self.labels_of(pod.alike[0])))
 
     def wished(self, pod: PodInfo, required_weight: int) -> list[tuple[str, Tally, int]]:
-        """Return where pods are that wish pods like `pod` near them, and how much each does.
+        """Return the existing pods' scoring terms that match `pod`, as (key, counts, weight).
 
-        `required_weight` is how much those do that had to be near such pods themselves.
+        `required_weight` is the weight of their required affinity terms.
         """
         said = self._wishes.about(pod, self.labels_of(pod.alike[0]))
         return [
@@ -250,7 +249,7 @@ class PodCounts:
             self._wishes.count(wish, node, by)
 
     def _alike(self, pod: PodInfo) -> _PodGroup:
-        """Return the pods to which a pod belongs; if it is the first, ask who means it."""
+        """Return a pod's group; a new group is matched against all cached queries."""
         namespace = pod.alike[0]
         there = self._pods.setdefault(namespace, {})
         found = there.get(pod.alike)
@@ -278,7 +277,7 @@ class PodCounts:
             alike.counted.pop(question, None)
 
     def _within(self, question: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
-        """Yield all pods that a question may mean, and their namespaces."""
+        """Yield the pod groups that a query may match, with their namespaces."""
         only = question.only_namespace
         for namespace in (only,) if only else self._pods:
             for alike in self._pods.get(namespace, {}).values():
@@ -286,7 +285,7 @@ class PodCounts:
 
 
 def value_of(node: NodeInfo, topology_key: str) -> str | None:
-    """Return in which place of a topology a node is; None if in none."""
+    """Return a node's domain for a topology key; None if it lacks the label."""
     return node.name if topology_key == NODE else node.labels.get(topology_key)
 
 

@@ -1,7 +1,4 @@
-"""A pod's resource needs and what other pods match it by; shared by the pods of one template.
-
-It is computed once, and kept once.
-"""
+"""A pod's resource requests and label identity, computed once and shared by equal pods."""
 
 from typing import Final
 
@@ -15,13 +12,13 @@ from pybernetes.machinery.host_ports import HostPort, occupied_by
 from pybernetes.machinery.pod_resources import Amounts
 
 KNOWN_MAX: Final = 10_000
-"""Templates, or sets of labels, that are remembered; then all are forgotten."""
+"""The most cached templates or label sets; beyond it, the cache is cleared."""
 
 Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
-"""Namespace, whether it is leaving, and labels: all that others can ask about a pod."""
+"""Namespace, whether it is terminating, and labels: all that other pods' terms can match on."""
 
 AMOUNT_MAX: Final = 1 << 56
-"""More counts as this: a hundred times as much is still a number of 64 bits."""
+"""Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
 _alike: Final[dict[Likeness, Likeness]] = {}
 _known: Final[dict[bytes, "PodNeeds"]] = {}
@@ -30,16 +27,16 @@ _encode: Final = msgpack.Encoder().encode
 
 @dataclass(frozen=True, slots=True)
 class PodNeeds:
-    """Amounts and ports. Not to be changed."""
+    """A pod's requests and hostPorts. Shared, so do not mutate."""
 
     requests: Amounts
     counted: Amounts
-    """Requests for scoring: what is unstated counts for something."""
+    """The requests for scoring, with non-zero defaults for missing ones."""
     host_ports: frozenset[HostPort]
 
 
 def needs_of(spec: PodSpec) -> PodNeeds:
-    """Return what a pod takes of a node."""
+    """Return a pod's requests and hostPorts; cached."""
     parts = [
         (each.resources, each.restart_policy, each.ports)
         for each in (*spec.init_containers, *spec.containers)
@@ -60,12 +57,12 @@ def needs_of(spec: PodSpec) -> PodNeeds:
 
 
 def capped(amounts: Amounts) -> Amounts:
-    """Return amounts that columns of numbers can hold."""
+    """Cap amounts so that they fit in the int64 columns."""
     return {name: min(amount, AMOUNT_MAX) for name, amount in amounts.items()}
 
 
 def likeness_of(meta: ObjectMeta) -> Likeness:
-    """Return what others can ask about a pod."""
+    """Return the interned identity by which other pods' terms match a pod."""
     found = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
     if len(_alike) >= KNOWN_MAX:
         _alike.clear()

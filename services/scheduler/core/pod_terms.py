@@ -17,16 +17,16 @@ from pybernetes.machinery.labels import Selector
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """Some pods, and the label of nodes that says what one place is."""
+    """A pod affinity term: a selector, its namespaces and a topology key."""
 
     topology_key: str
     selector: Selector
     namespaces: frozenset[str]
     namespace_selector: Selector = labels.NOTHING
-    """Picks further namespaces."""
+    """Selects additional namespaces."""
 
     def means(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
-        """Whether a pod is one of them; `namespace` are the labels of its namespace."""
+        """Whether a pod matches; `namespace` holds the labels of its namespace."""
         is_inside = pod.metadata.namespace in self.namespaces
         if not is_inside and not self.namespace_selector.matches(namespace):
             return False
@@ -34,7 +34,7 @@ class Term:
 
     @property
     def only_namespace(self) -> str:
-        """The one namespace in which all these pods are; empty if there may be several."""
+        """The term's single namespace; empty if it may span several."""
         if self.namespace_selector.is_nothing and len(self.namespaces) == 1:
             return next(iter(self.namespaces))
         return ""
@@ -42,17 +42,17 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class Preference:
-    """Pods to be near to; with a negative weight, away from."""
+    """A weighted affinity term; a negative weight means anti-affinity."""
 
     term: Term
     weight: int = 0
     is_required: bool = False
-    """A pod had to be near them: how much that counts for those to come, the profile says."""
+    """Whether it is an existing pod's required affinity, weighted by hardPodAffinityWeight."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodTerms:
-    """All that a pod asks about other pods."""
+    """A pod's affinity and anti-affinity terms."""
 
     near: tuple[Term, ...] = ()
     apart: tuple[Term, ...] = ()
@@ -60,7 +60,7 @@ class PodTerms:
 
     @property
     def wishes(self) -> Iterator[Preference]:
-        """What a pod that has its place still wishes of those that come."""
+        """The terms of an assigned pod that affect the scores of incoming pods."""
         yield from self.preferences
         for term in self.near:
             yield Preference(term, is_required=True)
@@ -69,14 +69,14 @@ class PodTerms:
 NONE = PodTerms()
 
 KNOWN_MAX: Final = 10_000
-"""Templates whose terms are remembered; then all are forgotten."""
+"""The most cached templates; beyond it, the cache is cleared."""
 
 _known: Final[dict[tuple[str, bytes], PodTerms]] = {}
 _encode: Final = msgpack.Encoder().encode
 
 
 def terms_of(pod: Pod) -> PodTerms:
-    """Return what a pod asks about others; pods of one template share it."""
+    """Return a pod's affinity terms; cached, so that pods of one template share them."""
     affinity = pod.spec.affinity
     if affinity is None or (affinity.pod_affinity is None and affinity.pod_anti_affinity is None):
         return NONE

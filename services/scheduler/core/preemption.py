@@ -29,10 +29,10 @@ NOT_HELPFUL = Rejection(NAME, ("Preemption is not helpful for scheduling",))
 NOT_TRIED = Rejection(NAME, ("node(s) were not tried for preemption this time",))
 
 ENOUGH_OF_BEST = 20
-"""Nodes that are enough if all have been compared before any is tried."""
+"""The most candidates in a large cluster, where nodes are ranked before any is tried."""
 
 TRIED_MAX, ENOUGH_OF_TRIED = 100, 10
-"""Nodes that are tried, and that are enough, if pods have to be lifted for that: it takes long."""
+"""The most nodes tried, and candidates found, when victim selection needs slow simulation."""
 
 _LONG_AGO = datetime.fromtimestamp(0, UTC)
 _PRIORITY_MIN = -(1 << 31)
@@ -40,17 +40,17 @@ _PRIORITY_MIN = -(1 << 31)
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
-    """Who has to go from a node."""
+    """A preemption candidate: a node and its victims."""
 
     node: str
     victims: tuple[PodInfo, ...]
-    """Only those that are not leaving already."""
+    """Without pods that are already terminating."""
     violations: int = 0
-    """How many of them their budgets would have kept."""
+    """The number of victims whose eviction violates a PDB."""
 
     @property
     def cost(self) -> tuple[int, int, int, int, float]:
-        """What makes one preemption better than another: the least is best."""
+        """The sort key among candidates; the lowest is best."""
         priorities = [each.priority for each in self.victims]
         most = max(priorities, default=_PRIORITY_MIN - 1)
         oldest = min(
@@ -62,15 +62,15 @@ class Preemption:
 
 @dataclass(frozen=True, slots=True)
 class Declined:
-    """Nobody is evicted."""
+    """The result when no pod is preempted."""
 
     message: str
     waits: bool = False
-    """Whether what the pod was promised before still holds."""
+    """Whether the pod keeps its current nomination."""
 
 
 class Preempting:
-    """Decides whom to evict; remembers whom until they are gone."""
+    """Selects preemption victims, and tracks them until their deletion is observed."""
 
     def __init__(self, cluster: Cluster, nominations: Nominations, rng: random.Random) -> None:
         self._cluster = cluster
@@ -79,23 +79,23 @@ class Preempting:
         self.budgets = PdbIndex()
         self._declined: tuple[Unschedulable, Declined] | None = None
         self.evicted: set[str] = set()
-        """Uids of victims whose deletion has not been seen yet."""
+        """The uids of victims whose deletion has not been observed yet."""
 
     def choose(self, pod: PodInfo, why: Unschedulable, profile: Profile) -> Preemption | Declined:
-        """Return whom to evict for a pod that no node can run, or why that would not help."""
+        """Return the best preemption for an unschedulable pod, or why preemption cannot help."""
         found = self.candidates(pod, why, profile)
         return found if isinstance(found, Declined) else best(found)
 
     def candidates(
         self, pod: PodInfo, why: Unschedulable, profile: Profile
     ) -> list[Preemption] | Declined:
-        """Return what could be done for a pod on some nodes, or why nothing would help."""
+        """Return the preemption candidates for a pod, or why there are none."""
         if profile.preemption is None:
             return Declined("")
         if refusal := self._ineligible(pod, why):
             return Declined(refusal, waits=True)
         if self._declined is not None and self._declined[0] is why:
-            return self._declined[1]  # a pod like the last one, and nothing has changed
+            return self._declined[1]  # an equivalent pod in an unchanged cluster
         if why.is_for_all:
             return Declined(told(Counter({NOT_HELPFUL: len(why.rejections)})))
         final = sum(count for reason, count in why.counts.items() if reason.is_final)
@@ -129,18 +129,18 @@ class Preempting:
         return found
 
     def pods_of(self, found: Iterable[Preemption]) -> dict[str, dict[str, PodInfo]]:
-        """Return the pods that are now on some nodes, by node and uid."""
+        """Return the current pods of the candidates' nodes, by node and uid."""
         nodes = (self._cluster.node(each.node) for each in found)
         return {node.name: dict(node.pods) for node in nodes if node is not None}
 
     def has_place(self, pod: PodInfo) -> bool:
-        """Whether a pod has got a node meanwhile."""
+        """Whether a pod has been assigned meanwhile."""
         return self._cluster.node_of(pod.uid) is not None
 
     def still(self, pod: PodInfo, chosen: Preemption, profile: Profile) -> Preemption | None:
-        """Return what is left of a preemption that was decided earlier; None if it does not help.
+        """Recheck an earlier preemption; return None if it no longer makes the pod fit.
 
-        Victims that have gone by themselves are none any more.
+        Victims that have been deleted meanwhile are dropped.
         """
         node = self._cluster.node(chosen.node)
         if node is None or node.node is None:
@@ -152,7 +152,7 @@ class Preempting:
         return replace(chosen, victims=victims)
 
     def is_leaving(self, pod: PodInfo) -> bool:
-        """Whether a pod is being deleted, or will be at once."""
+        """Whether a pod is terminating, or has just been evicted."""
         return pod.alike[1] or pod.uid in self.evicted
 
     def _ineligible(self, pod: PodInfo, why: Unschedulable) -> str:
@@ -169,7 +169,7 @@ class Preempting:
         return ""
 
     def _makes_room(self, pod: PodInfo) -> bool:
-        """Whether a pod leaves because of a preemption."""
+        """Whether a pod is terminating because of a preemption."""
         is_victim = any(
             each.type == "DisruptionTarget" and each.status == "True" and each.reason == REASON
             for each in pod.pod.status.conditions
@@ -179,7 +179,7 @@ class Preempting:
     def _in_turn(
         self, pod: PodInfo, why: Unschedulable, profile: Profile
     ) -> Iterator[tuple[NodeInfo, int]]:
-        """Yield nodes on which to try it, and for how many others each of them stands, too."""
+        """Yield the nodes to try, each with the number of equivalent nodes that it represents."""
         if self._cluster.is_large:
             from .columns.potential_nodes import potential_nodes
 
@@ -195,14 +195,14 @@ class Preempting:
                 yield node, 1
 
     def _leaving(self) -> Counter[str]:
-        """Return how many pods have been evicted that budgets have not counted yet."""
+        """Return, per PDB, the evictions that its status does not reflect yet."""
         evicted = map(self._cluster.pod, self.evicted if self.budgets else ())
         return Counter(key for pod in evicted if pod is not None for key in self.budgets.of(pod))
 
     def _may_spare(
         self, pod: PodInfo, node: NodeInfo, leaving: Counter[str], guarded: dict[Likeness, bool]
     ) -> bool:
-        """Whether anybody may go without breaking a budget; `guarded` is what is known already."""
+        """Whether the node has a victim that violates no PDB; `guarded` caches the checks."""
         for each in node.pods.values():
             if each.priority < pod.priority:
                 if each.alike not in guarded:
@@ -214,14 +214,14 @@ class Preempting:
     def _try_on(
         self, pod: PodInfo, node: NodeInfo, victims: Victims, leaving: Counter[str]
     ) -> Preemption | Rejection:
-        """Return whom a node would have to lose, and no more than that."""
+        """Return the minimal set of victims on a node, or why preemption does not help there."""
         if min(node.priorities, default=pod.priority) >= pod.priority:
             return NO_VICTIMS
         lower = [each for each in node.pods.values() if each.priority < pod.priority]
         excesses = victims.refusal(node, lower)
         if isinstance(excesses, Rejection):
             return excesses
-        if not self.budgets and not victims.is_slow:  # others stay anyway
+        if not self.budgets and not victims.is_slow:  # other pods would be reprieved anyway
             lower = [each for each in lower if any(of.held(each) for of in excesses)]
         lower.sort(key=self._importance)
         kept = set()
@@ -234,12 +234,12 @@ class Preempting:
         return Preemption(node.name, tuple(gone), sum(each.uid in kept for each in gone))
 
     def _importance(self, pod: PodInfo) -> tuple[bool, int, datetime]:
-        """Return what pods are sorted by: the most important first, those that leave last."""
+        """Return a sort key: the most important pods first, terminating pods last."""
         return self.is_leaving(pod), -pod.priority, pod.pod.metadata.creation_timestamp or _LONG_AGO
 
 
 def best(found: Iterable[Preemption]) -> Preemption:
-    """Return the preemption that costs least."""
+    """Return the preemption with the lowest cost."""
     return min(found, key=lambda each: each.cost)
 
 

@@ -1,11 +1,12 @@
 """The scheduling queue: pods are active, in backoff, or unschedulable until something changes.
 
-    add ─▶ active ─pop─▶ in flight ─refused─▶ refused ─wake─▶ backing off ─▶ active
-                              │ └──failed──▶ backing off
-                              └─ remove: bound, or deleted
+- `pop` moves an active pod in flight, by priority and then by age.
+- From there, it is removed (bound or deleted), backs off (binding failed), or is unschedulable.
+- `wake` moves unschedulable pods to backoff, or to active if their backoff has expired.
 
-Active pods go by priority, then by age. A refused pod waits for a change that could alter the mind
-of a plugin that refused it, at most `REFUSED_MAX_S`. Every pod is in one of the four at most.
+An unschedulable pod waits for an event that could change the result of a plugin that rejected it,
+at most `UNSCHEDULABLE_MAX_S`. A pod is in at most one of the four states.
+
 Source: kube-scheduler backend/queue/scheduling_queue.go.
 """
 
@@ -20,21 +21,21 @@ from .backoff import BACKOFF, Backoff
 from .framework import Change, PodInfo, Size, scheduler_of
 
 REFUSED_MAX_S = 300.0
-"""A hint that is missing costs a pod five minutes, not its life. Source: as above."""
+"""A missing queueing hint delays a pod by five minutes, not forever. Source: as above."""
 
 NO_NODES = ""
-"""Stands for the refusal of a pod when there is no node to ask a plugin about."""
+"""A pseudo plugin name for pods that are unschedulable because there are no nodes."""
 
 NO_ROOM = "NodeResourcesFit"
-"""The plugin whose mind a pod that leaves changes only at its own node."""
+"""The plugin whose result a pod's removal changes only for that pod's node."""
 
 FAILURE = "ScheduleAttemptFailure"
 _EVENTS = {change: "".join(word.title() for word in change.name.split("_")) for change in Change}
-"""What makes pods come into a part of the queue; others are named where they happen."""
+"""The `event` metric label of each change; other events are named where they occur."""
 
 
 class State(Enum):
-    """Where a pod is in the queue; the values are Kubernetes' names for its parts."""
+    """A pod's state in the queue; the values are Kubernetes' sub-queue names."""
 
     ACTIVE = "active"
     BACKING_OFF = "backoff"
@@ -43,12 +44,12 @@ class State(Enum):
 
 
 Refusal = tuple[str, Size | None]
-"""A plugin, and whom it refused, if that was for want of room."""
+"""A plugin that rejected a pod, and the pod's size if resources were insufficient."""
 
 
 @dataclass(slots=True)
 class Queued:
-    """A pod that waits, and how it fared so far."""
+    """A pending pod and its scheduling attempts."""
 
     pod: PodInfo
     number: int
@@ -59,15 +60,15 @@ class Queued:
     state: State = State.ACTIVE
     attempts: int = 0
     due_s: float = 0.0
-    """When it leaves its state by itself; for BACKING_OFF and REFUSED."""
+    """When its timer expires; for BACKING_OFF and UNSCHEDULABLE."""
     backoff_until_s: float = 0.0
     refused_by: frozenset[str] = frozenset()
     refusals: tuple[Refusal, ...] = ()
-    """While it is REFUSED."""
+    """Set while the pod is UNSCHEDULABLE."""
 
 
 class SchedulingQueue:
-    """Pods without a node. Times are of a monotonic clock and come in as arguments."""
+    """The pending pods. Times are monotonic and passed in as arguments."""
 
     def __init__(self, hints: Mapping[str, frozenset[Change]], backoff: Backoff = BACKOFF) -> None:
         self._backoff = backoff
@@ -78,33 +79,32 @@ class SchedulingQueue:
         self._refused: dict[Refusal, dict[str, Queued]] = {}  # by uid
         self._arrivals = 0
         self.incoming: Counter[tuple[str, str]] = Counter()
-        """How often pods came into which part, and why."""
+        """The number of pods added to each sub-queue, by (sub-queue, event)."""
 
     def __len__(self) -> int:
-        """How many pods wait or are in flight."""
         return len(self._pods)
 
     def left(self) -> Iterator[PodInfo]:
-        """Yield the pods that are to be decided on whether anything changes or not."""
+        """Yield the pods that will be scheduled without any further event."""
         for queued in self._pods.values():
             if queued.state is not State.REFUSED:
                 yield queued.pod
 
     def find(self, uid: str) -> Queued | None:
-        """Return a pod that waits or is in flight, to be read only."""
+        """Return a pod's queue entry; do not mutate it."""
         return self._pods.get(uid)
 
     def state_of(self, uid: str) -> State | None:
-        """Return where a pod is; None if it is not here."""
+        """Return a pod's state; None if it is not queued."""
         queued = self._pods.get(uid)
         return queued.state if queued is not None else None
 
     def counts(self) -> Counter[State]:
-        """Return how many pods are where."""
+        """Return the number of pods in each state."""
         return Counter(queued.state for queued in self._pods.values())
 
     def refusals(self) -> Counter[tuple[str, str]]:
-        """Return how many pods wait because of which plugin, by their schedulers' names."""
+        """Return the number of unschedulable pods by (plugin, scheduler name)."""
         return Counter(
             (plugin, scheduler_of(queued.pod.pod))
             for queued in self._pods.values()
@@ -113,9 +113,9 @@ class SchedulingQueue:
         )
 
     def set(self, pod: PodInfo, now_s: float = 0.0) -> None:
-        """Take a pod that appeared or changed. What it asks for may have changed: try again.
+        """Add or update a pod; a change of its spec or labels makes it active again.
 
-        A change of its status alone changes nothing here.
+        A status-only change has no effect on its state.
         """
         queued = self._pods.get(pod.uid)
         if queued is None:
@@ -129,13 +129,14 @@ class SchedulingQueue:
             self._activate(queued, "PodUpdate")
 
     def remove(self, uid: str) -> None:
-        """Drop a pod: it is bound, deleted, or not ours."""
+        """Remove a pod that is bound, deleted, or for another scheduler."""
         if (queued := self._pods.pop(uid, None)) is not None:
             self._withdraw(queued)
 
     def pop(self, now_s: float) -> Queued | None:
-        """Take the next pod; None if none is active. It stays here, in flight, until `remove`,
-        `refused` or `failed`.
+        """Return the next active pod, or None.
+
+        It stays in flight until it is removed, or requeued as unschedulable or failed.
         """
         self._release(now_s)
         while self._active:
@@ -149,7 +150,7 @@ class SchedulingQueue:
         return None
 
     def refused(self, uid: str, plugins: frozenset[str], now_s: float) -> None:
-        """Put back a pod that no node can run; empty `plugins`: there is no node."""
+        """Requeue a pod as unschedulable; empty `plugins` means that there are no nodes."""
         queued = self._pods.get(uid)
         if queued is not None:
             queued.refused_by = plugins or frozenset({NO_NODES})
@@ -163,7 +164,7 @@ class SchedulingQueue:
                 self._refused.setdefault(each, {})[uid] = queued
 
     def failed(self, uid: str, now_s: float) -> None:
-        """Put back a pod whose node was found and that could not be bound to it."""
+        """Requeue a pod with backoff after its binding failed."""
         queued = self._pods.get(uid)
         if queued is not None:
             due_s = now_s + self._backoff.after(queued.attempts)
@@ -177,10 +178,10 @@ class SchedulingQueue:
         claim: str = "",
         has_room: Callable[[Size], bool] = lambda size: True,
     ) -> None:
-        """Try again those refused pods for which one of the changes may help.
+        """Retry the unschedulable pods that one of the changes may help.
 
-        `claim`: it can help only those that use it. `has_room`: who may fit by now, of those that
-        had no room.
+        `claim` restricts this to the pods that use that PVC or ResourceClaim. `has_room` selects,
+        among the pods with insufficient resources, those that may fit now.
         """
         event = min((_EVENTS[change] for change in changes), default="")
         for queued in self._helped(changes, has_room):
@@ -192,13 +193,13 @@ class SchedulingQueue:
                 self._activate(queued, event)
 
     def next_due_s(self) -> float | None:
-        """Return when a waiting pod becomes active by itself; None if none does."""
+        """Return when the next timer expires; None if there is none."""
         while self._timers and not self._is_current(self._timers[0]):
             heapq.heappop(self._timers)
         return self._timers[0][0] if self._timers else None
 
     def _helped(self, changes: frozenset[Change], has_room: Callable[[Size], bool]) -> list[Queued]:
-        """Return the pods that were refused by a plugin whose mind may have changed."""
+        """Return the pods rejected by a plugin whose queueing hints include one of the changes."""
         found: dict[str, Queued] = {}
         for (name, size), refused in self._refused.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
@@ -211,7 +212,7 @@ class SchedulingQueue:
             self._activate(self._pods[uid], "BackoffComplete")
 
     def _withdraw(self, queued: Queued) -> None:
-        """Let a pod wait for no change any more."""
+        """Remove a pod from the index of unschedulable pods."""
         for each in queued.refusals:
             del self._refused[each][queued.pod.uid]
             if not self._refused[each]:

@@ -17,7 +17,7 @@ V = TypeVar("V")
 
 
 class ByNode(Mapping[str, V]):
-    """Something about each of some nodes, kept in order, not by name: found when it is read."""
+    """A mapping by node name whose values are stored by position and looked up lazily."""
 
     def __init__(self, names: Sequence[str]) -> None:
         self._names = names
@@ -25,19 +25,19 @@ class ByNode(Mapping[str, V]):
 
     @property
     def names(self) -> Sequence[str]:
-        """The nodes, in order. They must not change any more."""
+        """The node names, in order. They must not change afterwards."""
         return self._names
 
     @abstractmethod
     def at(self, place: int) -> V:
-        """Return what there is about the node at a place."""
+        """Return the value of the node at an index."""
 
     def counts(self) -> Counter[V]:
         """Return how many nodes have each value."""
         return Counter(map(self.at, range(len(self))))
 
     def where(self, holds: Callable[[V], bool]) -> Iterator[str]:
-        """Yield the nodes with a value for which something holds."""
+        """Yield the names of the nodes whose value satisfies the predicate."""
         return (name for place, name in enumerate(self.names) if holds(self.at(place)))
 
     def __getitem__(self, name: str) -> V:
@@ -53,24 +53,22 @@ class ByNode(Mapping[str, V]):
 
 
 class SameForAll(ByNode[V]):
-    """One thing about all of them."""
+    """The same value for every node."""
 
     def __init__(self, names: Sequence[str], value: V) -> None:
         super().__init__(names)
         self._value = value
 
     def at(self, place: int) -> V:
-        """Return it."""
         return self._value
 
     def counts(self) -> Counter[V]:
-        """Return how many there are."""
         return Counter({self._value: len(self)})
 
 
 @dataclass(frozen=True, slots=True)
 class Assigned:
-    """The pod goes to `node`; `totals` are the scores of all that could have run it."""
+    """The chosen node; `totals` are the scores of all feasible nodes."""
 
     node: str
     totals: Mapping[str, int]
@@ -83,34 +81,34 @@ class Unschedulable:
     rejections: Mapping[str, Rejection]
     """By node."""
     is_for_all: bool = False
-    """Whether the reason is the pod's own, whatever the node."""
+    """Whether a PreFilter rejected the pod, regardless of the node."""
 
     @property
     def counts(self) -> Counter[Rejection]:
-        """How many nodes there are for each reason."""
+        """The number of nodes for each rejection."""
         if isinstance(self.rejections, ByNode):
             return self.rejections.counts()
         return Counter(self.rejections.values())
 
     @property
     def plugins(self) -> frozenset[str]:
-        """Which plugins would have to change their mind."""
+        """The plugins that rejected the pod."""
         return frozenset(rejection.plugin for rejection in self.counts)
 
     @property
     def message(self) -> str:
-        """What happened, in Kubernetes' words."""
+        """The FitError message, as Kubernetes words it."""
         return told(self.counts, is_for_all=self.is_for_all)
 
     def not_final(self) -> Iterator[str]:
-        """Yield the nodes that could run the pod if others left them."""
+        """Yield the nodes whose rejection preemption might resolve."""
         if isinstance(self.rejections, ByNode):
             return self.rejections.where(lambda why: not why.is_final)
         return (name for name, why in self.rejections.items() if not why.is_final)
 
 
 def told(counts: Counter[Rejection], *, is_for_all: bool = False) -> str:
-    """Return why no node can run a pod, in Kubernetes' words; each reason with its nodes."""
+    """Format Kubernetes' FitError message: each reason with its number of nodes."""
     total = counts.total()
     if not total:
         return "no nodes available to schedule pods"
@@ -131,9 +129,9 @@ def schedule(
     rng: random.Random,
     rejection: Callable[[PodInfo, NodeInfo, Profile], Rejection | None] | None = None,
 ) -> Assigned | Unschedulable:
-    """Pick the best feasible node; ties go to `rng`, so that equal nodes fill evenly.
+    """Pick the best feasible node; `rng` breaks ties, so that equal nodes fill evenly.
 
-    `rejection` says why a node is not: the first plugin's objection, unless told otherwise.
+    `rejection` filters one node; it defaults to `first_rejection`.
     """
     judge = rejection or first_rejection
     for prefilter in profile.prefilters:
@@ -149,7 +147,7 @@ def schedule(
 
 
 def first_rejection(pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:
-    """Return the first plugin's objection; None if the node can run the pod."""
+    """Return the first filter's rejection; None if the node is feasible."""
     for plugin in profile.filters:
         if why := plugin.filter(pod, node):
             return why

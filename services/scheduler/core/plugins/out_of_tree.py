@@ -1,6 +1,6 @@
 """Wraps out-of-tree plugins, so that any exception becomes an error that names the plugin.
 
-A pod that such a plugin fails on is told so and tried again; all others are decided on as ever.
+A pod on which such a plugin fails gets that error and is retried; other pods are unaffected.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,14 +14,14 @@ TOLD: Final = {
     "prescore": 'running PreScore plugin "{}": {}',
     "score": 'running Score plugins: plugin "{}" failed with: {}',
 }
-"""What a plugin may have, and what is said when that fails. Source: framework/runtime."""
+"""The supported methods, each with its error message format. Source: framework/runtime."""
 
 
 class OutOfTreePlugin:
-    """Stands for a user's plugin; has just the methods that it has."""
+    """Wraps a user's plugin, and exposes only the methods that the plugin has."""
 
     def __init__(self, name: str, plugin: Any) -> None:
-        """Take a plugin. Raises ValueError if it could do nothing."""
+        """Raises ValueError if the plugin has none of the supported methods."""
         self.name = name
         self.wakes_on = frozenset(getattr(plugin, "wakes_on", Change))
         self._normalise: Callable[..., Mapping[str, int]] | None
@@ -37,7 +37,7 @@ class OutOfTreePlugin:
             setattr(self, method, self._guarded(TOLD[method], call))
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores on the common scale. Raises PluginError if they are not."""
+        """Normalise the scores. Raises PluginError if any is then outside 0 to 100."""
         if self._normalise is not None:
             scores = self._guarded(TOLD["score"], self._normalise)(scores)
         for node, score in scores.items():
@@ -58,7 +58,7 @@ class OutOfTreePlugin:
 
 
 def _judging(name: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """Have a refusal carry the name by which the profile knows the plugin."""
+    """Wrap a filter so that its rejections are validated and carry the registered plugin name."""
 
     def wrap(call: Callable[..., Any]) -> Callable[..., Any]:
         def judge(pod: PodInfo, *node: NodeInfo) -> Rejection | None:
@@ -75,7 +75,7 @@ def _judging(name: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 
 
 def _scoring(call: Callable[..., Any]) -> Callable[..., Any]:
-    """Have scores be whole numbers."""
+    """Wrap a score method so that it must return an int."""
 
     def score(pod: PodInfo, node: NodeInfo) -> int:
         found = call(pod, node)

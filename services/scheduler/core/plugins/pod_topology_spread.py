@@ -34,7 +34,7 @@ DEFAULTS = (
     ),
     TopologySpreadConstraint(max_skew=5, topology_key=ZONE, when_unsatisfiable="ScheduleAnyway"),
 )
-"""For pods that say nothing themselves and belong to a Service or a controller."""
+"""For pods without constraints of their own that belong to a Service or a controller."""
 
 NAME = "PodTopologySpread"
 UNEVEN = "node(s) didn't match pod topology spread constraints"
@@ -45,54 +45,56 @@ NOWHERE = Rejection(NAME, (NO_LABEL,), is_final=True)
 
 @dataclass(frozen=True, slots=True)
 class Constraint:
-    """A constraint, and whom it counts."""
+    """A topology spread constraint, with the selector of the pods that it counts."""
 
     said: TopologySpreadConstraint
     selector: Selector
 
     @property
     def key(self) -> str:
-        """The label that says what one place is."""
+        """The topologyKey."""
         return self.said.topology_key
 
 
 class Pods(Protocol):
-    """Number of like pods by place."""
+    """The number of matching pods by topology domain."""
 
     def get(self, place: str, default: int, /) -> int:
-        """Return how many there are in a place."""
+        """Return the number of matching pods in a domain."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Places:
-    """The places that a pod could go to, as far as a constraint minds."""
+    """The eligible topology domains of a constraint, with their pod counts."""
 
     pods: Pods
     count: int
     fewest: tuple[int, ...]
-    """Pods in the two places with the fewest."""
+    """The two lowest pod counts among the domains."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Domains:
-    """Where like pods are, for one constraint that must hold."""
+    """The PreFilter state of one DoNotSchedule constraint."""
 
     constraint: Constraint
     pods: Pods
     fewest: tuple[int, ...]
-    """As in `Places`; zeros if there are too few."""
+    """As in `EligibleDomains`; zeros if there are fewer domains than minDomains."""
     counts_itself: bool
     is_like: PodMatcher
-    """Whether a pod is one of those that are spread."""
+    """Whether a pod counts towards the constraint."""
 
     @property
     def most(self) -> int:
-        """How many may be in one place before the pod comes."""
+        """The most matching pods that a domain may have before the pod is added."""
         return self.constraint.said.max_skew + self.fewest[0] - self.counts_itself
 
     def most_in(self, place: str) -> int | None:
-        """Return how many may be in a place, whatever leaves it; None if any number."""
+        """Return a domain's limit, which holds however many of its pods are evicted; None
+        if none.
+        """
         if len(self.fewest) < 2:
             return None
         others = self.fewest[self.pods.get(place, 0) == self.fewest[0]]
@@ -101,16 +103,16 @@ class _Domains:
 
 @dataclass(frozen=True, slots=True)
 class _SoftConstraint:
-    """Where like pods are, for one constraint that should hold."""
+    """The PreScore state of one ScheduleAnyway constraint."""
 
     constraint: Constraint
     pods: Pods
     weight: float
-    """Lets the few pods of each small place count as much as the many of a large one."""
+    """Normalises for domain size, so that small domains weigh as much as large ones."""
 
 
 class PodTopologySpread:
-    """Rejects what would be too uneven; prefers places with few like pods."""
+    """Rejects nodes that would exceed maxSkew; prefers domains with few matching pods."""
 
     name = NAME
     wakes_on = frozenset(
@@ -134,7 +136,6 @@ class PodTopologySpread:
         self._unscored: frozenset[str] = frozenset()
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if not self.needs_labels(pod):
             return None
         for domains in self._domains(pod):
@@ -146,7 +147,7 @@ class PodTopologySpread:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield how many like pods are too many in the places of a node."""
+        """Yield how many matching pods must be evicted from the node's domains to meet maxSkew."""
         for domains in self._domains(pod) if self.needs_labels(pod) else ():
             place = node.labels.get(domains.constraint.key)
             if place is None:
@@ -159,7 +160,7 @@ class PodTopologySpread:
                 yield Excess(TOO_MANY, over, domains.is_like if counts else nothing)
 
     def prescore(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> None:
-        """Learn where like pods are, and how many places there are to choose from."""
+        """Count the matching pods per domain, and the domains among the feasible nodes."""
         found = self.constraints(pod, "ScheduleAnyway")
         keys = {each.key for each in found} if self.needs_labels(pod) else set()
         scored = [node for node in nodes if keys <= node.labels.keys()]
@@ -176,7 +177,7 @@ class PodTopologySpread:
         self._wishes = tuple(wishes)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return how many like pods are in the same places, weighted."""
+        """Return the weighted number of matching pods in the node's domains."""
         if node.name in self._unscored:
             return 0
         score = 0.0
@@ -188,7 +189,7 @@ class PodTopologySpread:
         return math.floor(score + 0.5)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores on the common scale: the fewer the better; 0 without the labels."""
+        """Scale scores so that fewer pods score higher; nodes without the labels get 0."""
         counted = [score for name, score in scores.items() if name not in self._unscored]
         if not self._wishes or not counted:
             return dict.fromkeys(scores, 0)
@@ -203,7 +204,6 @@ class PodTopologySpread:
         }
 
     def columnar(self) -> "PodTopologySpreadForm":
-        """Return the same for all nodes at once."""
         from ..columns.spread import PodTopologySpreadForm
 
         if self._form is None:
@@ -211,11 +211,15 @@ class PodTopologySpread:
         return self._form
 
     def needs_labels(self, pod: PodInfo) -> bool:
-        """Whether nodes need the labels of its constraints: not for Kubernetes' own defaults."""
+        """Whether nodes must have the constraints' topology keys; not so for the system
+        defaults.
+        """
         return self._needs_labels or bool(pod.pod.spec.topology_spread_constraints)
 
     def _domains(self, pod: PodInfo) -> tuple[_Domains, ...]:
-        """Return what is known about the constraints that must hold; the same for all nodes."""
+        """Return the state of the DoNotSchedule constraints, which is the same for all nodes;
+        cached.
+        """
         revision = self._cluster.counts.revision + self._cluster.owners.revision
         if self._last is None or self._last[0] is not pod or self._last[1] != revision:
             found = self.constraints(pod, "DoNotSchedule")
@@ -233,12 +237,12 @@ class PodTopologySpread:
         return _Domains(constraint, places.pods, fewest, counts_itself, is_like)
 
     def _places(self, pod: PodInfo, constraint: Constraint, keys: set[str]) -> Places:
-        """Return where like pods are. `keys`: labels without which a node is no place to go to."""
+        """Count the matching pods per eligible domain; nodes must have all labels in `keys`."""
         said = constraint.said
         if not self.is_limited(pod, constraint, keys):
             tally = self.count(pod, constraint.selector, constraint.key)
             count = len(self._cluster.counts.places(constraint.key))
-            empty = min(count - len(tally), 2)  # of the fewest
+            empty = min(count - len(tally), 2)  # how many of the two lowest counts are zero
             fewest = (*[0] * empty, *nsmallest(2 - empty, tally.values()))
             return Places(tally, count, fewest)
         if self._cluster.is_large:
@@ -254,13 +258,13 @@ class PodTopologySpread:
         return Places(pods, len(pods), tuple(nsmallest(2, pods.values())))
 
     def is_limited(self, pod: PodInfo, constraint: Constraint, keys: set[str]) -> bool:
-        """Whether pods on some of the nodes that have the label count for nothing."""
+        """Whether node inclusion policies or other keys may exclude nodes that have the label."""
         said = constraint.said
         picks = said.node_affinity_policy != "Ignore" and restricts_nodes(pod)
         return picks or said.node_taints_policy == "Honor" or len(keys) > 1
 
     def _counts(self, pod: PodInfo, constraint: Constraint, keys: set[str], node: NodeInfo) -> bool:
-        """Whether the pod could go to a node as far as a constraint minds: its pods count then."""
+        """Whether a node is eligible for a constraint, so that its pods are counted."""
         if not keys | {constraint.key} <= node.labels.keys():
             return False
         if constraint.said.node_affinity_policy != "Ignore" and self._affinity.filter(pod, node):
@@ -268,14 +272,16 @@ class PodTopologySpread:
         return constraint.said.node_taints_policy != "Honor" or not self._taints.filter(pod, node)
 
     def count(self, pod: PodInfo, selector: Selector, key: str) -> Tally:
-        """Return where pods are that are selected and stay; an empty selector counts none."""
+        """Count the matching non-terminating pods per domain; an empty selector matches none."""
         if selector.is_everything:
             return Tally()
         term = Term(key, selector, frozenset({pod.pod.metadata.namespace}))
         return self._cluster.counts.answer(CountQuery((term,), with_leaving=False))[key]
 
     def constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
-        """Return those of a pod, or else the default ones, about the pods it belongs with."""
+        """Return the pod's constraints for an action, or else the defaults with its owners'
+        selector.
+        """
         said = pod.pod.spec.topology_spread_constraints
         together = labels.EVERYTHING if said else self._cluster.owners.selector_of(pod.pod)
         if not said and together.is_everything:
@@ -288,7 +294,7 @@ class PodTopologySpread:
 
 
 def _is_like(selector: Selector, namespace: str, other: Pod) -> bool:
-    """Whether a pod counts as one of those that are spread."""
+    """Whether a pod counts towards a constraint."""
     meta = other.metadata
     stays = meta.namespace == namespace and meta.deletion_timestamp is None
     return stays and not selector.is_everything and selector.matches(meta.labels)

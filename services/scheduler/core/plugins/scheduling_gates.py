@@ -12,6 +12,5 @@ class SchedulingGates:
     name = "SchedulingGates"
 
     def preenqueue(self, pod: Pod) -> str:
-        """Return what a pod waits for; empty if for nothing."""
         gates = " ".join(each.name for each in pod.spec.scheduling_gates)
         return f"waiting for scheduling gates: [{gates}]" if gates else ""

@@ -18,7 +18,6 @@ class TaintToleration:
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         for taint in _taints(node):
             forbids = taint.effect in ("NoSchedule", "NoExecute")
             if forbids and not tolerates(pod.pod.spec.tolerations, taint):
@@ -27,7 +26,7 @@ class TaintToleration:
         return None
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return how many taints that the pod should avoid it does not tolerate."""
+        """Return the number of untolerated PreferNoSchedule taints."""
         tolerations = [t for t in pod.pod.spec.tolerations if t.effect in ("", "PreferNoSchedule")]
         return sum(
             taint.effect == "PreferNoSchedule" and not tolerates(tolerations, taint)
@@ -35,11 +34,11 @@ class TaintToleration:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Return the scores on the common scale: the fewer taints the better."""
+        """Scale scores so that fewer taints score higher."""
         return scaled(scores, fewer_is_better=True)
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return what a pod tolerates."""
+        """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
     def kind(self, node: NodeInfo) -> Hashable:

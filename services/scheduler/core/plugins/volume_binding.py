@@ -15,7 +15,7 @@ NAME = "VolumeBinding"
 
 
 class VolumeBinding:
-    """Rejects pods whose claims hold them up, and nodes where a volume cannot be had."""
+    """Rejects pods with unusable PVCs, and nodes on which a PVC cannot be bound or provisioned."""
 
     name = NAME
     wakes_on = frozenset(
@@ -29,21 +29,18 @@ class VolumeBinding:
         self._volumes = volumes
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
-        """Return why a pod cannot run anywhere; None if it depends on the node."""
         if not pod.claims:
             return None
         why = self._volumes.objection(pod.pod)
         return Rejection(self.name, (why,)) if why else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if not pod.claims:
             return None
         plan = self._volumes.plan(pod.pod, node)
         return Rejection(self.name, (plan,), is_final=True) if isinstance(plan, str) else None
 
     def columnar(self) -> "VolumeBindingForm":
-        """Return the same for all nodes at once."""
         from ..columns.volumes import VolumeBindingForm
 
         return VolumeBindingForm(self._volumes)

@@ -17,7 +17,7 @@ IN_USE = Rejection(NAME, (_REASON,))
 
 
 class VolumeRestrictions:
-    """Rejects pods while another one uses what they want for themselves."""
+    """Rejects a pod while another pod uses one of its ReadWriteOncePod PVCs."""
 
     name = NAME
     wakes_on = frozenset({Change.POD_REMOVED, Change.CLAIM})
@@ -26,23 +26,22 @@ class VolumeRestrictions:
         self._cluster = cluster
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if self.question(pod) is None:
             return None
         return IN_USE
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield how often others use what the pod wants for itself."""
+        """Yield the number of other users of the pod's ReadWriteOncePod PVCs."""
         alone = self._alone(pod)
         if users := sum(map(self._cluster.users, alone)):
             yield Excess(IN_USE, users, lambda other: len(alone.intersection(other.claims)))
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return whether somebody uses what the pod wants for itself; None if nobody does."""
+        """Return True if one of the pod's ReadWriteOncePod PVCs is in use, else None."""
         return any(map(self._cluster.users, self._alone(pod))) or None
 
     def kind(self, node: NodeInfo) -> Hashable:
-        """Return the same for all nodes."""
+        """Return None: the result is the same for all nodes."""
         return None
 
     def _alone(self, pod: PodInfo) -> set[str]:

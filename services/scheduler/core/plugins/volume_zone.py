@@ -14,10 +14,10 @@ LABELS = {
     "topology.kubernetes.io/zone": "topology.kubernetes.io/zone",
     "topology.kubernetes.io/region": "topology.kubernetes.io/region",
 }
-"""Labels of volumes and nodes, and what each is called today."""
+"""The topology labels of PVs and nodes, each mapped to its current name."""
 
 SEPARATOR = "__"
-"""Between the zones of a volume that is in several."""
+"""Separates the zones of a multi-zone PV."""
 
 
 class VolumeZone:
@@ -30,7 +30,6 @@ class VolumeZone:
         self._volumes = volumes
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
         if not pod.claims or LABELS.keys().isdisjoint(node.labels):
             return None
         for volume in self._volumes.volumes_of(pod.pod):
@@ -44,11 +43,11 @@ class VolumeZone:
         return None
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return where the pod's volumes are; None if they do not say."""
+        """Return the topology labels of the pod's PVs; None if they have none."""
         volumes = self._volumes.volumes_of(pod.pod) if pod.claims else ()
         said = (each.metadata.labels.items() for each in volumes)
         return frozenset(label for labels in said for label in labels if label[0] in LABELS) or None
 
     def kind(self, node: NodeInfo) -> Hashable:
-        """Return where a node is."""
+        """Return the node's topology labels."""
         return tuple(node.labels.get(key) for key in LABELS)

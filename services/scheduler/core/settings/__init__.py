@@ -1,7 +1,8 @@
 """Parses and validates a KubeSchedulerConfiguration. Pure.
 
-A field that could change a decision is honoured, or refused by name. Those that could not are
-returned, so that the scheduler can say so.
+A field that affects scheduling is either honoured or rejected by name. Fields without effect are
+returned, so that the scheduler can log them.
+
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1, pkg/scheduler/apis/config.
 """
 
@@ -20,7 +21,7 @@ from .plugins import REMOVED, Plugins
 
 BACKOFF_INITIAL_S: Final = 1
 BACKOFF_MAX_S: Final = 10
-"""What Kubernetes takes where a file says only one of the two."""
+"""Kubernetes' defaults, for validating a file that sets only one of the two."""
 
 _WITHOUT_EFFECT: Final = frozenset(
     {
@@ -38,13 +39,13 @@ A = TypeVar("A", bound=Arguments)
 
 
 class ProfileSettings(msgspec.Struct, frozen=True):
-    """What one profile sets."""
+    """The settings of one profile."""
 
     scheduler_name: str = ""
-    """Empty: the flag says."""
+    """If empty, --scheduler-name applies."""
     plugins: Plugins = Plugins()
     args: Mapping[str, Any] = {}
-    """By plugin: `Arguments` of a built-in one, what the file says of any other."""
+    """By plugin: `Arguments` for a built-in one, the raw args for any other."""
 
     def args_of(self, type_: type[A]) -> A:
         """Return the arguments of a built-in plugin."""
@@ -53,7 +54,7 @@ class ProfileSettings(msgspec.Struct, frozen=True):
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """What a file sets."""
+    """The parsed configuration file."""
 
     profiles: tuple[ProfileSettings, ...] = (ProfileSettings(),)
     extenders: tuple[Extender, ...] = ()
@@ -82,9 +83,9 @@ class _File(Part, frozen=True):
 
 
 def settings_of(tree: Any) -> tuple[Settings, tuple[str, ...]]:
-    """Return what a file sets, and its fields without effect.
+    """Return a file's settings, and its ignored fields.
 
-    Raises ValueError with the path of each field that is wrong.
+    Raises ValueError with the path of each invalid field.
     """
     for name, wanted in _HEAD.items():
         if isinstance(tree, dict) and tree.get(name) != wanted:
@@ -106,7 +107,7 @@ def settings_of(tree: Any) -> tuple[Settings, tuple[str, ...]]:
 
 
 def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
-    """Yield what is set in vain: the search for devices is limited by steps, not by time."""
+    """Yield the ignored profile fields; device allocation is limited by steps, not by time."""
     for at, profile in enumerate(profiles):
         if profile.percentage_of_nodes_to_score is not None:
             yield f"profiles[{at}].percentageOfNodesToScore"

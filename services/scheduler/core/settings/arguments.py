@@ -25,18 +25,18 @@ WEIGHT_MAX: Final = 100
 
 
 class Arguments(Part, frozen=True, kw_only=True):
-    """What `pluginConfig` says to one plugin."""
+    """The `pluginConfig` args of one plugin."""
 
     api_version: str = ""
     kind: str = ""
 
 
 class ResourceWeight(Part, frozen=True):
-    """How much a resource counts."""
+    """A resource and its weight in scoring."""
 
     name: str
     weight: int = 1
-    """0 stands for 1, too."""
+    """0 is treated as 1."""
 
     def __post_init__(self) -> None:
         if not self.weight:
@@ -44,7 +44,7 @@ class ResourceWeight(Part, frozen=True):
 
 
 class Point(Part, frozen=True):
-    """A score for a utilization in percent; between two points it is on the line."""
+    """A score for a utilization percentage; values between points are interpolated."""
 
     utilization: int
     score: int
@@ -56,7 +56,6 @@ class Ratio(Part, frozen=True):
     shape: tuple[Point, ...] = ()
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the shape."""
         path = f"{path}.shape"
         if not self.shape:
             yield required(path)
@@ -75,7 +74,7 @@ DEFAULT_RESOURCES: Final = (ResourceWeight(CPU), ResourceWeight(MEMORY))
 
 
 class ScoringStrategy(Part, frozen=True):
-    """Whether nodes are filled evenly, or one after the other."""
+    """LeastAllocated, MostAllocated or RequestedToCapacityRatio, with the resource weights."""
 
     type: str = ""
     resources: tuple[ResourceWeight, ...] = DEFAULT_RESOURCES
@@ -86,7 +85,6 @@ class ScoringStrategy(Part, frozen=True):
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the strategy."""
         by_ratio = "RequestedToCapacityRatio"
         if self.type not in ("LeastAllocated", "MostAllocated", by_ratio):
             known = ("LeastAllocated", "MostAllocated", by_ratio)
@@ -101,15 +99,14 @@ class ScoringStrategy(Part, frozen=True):
 
 
 class NodeResourcesFitArgs(Arguments, frozen=True):
-    """How nodes are compared, and of which resources they need not have enough."""
+    """The scoring strategy, and the resources that the filter ignores."""
 
     ignored_resources: tuple[str, ...] = ()
     ignored_resource_groups: tuple[str, ...] = ()
-    """What is before the slash in the names of resources."""
+    """Resource name prefixes, up to the slash."""
     scoring_strategy: ScoringStrategy = ScoringStrategy("LeastAllocated")
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         for at, name in enumerate(self.ignored_resources):
             for detail in names.qualified_name(name):
                 yield invalid(f"{path}.ignoredResources[{at}]", name, detail)
@@ -123,7 +120,7 @@ class NodeResourcesFitArgs(Arguments, frozen=True):
 
 
 class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
-    """Which resources shall be used in proportion."""
+    """The resources whose utilization is balanced."""
 
     resources: tuple[ResourceWeight, ...] = DEFAULT_RESOURCES
 
@@ -132,7 +129,6 @@ class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         seen = set()
         for at, each in enumerate(self.resources):
             if each.name in seen:
@@ -143,25 +139,23 @@ class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
 
 
 class InterPodAffinityArgs(Arguments, frozen=True):
-    """What the rules of pods that have their place count for those to come."""
+    """How the affinity terms of existing pods affect the scores of incoming pods."""
 
     hard_pod_affinity_weight: int = 1
     ignore_preferred_terms_of_existing_pods: bool = False
-    """For pods that prefer nothing about others themselves."""
+    """Applies only to incoming pods without preferred terms of their own."""
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         weight = self.hard_pod_affinity_weight
         yield from within(f"{path}.hardPodAffinityWeight", weight, 0, WEIGHT_MAX)
 
 
 class NodeAffinityArgs(Arguments, frozen=True):
-    """An affinity that all pods have, whatever they say themselves."""
+    """A node affinity that is added to every pod."""
 
     added_affinity: NodeAffinity | None = None
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         if self.added_affinity is None:
             return
         ignored = "DuringSchedulingIgnoredDuringExecution"
@@ -199,13 +193,12 @@ def _is_one_integer(values: Sequence[str]) -> bool:
 
 
 class PodTopologySpreadArgs(Arguments, frozen=True):
-    """Constraints of pods that have none themselves."""
+    """The default constraints for pods that have none."""
 
     default_constraints: tuple[TopologySpreadConstraint, ...] = ()
     defaulting_type: Literal["System", "List"] = "System"
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         if self.default_constraints and self.defaulting_type != "List":
             detail = "when .defaultConstraints are not empty"
             yield invalid(f"{path}.defaultingType", self.defaulting_type, detail)
@@ -232,13 +225,12 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
 
 
 class DefaultPreemptionArgs(Arguments, frozen=True):
-    """On how many nodes an eviction is tried out before the best is taken."""
+    """How many preemption candidates are collected before the best is chosen."""
 
     min_candidate_nodes_percentage: int = 10
     min_candidate_nodes_absolute: int = 100
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         share, count = self.min_candidate_nodes_percentage, self.min_candidate_nodes_absolute
         yield from within(f"{path}.minCandidateNodesPercentage", share, 0, 100)
         if count < 0:
@@ -249,7 +241,7 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
             yield invalid(f"{path}.minCandidateNodesPercentage", share, detail)
 
     def candidates(self, nodes: int) -> int:
-        """Return how many nodes that could do are enough, in a cluster of `nodes`."""
+        """Return the number of candidates to collect among `nodes` nodes."""
         share = nodes * self.min_candidate_nodes_percentage // 100
         return max(share, self.min_candidate_nodes_absolute)
 
@@ -261,7 +253,6 @@ class VolumeBindingArgs(Arguments, frozen=True):
     shape: tuple[Point, ...] | None = None
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         if self.bind_timeout_seconds < 0:
             detail = "invalid BindTimeoutSeconds, should not be a negative value"
             yield invalid(f"{path}.bindTimeoutSeconds", self.bind_timeout_seconds, detail)
@@ -270,18 +261,17 @@ class VolumeBindingArgs(Arguments, frozen=True):
 
 
 class DynamicResourcesArgs(Arguments, frozen=True):
-    """How long devices may be searched for on one node, and waited for."""
+    """The timeouts for allocating devices on one node, and for their binding conditions."""
 
     filter_timeout: str = "10s"
     binding_timeout: str = "600s"
 
     @property
     def binding_timeout_s(self) -> float:
-        """How long a pod waits for devices that take time."""
+        """The timeout for device binding conditions."""
         return durations.parse(self.binding_timeout) / 1e9
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the arguments."""
         for key, text, least_ns, detail in (
             ("filterTimeout", self.filter_timeout, 0, "must be zero or positive"),
             ("bindingTimeout", self.binding_timeout, 10**9, "must be at least 1 second"),

@@ -20,14 +20,14 @@ _SECOND: Final = 1e9
 
 
 class ManagedResource(Part, frozen=True):
-    """An extended resource that an extender looks after."""
+    """An extended resource that an extender manages."""
 
     name: str
     ignored_by_scheduler: bool = False
 
 
 class TlsConfig(Part, frozen=True):
-    """How an extender is known, and who we are to it. Data goes before files."""
+    """The TLS client settings for an extender. Inline data takes precedence over files."""
 
     insecure: bool = False
     server_name: str = ""
@@ -39,7 +39,6 @@ class TlsConfig(Part, frozen=True):
     ca_data: str = ""
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with it."""
         if self.insecure and (self.ca_file or self.ca_data):
             yield forbidden(f"{path}.insecure", "may not be set together with a CA")
         if bool(self.cert_file or self.cert_data) != bool(self.key_file or self.key_data):
@@ -53,7 +52,7 @@ class TlsConfig(Part, frozen=True):
 
 
 class Extender(Part, frozen=True, kw_only=True):
-    """One extender. A verb that is empty stands for what it does not do."""
+    """One extender. An empty verb means that it does not support that call."""
 
     url_prefix: str
     filter_verb: str = ""
@@ -65,24 +64,23 @@ class Extender(Part, frozen=True, kw_only=True):
     tls_config: TlsConfig | None = None
     http_timeout: str = TIMEOUT
     node_cache_capable: bool = False
-    """It knows the nodes, and is told their names only."""
+    """Whether the extender caches nodes, so that only node names are sent."""
     managed_resources: tuple[ManagedResource, ...] = ()
-    """If there are any, only pods that ask for one concern it."""
+    """If set, the extender is called only for pods that request one of these."""
     ignorable: bool = False
-    """Its failures hold up nobody."""
+    """Whether scheduling continues when the extender fails."""
 
     @property
     def timeout_s(self) -> float:
-        """How long it may take to answer."""
+        """The HTTP timeout in seconds."""
         return durations.parse(self.http_timeout) / _SECOND or durations.parse(TIMEOUT) / _SECOND
 
     @property
     def managed(self) -> frozenset[str]:
-        """Names of the resources that it looks after."""
+        """The names of the managed resources."""
         return frozenset(each.name for each in self.managed_resources)
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with it."""
         if not self.url_prefix.startswith(("http://", "https://")):
             yield invalid(
                 f"{path}.urlPrefix", self.url_prefix, "must begin with http:// or https://"
@@ -107,7 +105,7 @@ class Extender(Part, frozen=True, kw_only=True):
 
 
 def faults_of_all(path: str, extenders: Sequence[Extender]) -> Faults:
-    """Yield what is wrong with extenders, each and together."""
+    """Yield the validation errors of each extender, and of the list as a whole."""
     seen: set[str] = set()
     for at, each in enumerate(extenders):
         yield from each.faults(f"{path}[{at}]")
@@ -122,7 +120,7 @@ def faults_of_all(path: str, extenders: Sequence[Extender]) -> Faults:
 
 
 def _is_extended(name: str) -> bool:
-    """Whether a resource is one that Kubernetes itself does not know."""
+    """Whether a name is that of an extended resource."""
     domain, _, _ = name.rpartition("/")
     return (
         bool(domain) and not domain.endswith("kubernetes.io") and not name.startswith("requests.")

@@ -17,15 +17,15 @@ _PLACE = re.compile(r" - at `\$(?P<path>[^`]*)`$")
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """A part of the file, under Kubernetes' names."""
+    """The base of all sections of the file: camelCase names, and no unknown fields."""
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with it; `path` is where it stands."""
+        """Yield the section's validation errors; `path` is its field path."""
         yield from ()
 
 
 def converted(tree: Any, type_: type[T], path: str = "") -> T:
-    """Return a part of the file as a value. Raises ValueError with the path of the field."""
+    """Decode a section of the file. Raises ValueError with the path of the invalid field."""
     try:
         return msgspec.convert(tree, type_)
     except msgspec.ValidationError as error:
@@ -47,6 +47,6 @@ def forbidden(path: str, detail: str) -> Cause:
 
 
 def within(path: str, value: int, least: int, most: int) -> Faults:
-    """Yield a fault unless a number is in a range."""
+    """Yield a validation error if a number is outside a range."""
     if not least <= value <= most:
         yield invalid(path, value, f"not in valid range [{least}, {most}]")

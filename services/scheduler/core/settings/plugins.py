@@ -16,20 +16,20 @@ REMOVED: Final = ("AzureDiskLimits", "CinderLimits", "EBSLimits", "GCEPDLimits")
 
 
 class Choice(Part, frozen=True):
-    """A plugin by its name; its weight counts where it scores, and 0 stands for 1."""
+    """A plugin name and its score weight; a weight of 0 is treated as 1."""
 
     name: str
     weight: int | None = None
 
 
 class PluginSet(Part, frozen=True):
-    """What a profile changes at one extension point."""
+    """The enabled and disabled plugins at one extension point."""
 
     enabled: tuple[Choice, ...] = ()
     disabled: tuple[Choice, ...] = ()
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong, as far as it does not depend on what plugins there are."""
+        """Yield the validation errors that do not depend on which plugins exist."""
         seen = set()
         for at, each in enumerate(self.enabled):
             where = f"{path}.enabled[{at}].name"
@@ -42,12 +42,12 @@ class PluginSet(Part, frozen=True):
             seen.add(each.name)
 
     def disables(self, name: str) -> bool:
-        """Whether a plugin is not to come from elsewhere."""
+        """Whether the plugin is disabled, by name or by `*`."""
         return any(each.name in (name, ALL) for each in self.disabled)
 
 
 class Plugins(Part, frozen=True):
-    """What a profile changes about its plugins."""
+    """A profile's changes to the default plugins."""
 
     pre_enqueue: PluginSet = PluginSet()
     queue_sort: PluginSet = PluginSet()
@@ -62,16 +62,15 @@ class Plugins(Part, frozen=True):
     bind: PluginSet = PluginSet()
     post_bind: PluginSet = PluginSet()
     multi_point: PluginSet = PluginSet()
-    """Holds for all points at which a plugin can do something."""
+    """Applies to every extension point that a plugin implements."""
 
     def faults(self, path: str) -> Faults:
-        """Yield what is wrong with the sets."""
         for field in self.__struct_fields__:
             found: PluginSet = getattr(self, field)
             yield from found.faults(f"{path}.{json_name(field)}")
 
     def named(self) -> Iterator[tuple[str, str, str]]:
-        """Yield every plugin that is enabled by name, its extension point, and the path of both."""
+        """Yield the name, extension point and field path of every explicitly enabled plugin."""
         for field in self.__struct_fields__:
             found: PluginSet = getattr(self, field)
             for at, each in enumerate(found.enabled):
@@ -79,20 +78,20 @@ class Plugins(Part, frozen=True):
 
 
 POINTS: Final = tuple(name for name in Plugins.__struct_fields__ if name != "multi_point")
-"""The extension points, in the order in which a pod comes to them."""
+"""The extension points, in execution order."""
 
 Does = Callable[[str, str], bool]
-"""Whether a plugin, by name, does something at an extension point."""
+"""Whether a plugin, by name, implements an extension point."""
 
 
 def json_name(field: str) -> str:
-    """Return what the file calls a field."""
+    """Return a field's camelCase name in the file."""
     first, *rest = field.split("_")
     return first + "".join(map(str.capitalize, rest))
 
 
 def everywhere(defaults: tuple[Choice, ...], plugins: Plugins) -> tuple[Choice, ...]:
-    """Return what a profile has enabled at every point: Kubernetes' own, and what it adds."""
+    """Return a profile's multiPoint plugins: the defaults merged with its own."""
     said = plugins.multi_point
     own = {each.name: each for each in said.enabled}
     kept = [own.pop(each.name, each) for each in defaults if not said.disables(each.name)]
@@ -102,7 +101,7 @@ def everywhere(defaults: tuple[Choice, ...], plugins: Plugins) -> tuple[Choice, 
 def chosen(point: str, plugins: Plugins, general: tuple[Choice, ...], does: Does) -> dict[str, int]:
     """Return the plugins at an extension point, in order, with their weights.
 
-    Those enabled just there come first if they are enabled in general, too, else last.
+    Those enabled at this point come first if multiPoint enables them too, and otherwise last.
     """
     said: PluginSet = getattr(plugins, point)
     here = {each.name: each for each in said.enabled}
