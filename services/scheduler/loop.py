@@ -184,7 +184,7 @@ class Scheduler:
         """Have a pod wait; return what is to be done about it. Raises PluginError."""
         refusal = self.preemptor.refused(pod, why, profile)
         self._ended(pod.uid, Result.UNSCHEDULABLE)
-        self.queue.refused(pod.uid, why.plugins, self._now_s())
+        self.queue.mark_unschedulable(pod.uid, why.plugins, self._now_s())
         return self._carry_out(pod, why, refusal)
 
     async def _consult(self, pod: PodInfo, totals: Mapping[str, int], profile: Profile) -> None:
@@ -240,7 +240,7 @@ class Scheduler:
         """Do what is to be done about a refused pod, and try again those whom it helps."""
         helped = await refusal | await self._binding_cycle.devices.refused(pod, why)
         for uid in sorted(helped):
-            if self.queue.state_of(uid) is State.REFUSED:
+            if self.queue.state_of(uid) is State.UNSCHEDULABLE:
                 self.queue.failed(uid, self._now_s())
                 self._woken.set()
 

@@ -75,9 +75,11 @@ class Preemptor:
         there = self._preempting.pods_of(found)
         try:
             chosen = await self._extenders.preempt(pod.pod, found, there)
-            if pod.uid not in self._asking or self._preempting.has_place(pod):
+            if pod.uid not in self._asking or self._preempting.is_assigned(pod):
                 return frozenset()
-            left = [now for each in chosen if (now := self._preempting.still(pod, each, profile))]
+            left = [
+                now for each in chosen if (now := self._preempting.revalidate(pod, each, profile))
+            ]
         except (ExtenderError, PluginError) as error:
             return await self._tell(pod, _declined(pod, why, str(error)))
         finally:
@@ -135,9 +137,9 @@ class Preemptor:
         if (budget := new or old) is not None:
             key = f"{budget.metadata.namespace}/{budget.metadata.name}"
             if new is not None:
-                self._preempting.budgets[key] = new
+                self._preempting.pdbs[key] = new
             else:
-                self._preempting.budgets.pop(key, None)
+                self._preempting.pdbs.pop(key, None)
 
 
 def _declined(pod: PodInfo, why: Unschedulable, text: str) -> str:

@@ -33,7 +33,7 @@ class World:
         self.nominations = Nominations(self.cluster)
         self.preempting = Preempting(self.cluster, self.nominations, rng)
         for app in generated.APPS:
-            self.preempting.budgets[f"default/{app}"] = self.budget(app)
+            self.preempting.pdbs[f"default/{app}"] = self.budget(app)
 
     def budget(self, app: str) -> PodDisruptionBudget:
         tree = {
@@ -111,7 +111,7 @@ def test_computed_victims_match_simulated_victims(seed: int) -> None:
 
 def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
     world = World(Random(1), nodes=COLUMNS_MIN)
-    world.preempting.budgets.clear()
+    world.preempting.pdbs.clear()
     declined = preemptions = 0
     for number in range(600):
         pod = world.pod(f"pod-{number}")

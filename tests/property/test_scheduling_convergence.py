@@ -18,7 +18,7 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.queue import REFUSED_MAX_S, SchedulingQueue
+from pybernetes.services.scheduler.core.queue import UNSCHEDULABLE_MAX_S, SchedulingQueue
 from pybernetes.services.scheduler.core.schedule import Assigned
 from tests.support import generated_clusters as generated
 
@@ -59,7 +59,7 @@ class World:
             pod = queued.pod
             found = decide(pod, self.profile, self.cluster, self.nominations, self.rng)
             if not isinstance(found, Assigned):
-                self.queue.refused(pod.uid, found.plugins, self.now_s)
+                self.queue.mark_unschedulable(pod.uid, found.plugins, self.now_s)
                 continue
             self.cluster.assume(pod, found.node)
             self.queue.remove(pod.uid)
@@ -146,4 +146,4 @@ def test_no_schedulable_pod_stays_pending(seed: int) -> None:
                 pod = PodInfo.of(msgspec.convert(tree, Pod))
                 found = decide(pod, world.profile, world.cluster, world.nominations, world.rng)
                 assert not isinstance(found, Assigned), (world.now_s, uid, tree["spec"])
-    assert world.now_s < REFUSED_MAX_S
+    assert world.now_s < UNSCHEDULABLE_MAX_S

@@ -8,7 +8,7 @@ from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
 
 from .framework import PodInfo
-from .pod_needs import KNOWN_MAX
+from .pod_needs import CACHE_MAX
 
 
 class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
@@ -50,7 +50,7 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         cache_key = meta.namespace, frozenset(meta.labels.items())
         found = self._matches.get(cache_key)
         if found is None:
-            if len(self._matches) >= KNOWN_MAX:
+            if len(self._matches) >= CACHE_MAX:
                 self._matches.clear()
             found = self._matches[cache_key] = tuple(
                 key for key, selector in selectors.items() if selector.matches(meta.labels)

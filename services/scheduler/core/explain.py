@@ -143,8 +143,8 @@ def describe_queue_state(queued: Queued, now_s: float) -> str:
             return "is being scheduled"
         case State.BACKING_OFF:
             return f"failed {_times(queued.attempts)} and will be retried in {due_s:.1f} s"
-        case State.REFUSED:
-            plugins = ", ".join(sorted(filter(None, queued.refused_by))) or "the lack of nodes"
+        case State.UNSCHEDULABLE:
+            plugins = ", ".join(sorted(filter(None, queued.rejected_by))) or "the lack of nodes"
             text = f"is unschedulable because of {plugins}"
             return f"{text}; it was rejected {_times(queued.attempts)}"
 

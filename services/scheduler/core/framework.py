@@ -19,7 +19,7 @@ from pybernetes.machinery.host_ports import HostPort
 from pybernetes.machinery.pod_resources import PODS, Amounts
 
 from .pod_needs import Likeness, capped, likeness_of, needs_of
-from .pod_terms import NONE, PodTerms, terms_of
+from .pod_terms import NO_TERMS, PodTerms, terms_of
 from .settings.arguments import DefaultPreemptionArgs, DynamicResourcesArgs, VolumeBindingArgs
 
 SCORE_MAX = 100
@@ -81,7 +81,7 @@ class PodInfo:
     """Its PVCs, as namespace/name."""
     device_claims: tuple[str, ...] = ()
     """Its ResourceClaims, as namespace/name."""
-    terms: PodTerms = NONE
+    terms: PodTerms = NO_TERMS
     """Its terms about other pods, such as affinity and anti-affinity."""
 
     @classmethod

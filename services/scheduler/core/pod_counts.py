@@ -17,16 +17,16 @@ from .framework import NodeInfo, PodInfo
 from .pod_needs import Likeness
 from .pod_terms import Preference, Term
 
-QUESTIONS_MAX = 2000
+QUERIES_MAX = 2000
 """The most cached queries per namespace; beyond it, the least recently used is evicted."""
 
-SAID_MIN = 100
+TERMS_MIN = 100
 """The minimum number of assigned pods' terms before unused ones are pruned."""
 
 NODE = ""
 """A pseudo topology key whose value is the node's name."""
 
-ANYWHERE = ""
+ANY_NAMESPACE = ""
 """The namespace key of a term that may span several namespaces."""
 
 
@@ -35,20 +35,20 @@ class CountQuery:
     """A query for the number of pods that match all of some terms."""
 
     terms: tuple[Term, ...]
-    with_leaving: bool = True
+    with_terminating: bool = True
     """Whether terminating pods count."""
 
-    def means(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
+    def matches(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
         """Whether a pod counts; `namespace` holds the labels of its namespace."""
-        if not self.with_leaving and pod.metadata.deletion_timestamp is not None:
+        if not self.with_terminating and pod.metadata.deletion_timestamp is not None:
             return False
-        return all(term.means(pod, namespace) for term in self.terms)
+        return all(term.matches(pod, namespace) for term in self.terms)
 
     @property
     def only_namespace(self) -> str:
         """The single namespace of all terms; `ANY_NAMESPACE` if there may be several."""
-        about = {term.only_namespace for term in self.terms}
-        return next(iter(about)) if len(about) == 1 else ANYWHERE
+        namespaces = {term.only_namespace for term in self.terms}
+        return next(iter(namespaces)) if len(namespaces) == 1 else ANY_NAMESPACE
 
 
 class Tally(Counter[str]):
@@ -59,16 +59,16 @@ class Tally(Counter[str]):
     copy_of: object = None
     """The array copy, owned by columns/counts.py."""
 
-    def shift(self, place: str, by: int) -> None:
+    def shift(self, domain: str, delta: int) -> None:
         """Add `delta` to a domain's count."""
-        self[place] += by
-        if not self[place]:
-            del self[place]
+        self[domain] += delta
+        if not self[domain]:
+            del self[domain]
         if self.touched is not None:
-            self.touched.add(place)
+            self.touched.add(domain)
 
 
-Places = dict[str, Tally]
+TalliesByKey = dict[str, Tally]
 """By topology key."""
 
 K = TypeVar("K")
@@ -77,14 +77,14 @@ K = TypeVar("K")
 class PodMatcher:
     """A pod predicate that returns 0 or 1, cached for pods with equal labels."""
 
-    def __init__(self, means: Callable[[Pod], bool]) -> None:
-        self._means = means
-        self._known: dict[Likeness, bool] = {}
+    def __init__(self, predicate: Callable[[Pod], bool]) -> None:
+        self._predicate = predicate
+        self._cache: dict[Likeness, bool] = {}
 
     def __call__(self, pod: PodInfo) -> int:
-        found = self._known.get(pod.alike)
+        found = self._cache.get(pod.alike)
         if found is None:
-            found = self._known[pod.alike] = self._means(pod.pod)
+            found = self._cache[pod.alike] = self._predicate(pod.pod)
         return found
 
 
@@ -95,7 +95,7 @@ class _PodGroup:
     example: Pod
     nodes: Counter[str] = field(default_factory=Counter)
     """The number of these pods by node."""
-    counted: dict[CountQuery, Places] = field(default_factory=dict)
+    counted: dict[CountQuery, TalliesByKey] = field(default_factory=dict)
     """The queries that match these pods."""
 
 
@@ -104,38 +104,38 @@ class _PlacedTerms(Generic[K]):
 
     def __init__(self, term_of: Callable[[K], Term]) -> None:
         self._term_of = term_of
-        self._places: dict[K, Tally] = {}
-        self._room = SAID_MIN
-        self._known: OrderedDict[Likeness, list[tuple[K, Tally]]] = OrderedDict()
+        self._tallies: dict[K, Tally] = {}
+        self._capacity = TERMS_MIN
+        self._cache: OrderedDict[Likeness, list[tuple[K, Tally]]] = OrderedDict()
 
-    def count(self, entry: K, node: NodeInfo, by: int) -> None:
+    def count(self, entry: K, node: NodeInfo, delta: int) -> None:
         """Add `delta` pods with this term on a node."""
-        places = self._places.get(entry)
-        if places is None:
-            if len(self._places) >= self._room:
-                self._places = {key: each for key, each in self._places.items() if each}
-                self._room = max(SAID_MIN, 2 * len(self._places))
-            places = self._places[entry] = Tally()
-            self._known.clear()
-        if (place := value_of(node, self._term_of(entry).topology_key)) is not None:
-            places.shift(place, by)
+        tallies = self._tallies.get(entry)
+        if tallies is None:
+            if len(self._tallies) >= self._capacity:
+                self._tallies = {key: each for key, each in self._tallies.items() if each}
+                self._capacity = max(TERMS_MIN, 2 * len(self._tallies))
+            tallies = self._tallies[entry] = Tally()
+            self._cache.clear()
+        if (domain := value_of(node, self._term_of(entry).topology_key)) is not None:
+            tallies.shift(domain, delta)
 
-    def about(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
+    def matching(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
         """Yield the terms that match a pod, each with its pod count per domain."""
-        found = self._known.get(pod.alike)
+        found = self._cache.get(pod.alike)
         if found is None:
-            found = self._known[pod.alike] = [
-                (entry, places)
-                for entry, places in self._places.items()
-                if self._term_of(entry).means(pod.pod, namespace)
+            found = self._cache[pod.alike] = [
+                (entry, tallies)
+                for entry, tallies in self._tallies.items()
+                if self._term_of(entry).matches(pod.pod, namespace)
             ]
-            if len(self._known) > QUESTIONS_MAX:
-                self._known.popitem(last=False)
-        return ((entry, places) for entry, places in found if places)
+            if len(self._cache) > QUERIES_MAX:
+                self._cache.popitem(last=False)
+        return ((entry, tallies) for entry, tallies in found if tallies)
 
     def forget_namespaces(self) -> None:
         """Clear the match cache after a namespace's labels changed."""
-        self._known.clear()
+        self._cache.clear()
 
 
 class PodCounts:
@@ -149,9 +149,11 @@ class PodCounts:
         self._nodes: dict[str, NodeInfo] = {}
         self._values: dict[str, Counter[str]] = {}  # number of nodes by label and value
         # by namespace, or `ANY_NAMESPACE`
-        self._questions: dict[str, dict[CountQuery, Places]] = {}
-        self._apart: _PlacedTerms[Term] = _PlacedTerms(lambda term: term)
-        self._wishes: _PlacedTerms[Preference] = _PlacedTerms(lambda wish: wish.term)
+        self._queries: dict[str, dict[CountQuery, TalliesByKey]] = {}
+        self._anti_affinity: _PlacedTerms[Term] = _PlacedTerms(lambda term: term)
+        self._scoring_terms: _PlacedTerms[Preference] = _PlacedTerms(
+            lambda preference: preference.term
+        )
 
     def labels_of(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""
@@ -162,17 +164,17 @@ class PodCounts:
         if self.labels_of(name) == labels:
             return False
         self._labels[name] = labels
-        for question in list(self._questions.get(ANYWHERE, ())):
-            self._forget(question)
-        self._apart.forget_namespaces()
-        self._wishes.forget_namespaces()
+        for query in list(self._queries.get(ANY_NAMESPACE, ())):
+            self._evict_query(query)
+        self._anti_affinity.forget_namespaces()
+        self._scoring_terms.forget_namespaces()
         self.revision += 1
         return True
 
     def remove_namespace(self, name: str) -> None:
         self._labels.pop(name, None)
 
-    def places(self, topology_key: str) -> Collection[str]:
+    def domains(self, topology_key: str) -> Collection[str]:
         """Return the values that nodes have for a label."""
         return self._values.get(topology_key, ())
 
@@ -198,90 +200,92 @@ class PodCounts:
         """Uncount a pod; the node must be unchanged since the pod was added."""
         self._count(pod, node, -1)
 
-    def answer(self, question: CountQuery) -> Places:
+    def answer(self, query: CountQuery) -> TalliesByKey:
         """Return a query's pod counts per domain. The result is live: the next event changes it."""
-        known = self._questions.setdefault(question.only_namespace, {})
-        places = known.pop(question, None)
-        if places is None:
-            if len(known) >= QUESTIONS_MAX:
-                self._forget(next(iter(known)))
-            places = self._count_all(question)
-        known[question] = places
-        return places
+        cached = self._queries.setdefault(query.only_namespace, {})
+        tallies = cached.pop(query, None)
+        if tallies is None:
+            if len(cached) >= QUERIES_MAX:
+                self._evict_query(next(iter(cached)))
+            tallies = self._count_all(query)
+        cached[query] = tallies
+        return tallies
 
-    def kept_apart(self, pod: PodInfo) -> list[tuple[Term, Tally]]:
+    def existing_anti_affinity(self, pod: PodInfo) -> list[tuple[Term, Tally]]:
         """Return the existing pods' anti-affinity terms that match `pod`, with their counts."""
-        return list(self._apart.about(pod, self.labels_of(pod.alike[0])))
+        return list(self._anti_affinity.matching(pod, self.labels_of(pod.alike[0])))
 
-    def wished(self, pod: PodInfo, required_weight: int) -> list[tuple[str, Tally, int]]:
+    def existing_scoring_terms(
+        self, pod: PodInfo, required_weight: int
+    ) -> list[tuple[str, Tally, int]]:
         """Return the existing pods' scoring terms that match `pod`, as (key, counts, weight).
 
         `required_weight` is the weight of their required affinity terms.
         """
-        said = self._wishes.about(pod, self.labels_of(pod.alike[0]))
+        matching = self._scoring_terms.matching(pod, self.labels_of(pod.alike[0]))
         return [
-            (wish.term.topology_key, places, weight)
-            for wish, places in said
-            if (weight := required_weight if wish.is_required else wish.weight)
+            (preference.term.topology_key, tallies, weight)
+            for preference, tallies in matching
+            if (weight := required_weight if preference.is_required else preference.weight)
         ]
 
-    def _count_node(self, node: NodeInfo, by: int) -> None:
+    def _count_node(self, node: NodeInfo, delta: int) -> None:
         self.revision += 1
         for key, value in node.labels.items():
             values = self._values.setdefault(key, Counter())
-            values[value] += by
+            values[value] += delta
             if not values[value]:
                 del values[value]
 
-    def _count(self, pod: PodInfo, node: NodeInfo, by: int) -> None:
+    def _count(self, pod: PodInfo, node: NodeInfo, delta: int) -> None:
         self.revision += 1
-        alike = self._alike(pod)
-        alike.nodes[node.name] += by
-        if not alike.nodes[node.name]:
-            del alike.nodes[node.name]
-        for places in alike.counted.values():
-            _shift(places, node, by)
-        if not alike.nodes:
+        group = self._group_of(pod)
+        group.nodes[node.name] += delta
+        if not group.nodes[node.name]:
+            del group.nodes[node.name]
+        for tallies in group.counted.values():
+            _shift(tallies, node, delta)
+        if not group.nodes:
             del self._pods[pod.alike[0]][pod.alike]
-        for term in pod.terms.apart:
-            self._apart.count(term, node, by)
-        for wish in pod.terms.wishes:
-            self._wishes.count(wish, node, by)
+        for term in pod.terms.anti_affinity:
+            self._anti_affinity.count(term, node, delta)
+        for preference in pod.terms.scoring_terms:
+            self._scoring_terms.count(preference, node, delta)
 
-    def _alike(self, pod: PodInfo) -> _PodGroup:
+    def _group_of(self, pod: PodInfo) -> _PodGroup:
         """Return a pod's group; a new group is matched against all cached queries."""
         namespace = pod.alike[0]
-        there = self._pods.setdefault(namespace, {})
-        found = there.get(pod.alike)
+        groups = self._pods.setdefault(namespace, {})
+        found = groups.get(pod.alike)
         if found is None:
-            found = there[pod.alike] = _PodGroup(pod.pod)
+            found = groups[pod.alike] = _PodGroup(pod.pod)
             labels = self.labels_of(namespace)
-            for about in (namespace, ANYWHERE):
-                for question, places in self._questions.get(about, {}).items():
-                    if question.means(pod.pod, labels):
-                        found.counted[question] = places
+            for namespace_key in (namespace, ANY_NAMESPACE):
+                for query, tallies in self._queries.get(namespace_key, {}).items():
+                    if query.matches(pod.pod, labels):
+                        found.counted[query] = tallies
         return found
 
-    def _count_all(self, question: CountQuery) -> Places:
-        places: Places = {term.topology_key: Tally() for term in question.terms}
-        for namespace, alike in self._within(question):
-            if question.means(alike.example, self.labels_of(namespace)):
-                alike.counted[question] = places
-                for name, count in alike.nodes.items():
-                    _shift(places, self._nodes[name], count)
-        return places
+    def _count_all(self, query: CountQuery) -> TalliesByKey:
+        tallies: TalliesByKey = {term.topology_key: Tally() for term in query.terms}
+        for namespace, group in self._groups_for(query):
+            if query.matches(group.example, self.labels_of(namespace)):
+                group.counted[query] = tallies
+                for name, count in group.nodes.items():
+                    _shift(tallies, self._nodes[name], count)
+        return tallies
 
-    def _forget(self, question: CountQuery) -> None:
-        del self._questions[question.only_namespace][question]
-        for _, alike in self._within(question):
-            alike.counted.pop(question, None)
+    def _evict_query(self, query: CountQuery) -> None:
+        del self._queries[query.only_namespace][query]
+        for _, group in self._groups_for(query):
+            group.counted.pop(query, None)
 
-    def _within(self, question: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
+    def _groups_for(self, query: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
         """Yield the pod groups that a query may match, with their namespaces."""
-        only = question.only_namespace
+        only = query.only_namespace
         for namespace in (only,) if only else self._pods:
-            for alike in self._pods.get(namespace, {}).values():
-                yield namespace, alike
+            for group in self._pods.get(namespace, {}).values():
+                yield namespace, group
 
 
 def value_of(node: NodeInfo, topology_key: str) -> str | None:
@@ -289,7 +293,7 @@ def value_of(node: NodeInfo, topology_key: str) -> str | None:
     return node.name if topology_key == NODE else node.labels.get(topology_key)
 
 
-def _shift(places: Places, node: NodeInfo, by: int) -> None:
-    for key, counts in places.items():
+def _shift(tallies: TalliesByKey, node: NodeInfo, delta: int) -> None:
+    for key, counts in tallies.items():
         if (value := value_of(node, key)) is not None:
-            counts.shift(value, by)
+            counts.shift(value, delta)

@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.host_ports import HostPort, occupied_by
 from pybernetes.machinery.pod_resources import Amounts
 
-KNOWN_MAX: Final = 10_000
+CACHE_MAX: Final = 10_000
 """The most cached templates or label sets; beyond it, the cache is cleared."""
 
 Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
@@ -20,8 +20,8 @@ Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
 AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
-_alike: Final[dict[Likeness, Likeness]] = {}
-_known: Final[dict[bytes, "PodNeeds"]] = {}
+_interned: Final[dict[Likeness, Likeness]] = {}
+_cache: Final[dict[bytes, "PodNeeds"]] = {}
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -42,7 +42,7 @@ def needs_of(spec: PodSpec) -> PodNeeds:
         for each in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
-    found = _known.get(key)
+    found = _cache.get(key)
     if found is None:
         sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
         found = PodNeeds(
@@ -50,9 +50,9 @@ def needs_of(spec: PodSpec) -> PodNeeds:
             capped(resources.requested(spec, resources.DEFAULT_REQUESTS)),
             occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
         )
-        if len(_known) >= KNOWN_MAX:
-            _known.clear()
-        _known[key] = found
+        if len(_cache) >= CACHE_MAX:
+            _cache.clear()
+        _cache[key] = found
     return found
 
 
@@ -64,6 +64,6 @@ def capped(amounts: Amounts) -> Amounts:
 def likeness_of(meta: ObjectMeta) -> Likeness:
     """Return the interned identity by which other pods' terms match a pod."""
     found = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
-    if len(_alike) >= KNOWN_MAX:
-        _alike.clear()
-    return _alike.setdefault(found, found)
+    if len(_interned) >= CACHE_MAX:
+        _interned.clear()
+    return _interned.setdefault(found, found)

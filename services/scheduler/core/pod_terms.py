@@ -25,7 +25,7 @@ class Term:
     namespace_selector: Selector = labels.NOTHING
     """Selects additional namespaces."""
 
-    def means(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
+    def matches(self, pod: Pod, namespace: Mapping[str, str]) -> bool:
         """Whether a pod matches; `namespace` holds the labels of its namespace."""
         is_inside = pod.metadata.namespace in self.namespaces
         if not is_inside and not self.namespace_selector.matches(namespace):
@@ -54,24 +54,24 @@ class Preference:
 class PodTerms:
     """A pod's affinity and anti-affinity terms."""
 
-    near: tuple[Term, ...] = ()
-    apart: tuple[Term, ...] = ()
+    affinity: tuple[Term, ...] = ()
+    anti_affinity: tuple[Term, ...] = ()
     preferences: tuple[Preference, ...] = ()
 
     @property
-    def wishes(self) -> Iterator[Preference]:
+    def scoring_terms(self) -> Iterator[Preference]:
         """The terms of an assigned pod that affect the scores of incoming pods."""
         yield from self.preferences
-        for term in self.near:
+        for term in self.affinity:
             yield Preference(term, is_required=True)
 
 
-NONE = PodTerms()
+NO_TERMS = PodTerms()
 
-KNOWN_MAX: Final = 10_000
+CACHE_MAX: Final = 10_000
 """The most cached templates; beyond it, the cache is cleared."""
 
-_known: Final[dict[tuple[str, bytes], PodTerms]] = {}
+_cache: Final[dict[tuple[str, bytes], PodTerms]] = {}
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -79,26 +79,28 @@ def terms_of(pod: Pod) -> PodTerms:
     """Return a pod's affinity terms; cached, so that pods of one template share them."""
     affinity = pod.spec.affinity
     if affinity is None or (affinity.pod_affinity is None and affinity.pod_anti_affinity is None):
-        return NONE
+        return NO_TERMS
     key = pod.metadata.namespace, _encode((affinity.pod_affinity, affinity.pod_anti_affinity))
-    found = _known.get(key)
+    found = _cache.get(key)
     if found is None:
-        if len(_known) >= KNOWN_MAX:
-            _known.clear()
-        found = _known[key] = _terms_of(pod, affinity)
+        if len(_cache) >= CACHE_MAX:
+            _cache.clear()
+        found = _cache[key] = _terms_of(pod, affinity)
     return found
 
 
 def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:
-    near, apart = affinity.pod_affinity, affinity.pod_anti_affinity
+    pod_affinity, pod_anti_affinity = affinity.pod_affinity, affinity.pod_anti_affinity
     preferences = []
-    for to_pods, sign in ((near, 1), (apart, -1)):
-        if to_pods is not None:
+    for rules, sign in ((pod_affinity, 1), (pod_anti_affinity, -1)):
+        if rules is not None:
             preferences += [
                 Preference(_term(pod, each.pod_affinity_term), sign * each.weight)
-                for each in to_pods.preferred_during_scheduling_ignored_during_execution
+                for each in rules.preferred_during_scheduling_ignored_during_execution
             ]
-    return PodTerms(_required(pod, near), _required(pod, apart), tuple(preferences))
+    return PodTerms(
+        _required(pod, pod_affinity), _required(pod, pod_anti_affinity), tuple(preferences)
+    )
 
 
 def _required(pod: Pod, rules: PodAffinity | PodAntiAffinity | None) -> tuple[Term, ...]:

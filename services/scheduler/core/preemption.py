@@ -16,7 +16,7 @@ from .disruption_budgets import PdbIndex
 from .framework import NodeInfo, PodInfo, Profile, Rejection
 from .nominations import Nominations
 from .pod_needs import Likeness
-from .schedule import Unschedulable, told
+from .schedule import Unschedulable, format_fit_error
 from .victims import Victims
 
 NAME = "DefaultPreemption"
@@ -28,13 +28,13 @@ NOT_HELPFUL = Rejection(NAME, ("Preemption is not helpful for scheduling",))
 
 NOT_TRIED = Rejection(NAME, ("node(s) were not tried for preemption this time",))
 
-ENOUGH_OF_BEST = 20
+RANKED_CANDIDATES_MAX = 20
 """The most candidates in a large cluster, where nodes are ranked before any is tried."""
 
-TRIED_MAX, ENOUGH_OF_TRIED = 100, 10
+TRIED_MAX, SLOW_CANDIDATES_MAX = 100, 10
 """The most nodes tried, and candidates found, when victim selection needs slow simulation."""
 
-_LONG_AGO = datetime.fromtimestamp(0, UTC)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 _PRIORITY_MIN = -(1 << 31)
 
 
@@ -52,12 +52,12 @@ class Preemption:
     def cost(self) -> tuple[int, int, int, int, float]:
         """The sort key among candidates; the lowest is best."""
         priorities = [each.priority for each in self.victims]
-        most = max(priorities, default=_PRIORITY_MIN - 1)
+        highest = max(priorities, default=_PRIORITY_MIN - 1)
         oldest = min(
-            (_created_s(each) for each in self.victims if each.priority == most), default=0
+            (_created_s(each) for each in self.victims if each.priority == highest), default=0
         )
         total = sum(each - _PRIORITY_MIN for each in priorities)
-        return self.violations, most, total, len(priorities), -oldest
+        return self.violations, highest, total, len(priorities), -oldest
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Declined:
     """The result when no pod is preempted."""
 
     message: str
-    waits: bool = False
+    keeps_nomination: bool = False
     """Whether the pod keeps its current nomination."""
 
 
@@ -76,55 +76,59 @@ class Preempting:
         self._cluster = cluster
         self._nominations = nominations
         self._rng = rng
-        self.budgets = PdbIndex()
+        self.pdbs = PdbIndex()
         self._declined: tuple[Unschedulable, Declined] | None = None
         self.evicted: set[str] = set()
         """The uids of victims whose deletion has not been observed yet."""
 
-    def choose(self, pod: PodInfo, why: Unschedulable, profile: Profile) -> Preemption | Declined:
+    def choose(
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
+    ) -> Preemption | Declined:
         """Return the best preemption for an unschedulable pod, or why preemption cannot help."""
-        found = self.candidates(pod, why, profile)
+        found = self.candidates(pod, unschedulable, profile)
         return found if isinstance(found, Declined) else best(found)
 
     def candidates(
-        self, pod: PodInfo, why: Unschedulable, profile: Profile
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> list[Preemption] | Declined:
         """Return the preemption candidates for a pod, or why there are none."""
         if profile.preemption is None:
             return Declined("")
-        if refusal := self._ineligible(pod, why):
-            return Declined(refusal, waits=True)
-        if self._declined is not None and self._declined[0] is why:
+        if refusal := self._ineligible(pod, unschedulable):
+            return Declined(refusal, keeps_nomination=True)
+        if self._declined is not None and self._declined[0] is unschedulable:
             return self._declined[1]  # an equivalent pod in an unchanged cluster
-        if why.is_for_all:
-            return Declined(told(Counter({NOT_HELPFUL: len(why.rejections)})))
-        final = sum(count for reason, count in why.counts.items() if reason.is_final)
-        answers = Counter({NOT_HELPFUL: final})
+        if unschedulable.is_for_all:
+            return Declined(format_fit_error(Counter({NOT_HELPFUL: len(unschedulable.rejections)})))
+        final = sum(count for reason, count in unschedulable.counts.items() if reason.is_final)
+        rejections = Counter({NOT_HELPFUL: final})
         victims = Victims(pod, profile, self._cluster, self._nominations)
-        enough = profile.preemption.candidates(len(why.rejections) - final)
+        limit = profile.preemption.candidates(len(unschedulable.rejections) - final)
         if self._cluster.is_large:
-            enough = min(enough, ENOUGH_OF_BEST)
+            limit = min(limit, RANKED_CANDIDATES_MAX)
         if victims.is_slow:
-            enough = min(enough, ENOUGH_OF_TRIED)
-        leaving = self._leaving()
+            limit = min(limit, SLOW_CANDIDATES_MAX)
+        pending = self._pending_disruptions()
         found: list[Preemption] = []
-        keeps_budgets, guarded = False, dict[Likeness, bool]()
-        for tried, (node, count) in enumerate(self._in_turn(pod, why, profile)):
+        respects_pdbs, guarded = False, dict[Likeness, bool]()
+        for tried, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
             if victims.is_slow and tried == TRIED_MAX:
-                answers[NOT_TRIED] = len(why.rejections) - answers.total()
+                rejections[NOT_TRIED] = len(unschedulable.rejections) - rejections.total()
                 break
-            if len(found) >= enough and not self._may_spare(pod, node, leaving, guarded):
+            if len(found) >= limit and not self._has_unprotected_victim(
+                pod, node, pending, guarded
+            ):
                 continue
-            answer = self._try_on(pod, node, victims, leaving)
-            if isinstance(answer, Rejection):
-                answers[answer] += count
+            result = self._select_victims(pod, node, victims, pending)
+            if isinstance(result, Rejection):
+                rejections[result] += count
                 continue
-            found.append(answer)
-            keeps_budgets |= not answer.violations
-            if len(found) >= enough and keeps_budgets:
+            found.append(result)
+            respects_pdbs |= not result.violations
+            if len(found) >= limit and respects_pdbs:
                 break
         if not found:
-            self._declined = why, Declined(told(answers))
+            self._declined = unschedulable, Declined(format_fit_error(rejections))
             return self._declined[1]
         return found
 
@@ -133,11 +137,11 @@ class Preempting:
         nodes = (self._cluster.node(each.node) for each in found)
         return {node.name: dict(node.pods) for node in nodes if node is not None}
 
-    def has_place(self, pod: PodInfo) -> bool:
+    def is_assigned(self, pod: PodInfo) -> bool:
         """Whether a pod has been assigned meanwhile."""
         return self._cluster.node_of(pod.uid) is not None
 
-    def still(self, pod: PodInfo, chosen: Preemption, profile: Profile) -> Preemption | None:
+    def revalidate(self, pod: PodInfo, chosen: Preemption, profile: Profile) -> Preemption | None:
         """Recheck an earlier preemption; return None if it no longer makes the pod fit.
 
         Victims that have been deleted meanwhile are dropped.
@@ -155,20 +159,20 @@ class Preempting:
         """Whether a pod is terminating, or has just been evicted."""
         return pod.alike[1] or pod.uid in self.evicted
 
-    def _ineligible(self, pod: PodInfo, why: Unschedulable) -> str:
+    def _ineligible(self, pod: PodInfo, unschedulable: Unschedulable) -> str:
         if pod.pod.spec.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
-        place = self._nominations.node_of(pod.uid)
-        promised = why.rejections.get(place) if place else None
-        if promised is None or promised.is_final:
+        nominated = self._nominations.node_of(pod.uid)
+        rejection = unschedulable.rejections.get(nominated) if nominated else None
+        if rejection is None or rejection.is_final:
             return ""
-        node = self._cluster.node(place)
+        node = self._cluster.node(nominated)
         for each in node.pods.values() if node is not None else ():
-            if each.priority < pod.priority and self._makes_room(each):
+            if each.priority < pod.priority and self._is_preempted(each):
                 return "not eligible due to a terminating pod on the nominated node."
         return ""
 
-    def _makes_room(self, pod: PodInfo) -> bool:
+    def _is_preempted(self, pod: PodInfo) -> bool:
         """Whether a pod is terminating because of a preemption."""
         is_victim = any(
             each.type == "DisruptionTarget" and each.status == "True" and each.reason == REASON
@@ -176,43 +180,43 @@ class Preempting:
         )
         return pod.uid in self.evicted or (self.is_leaving(pod) and is_victim)
 
-    def _in_turn(
-        self, pod: PodInfo, why: Unschedulable, profile: Profile
+    def _nodes_to_try(
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Iterator[tuple[NodeInfo, int]]:
         """Yield the nodes to try, each with the number of equivalent nodes that it represents."""
         if self._cluster.is_large:
             from .columns.potential_nodes import potential_nodes
 
             yield from potential_nodes(
-                pod, why, profile, self._cluster, self._nominations, self._rng
+                pod, unschedulable, profile, self._cluster, self._nominations, self._rng
             )
             return
-        names = [*why.not_final()]
+        names = [*unschedulable.resolvable_nodes()]
         start = self._rng.randrange(len(names)) if names else 0
         for name in (*names[start:], *names[:start]):
             node = self._cluster.node(name)
             if node is not None and node.node is not None:
                 yield node, 1
 
-    def _leaving(self) -> Counter[str]:
+    def _pending_disruptions(self) -> Counter[str]:
         """Return, per PDB, the evictions that its status does not reflect yet."""
-        evicted = map(self._cluster.pod, self.evicted if self.budgets else ())
-        return Counter(key for pod in evicted if pod is not None for key in self.budgets.of(pod))
+        evicted = map(self._cluster.pod, self.evicted if self.pdbs else ())
+        return Counter(key for pod in evicted if pod is not None for key in self.pdbs.of(pod))
 
-    def _may_spare(
-        self, pod: PodInfo, node: NodeInfo, leaving: Counter[str], guarded: dict[Likeness, bool]
+    def _has_unprotected_victim(
+        self, pod: PodInfo, node: NodeInfo, pending: Counter[str], guarded: dict[Likeness, bool]
     ) -> bool:
         """Whether the node has a victim that violates no PDB; `guarded` caches the checks."""
         for each in node.pods.values():
             if each.priority < pod.priority:
                 if each.alike not in guarded:
-                    guarded[each.alike] = bool(self.budgets.violating([each], leaving))
+                    guarded[each.alike] = bool(self.pdbs.violating([each], pending))
                 if not guarded[each.alike]:
                     return True
         return False
 
-    def _try_on(
-        self, pod: PodInfo, node: NodeInfo, victims: Victims, leaving: Counter[str]
+    def _select_victims(
+        self, pod: PodInfo, node: NodeInfo, victims: Victims, pending: Counter[str]
     ) -> Preemption | Rejection:
         """Return the minimal set of victims on a node, or why preemption does not help there."""
         if min(node.priorities, default=pod.priority) >= pod.priority:
@@ -221,21 +225,21 @@ class Preempting:
         excesses = victims.refusal(node, lower)
         if isinstance(excesses, Rejection):
             return excesses
-        if not self.budgets and not victims.is_slow:  # other pods would be reprieved anyway
-            lower = [each for each in lower if any(of.held(each) for of in excesses)]
+        if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
+            lower = [each for each in lower if any(excess.held(each) for excess in excesses)]
         lower.sort(key=self._importance)
-        kept = set()
-        if self.budgets:
-            staying = [each for each in lower if not self.is_leaving(each)]
-            kept = self.budgets.violating(staying, leaving)
-            lower.sort(key=lambda each: each.uid not in kept)
-        gone = victims.among(node, lower, excesses)
-        gone = [each for each in gone if not self.is_leaving(each)]
-        return Preemption(node.name, tuple(gone), sum(each.uid in kept for each in gone))
+        violating = set()
+        if self.pdbs:
+            active = [each for each in lower if not self.is_leaving(each)]
+            violating = self.pdbs.violating(active, pending)
+            lower.sort(key=lambda each: each.uid not in violating)
+        evicted = victims.among(node, lower, excesses)
+        evicted = [each for each in evicted if not self.is_leaving(each)]
+        return Preemption(node.name, tuple(evicted), sum(each.uid in violating for each in evicted))
 
     def _importance(self, pod: PodInfo) -> tuple[bool, int, datetime]:
         """Return a sort key: the most important pods first, terminating pods last."""
-        return self.is_leaving(pod), -pod.priority, pod.pod.metadata.creation_timestamp or _LONG_AGO
+        return self.is_leaving(pod), -pod.priority, pod.pod.metadata.creation_timestamp or _EPOCH
 
 
 def best(found: Iterable[Preemption]) -> Preemption:

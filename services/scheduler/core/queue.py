@@ -20,13 +20,13 @@ from pybernetes.machinery.dataclass import dataclass
 from .backoff import BACKOFF, Backoff
 from .framework import Change, PodInfo, Size, scheduler_of
 
-REFUSED_MAX_S = 300.0
+UNSCHEDULABLE_MAX_S = 300.0
 """A missing queueing hint delays a pod by five minutes, not forever. Source: as above."""
 
 NO_NODES = ""
 """A pseudo plugin name for pods that are unschedulable because there are no nodes."""
 
-NO_ROOM = "NodeResourcesFit"
+FIT_PLUGIN = "NodeResourcesFit"
 """The plugin whose result a pod's removal changes only for that pod's node."""
 
 FAILURE = "ScheduleAttemptFailure"
@@ -39,11 +39,11 @@ class State(Enum):
 
     ACTIVE = "active"
     BACKING_OFF = "backoff"
-    REFUSED = "unschedulable"
+    UNSCHEDULABLE = "unschedulable"
     IN_FLIGHT = ""
 
 
-Refusal = tuple[str, Size | None]
+RejectionKey = tuple[str, Size | None]
 """A plugin that rejected a pod, and the pod's size if resources were insufficient."""
 
 
@@ -55,15 +55,15 @@ class Queued:
     number: int
     """Order of arrival."""
     arrived_s: float = 0.0
-    taken_s: float = 0.0
+    popped_s: float = 0.0
     """When the last attempt began."""
     state: State = State.ACTIVE
     attempts: int = 0
     due_s: float = 0.0
     """When its timer expires; for BACKING_OFF and UNSCHEDULABLE."""
     backoff_until_s: float = 0.0
-    refused_by: frozenset[str] = frozenset()
-    refusals: tuple[Refusal, ...] = ()
+    rejected_by: frozenset[str] = frozenset()
+    rejection_keys: tuple[RejectionKey, ...] = ()
     """Set while the pod is UNSCHEDULABLE."""
 
 
@@ -76,7 +76,7 @@ class SchedulingQueue:
         self._pods: dict[str, Queued] = {}
         self._active: list[tuple[int, int, str]] = []  # heap; stale entries are skipped
         self._timers: list[tuple[float, int, str]] = []  # heap; likewise
-        self._refused: dict[Refusal, dict[str, Queued]] = {}  # by uid
+        self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}  # by uid
         self._arrivals = 0
         self.incoming: Counter[tuple[str, str]] = Counter()
         """The number of pods added to each sub-queue, by (sub-queue, event)."""
@@ -87,7 +87,7 @@ class SchedulingQueue:
     def left(self) -> Iterator[PodInfo]:
         """Yield the pods that will be scheduled without any further event."""
         for queued in self._pods.values():
-            if queued.state is not State.REFUSED:
+            if queued.state is not State.UNSCHEDULABLE:
                 yield queued.pod
 
     def find(self, uid: str) -> Queued | None:
@@ -103,13 +103,13 @@ class SchedulingQueue:
         """Return the number of pods in each state."""
         return Counter(queued.state for queued in self._pods.values())
 
-    def refusals(self) -> Counter[tuple[str, str]]:
+    def unschedulable_counts(self) -> Counter[tuple[str, str]]:
         """Return the number of unschedulable pods by (plugin, scheduler name)."""
         return Counter(
             (plugin, scheduler_of(queued.pod.pod))
             for queued in self._pods.values()
-            if queued.state is State.REFUSED
-            for plugin in queued.refused_by - {NO_NODES}
+            if queued.state is State.UNSCHEDULABLE
+            for plugin in queued.rejected_by - {NO_NODES}
         )
 
     def set(self, pod: PodInfo, now_s: float = 0.0) -> None:
@@ -123,15 +123,15 @@ class SchedulingQueue:
             queued = self._pods[pod.uid] = Queued(pod, self._arrivals, now_s)
             self._activate(queued, "PodAdd")
             return
-        asks_the_same = _asks_the_same(queued.pod, pod)
+        is_unchanged = _has_same_requirements(queued.pod, pod)
         queued.pod = pod
-        if queued.state is State.REFUSED and not asks_the_same:
+        if queued.state is State.UNSCHEDULABLE and not is_unchanged:
             self._activate(queued, "PodUpdate")
 
     def remove(self, uid: str) -> None:
         """Remove a pod that is bound, deleted, or for another scheduler."""
         if (queued := self._pods.pop(uid, None)) is not None:
-            self._withdraw(queued)
+            self._unindex(queued)
 
     def pop(self, now_s: float) -> Queued | None:
         """Return the next active pod, or None.
@@ -145,23 +145,23 @@ class SchedulingQueue:
             if queued is not None and queued.number == number and queued.state is State.ACTIVE:
                 queued.state = State.IN_FLIGHT
                 queued.attempts += 1
-                queued.taken_s = now_s
+                queued.popped_s = now_s
                 return queued
         return None
 
-    def refused(self, uid: str, plugins: frozenset[str], now_s: float) -> None:
+    def mark_unschedulable(self, uid: str, plugins: frozenset[str], now_s: float) -> None:
         """Requeue a pod as unschedulable; empty `plugins` means that there are no nodes."""
         queued = self._pods.get(uid)
         if queued is not None:
-            queued.refused_by = plugins or frozenset({NO_NODES})
+            queued.rejected_by = plugins or frozenset({NO_NODES})
             queued.backoff_until_s = now_s + self._backoff.after(queued.attempts)
-            self._wait(queued, State.REFUSED, now_s + REFUSED_MAX_S, FAILURE)
+            self._wait(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE)
             size = queued.pod.size
-            queued.refusals = tuple(
-                (name, size if name == NO_ROOM else None) for name in queued.refused_by
+            queued.rejection_keys = tuple(
+                (name, size if name == FIT_PLUGIN else None) for name in queued.rejected_by
             )
-            for each in queued.refusals:
-                self._refused.setdefault(each, {})[uid] = queued
+            for each in queued.rejection_keys:
+                self._unschedulable.setdefault(each, {})[uid] = queued
 
     def failed(self, uid: str, now_s: float) -> None:
         """Requeue a pod with backoff after its binding failed."""
@@ -184,7 +184,7 @@ class SchedulingQueue:
         among the pods with insufficient resources, those that may fit now.
         """
         event = min((_EVENTS[change] for change in changes), default="")
-        for queued in self._helped(changes, has_room):
+        for queued in self._affected(changes, has_room):
             if claim and claim not in (*queued.pod.claims, *queued.pod.device_claims):
                 continue
             if queued.backoff_until_s > now_s:
@@ -198,12 +198,14 @@ class SchedulingQueue:
             heapq.heappop(self._timers)
         return self._timers[0][0] if self._timers else None
 
-    def _helped(self, changes: frozenset[Change], has_room: Callable[[Size], bool]) -> list[Queued]:
+    def _affected(
+        self, changes: frozenset[Change], has_room: Callable[[Size], bool]
+    ) -> list[Queued]:
         """Return the pods rejected by a plugin whose queueing hints include one of the changes."""
         found: dict[str, Queued] = {}
-        for (name, size), refused in self._refused.items():
+        for (name, size), pods in self._unschedulable.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
-                found |= refused
+                found |= pods
         return [*found.values()]
 
     def _release(self, now_s: float) -> None:
@@ -211,22 +213,22 @@ class SchedulingQueue:
             _, _, uid = heapq.heappop(self._timers)
             self._activate(self._pods[uid], "BackoffComplete")
 
-    def _withdraw(self, queued: Queued) -> None:
+    def _unindex(self, queued: Queued) -> None:
         """Remove a pod from the index of unschedulable pods."""
-        for each in queued.refusals:
-            del self._refused[each][queued.pod.uid]
-            if not self._refused[each]:
-                del self._refused[each]
-        queued.refusals = ()
+        for each in queued.rejection_keys:
+            del self._unschedulable[each][queued.pod.uid]
+            if not self._unschedulable[each]:
+                del self._unschedulable[each]
+        queued.rejection_keys = ()
 
     def _activate(self, queued: Queued, event: str) -> None:
-        self._withdraw(queued)
+        self._unindex(queued)
         queued.state = State.ACTIVE
         self.incoming[State.ACTIVE.value, event] += 1
         heapq.heappush(self._active, (-queued.pod.priority, queued.number, queued.pod.uid))
 
     def _wait(self, queued: Queued, state: State, due_s: float, event: str) -> None:
-        self._withdraw(queued)
+        self._unindex(queued)
         queued.state = state
         self.incoming[state.value, event] += 1
         queued.due_s = due_s
@@ -239,10 +241,10 @@ class SchedulingQueue:
             queued is not None
             and queued.number == number
             and queued.due_s == due_s
-            and queued.state in (State.BACKING_OFF, State.REFUSED)
+            and queued.state in (State.BACKING_OFF, State.UNSCHEDULABLE)
         )
 
 
-def _asks_the_same(old: PodInfo, new: PodInfo) -> bool:
+def _has_same_requirements(old: PodInfo, new: PodInfo) -> bool:
     one, other = old.pod, new.pod
     return one.spec == other.spec and one.metadata.labels == other.metadata.labels

@@ -21,7 +21,7 @@ class ByNode(Mapping[str, V]):
 
     def __init__(self, names: Sequence[str]) -> None:
         self._names = names
-        self._places: dict[str, int] | None = None
+        self._indexes: dict[str, int] | None = None
 
     @property
     def names(self) -> Sequence[str]:
@@ -29,21 +29,21 @@ class ByNode(Mapping[str, V]):
         return self._names
 
     @abstractmethod
-    def at(self, place: int) -> V:
+    def at(self, index: int) -> V:
         """Return the value of the node at an index."""
 
     def counts(self) -> Counter[V]:
         """Return how many nodes have each value."""
         return Counter(map(self.at, range(len(self))))
 
-    def where(self, holds: Callable[[V], bool]) -> Iterator[str]:
+    def where(self, predicate: Callable[[V], bool]) -> Iterator[str]:
         """Yield the names of the nodes whose value satisfies the predicate."""
-        return (name for place, name in enumerate(self.names) if holds(self.at(place)))
+        return (name for index, name in enumerate(self.names) if predicate(self.at(index)))
 
     def __getitem__(self, name: str) -> V:
-        if self._places is None:
-            self._places = {each: place for place, each in enumerate(self.names)}
-        return self.at(self._places[name])
+        if self._indexes is None:
+            self._indexes = {each: index for index, each in enumerate(self.names)}
+        return self.at(self._indexes[name])
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.names)
@@ -59,7 +59,7 @@ class SameForAll(ByNode[V]):
         super().__init__(names)
         self._value = value
 
-    def at(self, place: int) -> V:
+    def at(self, index: int) -> V:
         return self._value
 
     def counts(self) -> Counter[V]:
@@ -98,16 +98,16 @@ class Unschedulable:
     @property
     def message(self) -> str:
         """The FitError message, as Kubernetes words it."""
-        return told(self.counts, is_for_all=self.is_for_all)
+        return format_fit_error(self.counts, is_for_all=self.is_for_all)
 
-    def not_final(self) -> Iterator[str]:
+    def resolvable_nodes(self) -> Iterator[str]:
         """Yield the nodes whose rejection preemption might resolve."""
         if isinstance(self.rejections, ByNode):
-            return self.rejections.where(lambda why: not why.is_final)
-        return (name for name, why in self.rejections.items() if not why.is_final)
+            return self.rejections.where(lambda rejection: not rejection.is_final)
+        return (name for name, rejection in self.rejections.items() if not rejection.is_final)
 
 
-def told(counts: Counter[Rejection], *, is_for_all: bool = False) -> str:
+def format_fit_error(counts: Counter[Rejection], *, is_for_all: bool = False) -> str:
     """Format Kubernetes' FitError message: each reason with its number of nodes."""
     total = counts.total()
     if not total:
@@ -115,8 +115,8 @@ def told(counts: Counter[Rejection], *, is_for_all: bool = False) -> str:
     if is_for_all:
         return f"0/{total} nodes are available: {', '.join(next(iter(counts)).reasons)}."
     by_reason: Counter[str] = Counter()
-    for why, count in counts.items():
-        for reason in why.reasons if count else ():
+    for rejection, count in counts.items():
+        for reason in rejection.reasons if count else ():
             by_reason[reason] += count
     reasons = ", ".join(sorted(f"{count} {reason}" for reason, count in by_reason.items()))
     return f"0/{total} nodes are available: {reasons}."
@@ -133,11 +133,13 @@ def schedule(
 
     `rejection` filters one node; it defaults to `first_rejection`.
     """
-    judge = rejection or first_rejection
+    run_filters = rejection or first_rejection
     for prefilter in profile.prefilters:
-        if why := prefilter.prefilter(pod):
-            return Unschedulable({node.name: why for node in nodes}, is_for_all=True)
-    rejections = {node.name: why for node in nodes if (why := judge(pod, node, profile))}
+        if rejected := prefilter.prefilter(pod):
+            return Unschedulable({node.name: rejected for node in nodes}, is_for_all=True)
+    rejections = {
+        node.name: rejected for node in nodes if (rejected := run_filters(pod, node, profile))
+    }
     feasible = [node for node in nodes if node.name not in rejections]
     if not feasible:
         return Unschedulable(rejections)
@@ -149,8 +151,8 @@ def schedule(
 def first_rejection(pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:
     """Return the first filter's rejection; None if the node is feasible."""
     for plugin in profile.filters:
-        if why := plugin.filter(pod, node):
-            return why
+        if rejection := plugin.filter(pod, node):
+            return rejection
     return None
 
 

@@ -75,7 +75,7 @@ class Volumes:
             if not index[key]:
                 del index[key]
 
-    def objection(self, pod: Pod) -> str:
+    def claims_error(self, pod: Pod) -> str:
         """Return why a pod cannot run anywhere now; empty if its claims do not hold it up."""
         for name, is_ephemeral in _names(pod):
             claim = self.claims.get(f"{pod.metadata.namespace}/{name}")

@@ -43,7 +43,7 @@ class Attempts:
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
         """Count an attempt."""
         key = result.value, scheduler_of(queued.pod.pod)
-        _of(self.took_s, key, ATTEMPT_S).observe(now_s - queued.taken_s)
+        _of(self.took_s, key, ATTEMPT_S).observe(now_s - queued.popped_s)
         if result is Result.SCHEDULED:
             tries = queued.attempts
             label = str(tries) if tries < TOLD_APART_MAX else f"{TOLD_APART_MAX}+"

@@ -104,7 +104,7 @@ class SchedulerMetrics:
             "scheduler_unschedulable_pods",
             "Unschedulable pods, by plugin; a pod counts for each plugin that rejects it.",
             ("plugin", "profile"),
-            queue.refusals().items(),
+            queue.unschedulable_counts().items(),
         )
         yield labelled(
             "scheduler_queue_incoming_pods_total",

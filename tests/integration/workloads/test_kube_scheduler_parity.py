@@ -215,7 +215,7 @@ def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
         status = {"disruptionsAllowed": 1, "observedGeneration": 1, "expectedPods": 9}
         made["status"] = status | {"currentHealthy": 9, "desiredHealthy": 8}
         made = world.ask("PUT", f"{path}/{app}/status", made)
-        preempting.budgets[f"default/{app}"] = msgspec.convert(made, PodDisruptionBudget)
+        preempting.pdbs[f"default/{app}"] = msgspec.convert(made, PodDisruptionBudget)
     placed: dict[str, Pod] = {}
     preemptions = 0
     for number in world.rng.sample(range(PODS), PODS):  # among equals Kubernetes' order is open

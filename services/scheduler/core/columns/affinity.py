@@ -22,16 +22,16 @@ class InterPodAffinityForm:
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes that violate required pod affinity or anti-affinity."""
-        state = self._plugin.answers(pod)
+        state = self._plugin.counts_for(pod)
         is_first = state.is_first
-        for term, tally in state.near:
+        for term, tally in state.affinity:
             if is_first:
-                filtered.reject(table.places(term.topology_key)[0] == 0, AFFINITY_MISMATCH)
+                filtered.reject(table.domains(term.topology_key)[0] == 0, AFFINITY_MISMATCH)
             else:
                 filtered.reject(at_nodes(tally, term.topology_key, table) == 0, AFFINITY_MISMATCH)
         for terms, rejection in (
-            (state.apart, ANTI_AFFINITY_MISMATCH),
-            (state.kept_apart, EXISTING_ANTI_AFFINITY),
+            (state.anti_affinity, ANTI_AFFINITY_MISMATCH),
+            (state.existing_anti_affinity, EXISTING_ANTI_AFFINITY),
         ):
             for term, tally in terms:
                 if tally:
@@ -41,7 +41,7 @@ class InterPodAffinityForm:
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Return the summed weights of the preferred terms that each node meets, normalised."""
         total = np.zeros(len(rows), np.int64)
-        for key, tally, weight in self._plugin.answers(pod).wishes:
+        for key, tally, weight in self._plugin.counts_for(pod).scoring_terms:
             total += weight * at_nodes(tally, key, table)[rows]
         minimum = total.min()
         spread = total.max() - minimum

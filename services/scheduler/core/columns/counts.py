@@ -42,6 +42,6 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
 
 def at_nodes(tally: Tally, topology_key: str, table: Table) -> Ints:
     """Return the pod count in each node's topology domain."""
-    domains, codes = table.places(topology_key)
+    domains, codes = table.domains(topology_key)
     found: Ints = by_domain(tally, codes)[domains]
     return found

@@ -69,7 +69,7 @@ def selected_by(pod: Pod, table: Table) -> Flags:
     """Return which nodes a pod selects, by `nodeSelector` and required affinity."""
     selected = np.ones(len(table), np.bool_)
     for key, value in pod.spec.node_selector.items():
-        value_codes, codes = table.places(key)
+        value_codes, codes = table.domains(key)
         selected &= value_codes == codes.lookup(value)
     affinity = affinity_of(pod)
     return selected if affinity is None else selected & allowed_by(affinity, table)
@@ -105,7 +105,7 @@ def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
 
 def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Table) -> Flags:
     """Return which nodes meet a requirement, evaluating each distinct label value once."""
-    value_codes, codes = table.places(key)
+    value_codes, codes = table.domains(key)
     match requirement.operator:
         case "In" | "NotIn":
             inside = np.zeros(len(table), np.bool_)

@@ -69,7 +69,7 @@ def _resolvable_rows(unschedulable: Unschedulable, table: Table) -> Ints:
     rejections = unschedulable.rejections
     if isinstance(rejections, Rejections) and rejections.names is table.names:
         return rejections.rows(lambda reason: not reason.is_final)
-    rows = map(table.row, unschedulable.not_final())
+    rows = map(table.row, unschedulable.resolvable_nodes())
     return np.array([row for row in rows if row >= 0], np.int64)
 
 

@@ -10,10 +10,10 @@ from ..framework import SCORE_MAX, PodInfo
 from ..plugins.node_affinity import restricts_nodes
 from ..plugins.pod_topology_spread import (
     HOSTNAME,
-    NOWHERE,
-    TOO_MANY,
+    MISSING_LABEL,
+    SKEW_EXCEEDED,
     Constraint,
-    Places,
+    EligibleDomains,
     PodTopologySpread,
 )
 from ..plugins.taint_toleration import TaintToleration
@@ -51,14 +51,16 @@ class PodTopologySpreadForm:
         found = self._plugin.constraints(pod, "DoNotSchedule")
         keys = {each.key for each in found}
         for each in found:
-            domains, _ = table.places(each.key)
+            domains, _ = table.domains(each.key)
             pods, is_eligible = self._pods(pod, each, keys, table)
             counts = pods[is_eligible]
-            has_min_domains = len(counts) >= (each.said.min_domains or 1)
+            has_min_domains = len(counts) >= (each.spec.min_domains or 1)
             minimum = int(counts.min()) if has_min_domains else 0
             self_match = each.selector.matches(pod.pod.metadata.labels)
-            filtered.reject(domains == 0, NOWHERE)
-            filtered.reject(pods[domains] > each.said.max_skew + minimum - self_match, TOO_MANY)
+            filtered.reject(domains == 0, MISSING_LABEL)
+            filtered.reject(
+                pods[domains] > each.spec.max_skew + minimum - self_match, SKEW_EXCEEDED
+            )
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
@@ -68,7 +70,7 @@ class PodTopologySpreadForm:
         if not found:
             return scores
         keys = {each.key for each in found} if self._plugin.needs_labels(pod) else set()
-        domains = {each.key: table.places(each.key)[0][rows] for each in found}
+        domains = {each.key: table.domains(each.key)[0][rows] for each in found}
         scored = np.ones(len(rows), np.bool_)
         for key in keys:
             scored &= domains[key] > 0
@@ -83,7 +85,7 @@ class PodTopologySpreadForm:
             else:
                 size = int(np.count_nonzero(np.bincount(node_domains[scored])))
                 pods = self._pods(pod, each, keys, table)[0][node_domains]
-            contribution = pods * math.log(size + 2) + each.said.max_skew - 1
+            contribution = pods * math.log(size + 2) + each.spec.max_skew - 1
             total += np.where(node_domains > 0, contribution, 0.0)
         counted = np.floor(total + 0.5).astype(np.int64)
         minimum, maximum = int(counted[scored].min()), int(counted[scored].max())
@@ -100,11 +102,11 @@ class PodTopologySpreadForm:
 
         A node that lacks any label in `keys` is not eligible.
         """
-        spec = constraint.said
-        domains, codes = table.places(spec.topology_key)
+        spec = constraint.spec
+        domains, codes = table.domains(spec.topology_key)
         counted: Flags = domains > 0
         for key in keys - {spec.topology_key}:
-            counted = counted & (table.places(key)[0] > 0)
+            counted = counted & (table.domains(key)[0] > 0)
         if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
             counted = counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
@@ -119,12 +121,14 @@ class PodTopologySpreadForm:
         pods = np.bincount(domains[counted], weights=per_node[counted], minlength=len(codes))
         return pods.astype(np.int64), is_eligible
 
-    def places(self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table) -> Places:
+    def domains(
+        self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
+    ) -> EligibleDomains:
         """Return the eligible domains and their counts, for the per-node filter."""
         table.refresh()
         pods, is_eligible = self._pods(pod, constraint, keys, table)
         counts = pods[is_eligible]
         fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts
-        return Places(
-            _DomainCounts(table.places(constraint.key)[1], pods), len(counts), (*fewest.tolist(),)
+        return EligibleDomains(
+            _DomainCounts(table.domains(constraint.key)[1], pods), len(counts), (*fewest.tolist(),)
         )

@@ -154,7 +154,7 @@ class Table:
             self._columns.pop(key, None)
         return self.column(key, lambda node: codes.of(compute(node)), with_pods=with_pods), codes
 
-    def places(self, topology_key: str) -> tuple[Ints, Codes]:
+    def domains(self, topology_key: str) -> tuple[Ints, Codes]:
         """Return each node's topology domain, as codes."""
         return self.coded(("place", topology_key), lambda node: value_of(node, topology_key))
 

@@ -191,7 +191,8 @@ class _Search:
         for pool, parts in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
                 state = "invalid" if pool.content.is_invalid else "being updated"
-                text = f"claim {self._claims[claim].key}, request {class_request.name}: asks for all devices"
+                key = self._claims[claim].key
+                text = f"claim {key}, request {class_request.name}: asks for all devices"
                 name = "/".join(pool.id)
                 raise _SearchAborted(f"{text}, but resource pool {name} is currently {state}")
             for part in parts:

@@ -24,7 +24,7 @@ BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 class AllocatedDevice:
     """A device allocated to a request."""
 
-    wanted: ClassRequest
+    request: ClassRequest
     candidate: Candidate
     share: Mapping[str, str] | None = None
     """The consumed capacity, if the device allows multiple allocations."""
@@ -73,7 +73,7 @@ class Chosen:
     def add(self, claim: int, allocated: AllocatedDevice) -> None:
         device = allocated.candidate.id
         for constraint in self._constraints[claim]:
-            if constraint.concerns(allocated.wanted):
+            if constraint.concerns(allocated.request):
                 constraint.add(allocated.candidate)
         self.allocated[claim].append(allocated)
         if allocated.share is None:
@@ -87,7 +87,7 @@ class Chosen:
         allocated = self.allocated[claim].pop()
         device = allocated.candidate.id
         for constraint in self._constraints[claim]:
-            if constraint.concerns(allocated.wanted):
+            if constraint.concerns(allocated.request):
                 constraint.undo()
         if allocated.share is None:
             self._holders[device].pop()

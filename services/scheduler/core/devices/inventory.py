@@ -90,7 +90,7 @@ class Devices:
     def remove_slice(self, found: ResourceSlice) -> None:
         self._pools.remove(found.metadata.name)
 
-    def objection(self, pod: Pod) -> str:
+    def claims_error(self, pod: Pod) -> str:
         """Return why a pod's ResourceClaims are not usable; empty if they are."""
         meta = pod.metadata
         for entry in pod.spec.resource_claims:
@@ -116,7 +116,7 @@ class Devices:
     def needs(self, info: PodInfo) -> Needs | str:
         """Return a pod's device needs, or the reason why it is unschedulable on every node."""
         pod = info.pod
-        if error := self.objection(pod):
+        if error := self.claims_error(pod):
             return error
         if self.extended_claim(pod) is not None:
             return "cannot schedule extended resource claim"

@@ -39,12 +39,12 @@ def _result(
     if allocated.share is not None:
         share = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
     return DeviceRequestAllocationResult(
-        request=allocated.wanted.name,
+        request=allocated.request.name,
         driver=driver,
         pool=pool,
         device=name,
-        admin_access=allocated.wanted.is_admin or None,
-        tolerations=allocated.wanted.tolerations,
+        admin_access=allocated.request.is_admin or None,
+        tolerations=allocated.request.tolerations,
         binding_conditions=device.binding_conditions,
         binding_failure_conditions=device.binding_failure_conditions,
         share_id=share,
@@ -54,7 +54,7 @@ def _result(
 
 def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
-    classes = {each.wanted.name: each.wanted.device_class for each in allocated}
+    classes = {each.request.name: each.request.device_class for each in allocated}
     for found in {each.metadata.name: each for each in classes.values()}.values():
         names = tuple(name for name, device_class in classes.items() if device_class is found)
         for config in found.spec.config:
@@ -68,7 +68,7 @@ def _claim_configs(
 ) -> Iterator[DeviceAllocationConfiguration]:
     """Yield the ResourceClaim's configuration, except that of unselected subrequests."""
     for config in claim.spec.devices.config:
-        if any(each.wanted.is_among(config.requests) for each in allocated):
+        if any(each.request.is_among(config.requests) for each in allocated):
             yield DeviceAllocationConfiguration(
                 source="FromClaim", requests=config.requests, opaque=config.opaque
             )

@@ -10,7 +10,7 @@ from ..cluster import Cluster
 from ..framework import DEFAULT_NAME, Profile
 from ..settings import ProfileSettings
 from ..settings import arguments as args
-from ..settings.plugins import Choice, chosen, everywhere, json_name
+from ..settings.plugins import PluginRef, enabled_at, json_name, multi_point_plugins
 from .balanced_allocation import BalancedAllocation
 from .dynamic_resources import DynamicResources
 from .image_locality import ImageLocality
@@ -30,7 +30,7 @@ from .volume_restrictions import VolumeRestrictions
 from .volume_zone import VolumeZone
 
 DEFAULTS: Final = tuple(
-    Choice(name, weight)
+    PluginRef(name, weight)
     for name, weight in (
         *(("SchedulingGates", 0), ("PrioritySort", 0), ("NodeUnschedulable", 0), ("NodeName", 0)),
         *(("TaintToleration", 3), ("NodeAffinity", 2), ("NodePorts", 0), ("NodeResourcesFit", 1)),
@@ -102,10 +102,10 @@ def profile_of(
         return point in METHODS and hasattr(out_of_tree.get(name), METHODS[point])
 
     _check(settings, out_of_tree, implements)
-    multi_point = everywhere(DEFAULTS, settings.plugins)
+    multi_point = multi_point_plugins(DEFAULTS, settings.plugins)
 
     def at(point: str) -> dict[str, int]:
-        return chosen(point, settings.plugins, multi_point, implements)
+        return enabled_at(point, settings.plugins, multi_point, implements)
 
     def plugins_at(point: str) -> tuple[Any, ...]:
         found = (plugins.get(name) for name in at(point))

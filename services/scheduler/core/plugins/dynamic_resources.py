@@ -42,7 +42,7 @@ class DynamicResources:
 
     def preenqueue(self, pod: Pod) -> str:
         """Hold a pod back until its ResourceClaims exist and are usable."""
-        return self._devices.objection(pod)
+        return self._devices.claims_error(pod)
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
         if not pod.pod.spec.resource_claims and not self.concerns(pod):
@@ -63,7 +63,7 @@ class DynamicResources:
             return Rejection(self.name, (found,), is_final=True)
         if any(map(_has_alternatives, needs.asked)):
             self._ranks[node.name] = sum(
-                _rank(pending, {each.wanted.name for each in allocated})
+                _rank(pending, {each.request.name for each in allocated})
                 for pending, allocated in zip(needs.at(node), found, strict=True)
             )
         return None

@@ -36,13 +36,13 @@ class AffinityCounts:
 
     pod: PodInfo
     revision: int
-    near: tuple[TermCounts, ...]
+    affinity: tuple[TermCounts, ...]
     matches_itself: bool
     """Whether the pod matches its own affinity terms, and so may be the first of its group."""
-    apart: tuple[TermCounts, ...]
-    kept_apart: tuple[TermCounts, ...]
+    anti_affinity: tuple[TermCounts, ...]
+    existing_anti_affinity: tuple[TermCounts, ...]
     """The anti-affinity terms of existing pods that match the incoming pod."""
-    wishes: tuple[tuple[str, Tally, int], ...]
+    scoring_terms: tuple[tuple[str, Tally, int], ...]
 
     matchers: Mapping[Term | None, PodMatcher]
     """A matcher for each anti-affinity term; the key None is for all affinity terms together."""
@@ -50,7 +50,7 @@ class AffinityCounts:
     @property
     def is_first(self) -> bool:
         """Whether no pod matches the affinity terms yet, and the pod itself does."""
-        return self.matches_itself and not any(tally for _, tally in self.near)
+        return self.matches_itself and not any(tally for _, tally in self.affinity)
 
 
 class InterPodAffinity:
@@ -70,26 +70,28 @@ class InterPodAffinity:
         self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        state, labels = self.answers(pod), node.labels
-        for term, tally in state.near:
+        state, labels = self.counts_for(pod), node.labels
+        for term, tally in state.affinity:
             value = labels.get(term.topology_key)
             if value is None or (value not in tally and not state.is_first):
                 return AFFINITY_MISMATCH
-        if any(labels.get(term.topology_key) in tally for term, tally in state.apart):
+        if any(labels.get(term.topology_key) in tally for term, tally in state.anti_affinity):
             return ANTI_AFFINITY_MISMATCH
-        if any(labels.get(term.topology_key) in tally for term, tally in state.kept_apart):
+        if any(
+            labels.get(term.topology_key) in tally for term, tally in state.existing_anti_affinity
+        ):
             return EXISTING_ANTI_AFFINITY
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the violated terms, each with the number of pods that preemption must remove."""
-        state, labels = self.answers(pod), node.labels
-        if state.near and not self._has_affinity_without(state, node, lower):
+        state, labels = self.counts_for(pod), node.labels
+        if state.affinity and not self._has_affinity_without(state, node, lower):
             yield Excess(AFFINITY_MISMATCH, 1, nothing)
-        for term, tally in state.apart:
+        for term, tally in state.anti_affinity:
             if count := tally.get(labels.get(term.topology_key, ""), 0):
                 yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
-        for term, tally in state.kept_apart:
+        for term, tally in state.existing_anti_affinity:
             if count := tally.get(labels.get(term.topology_key, ""), 0):
                 yield Excess(EXISTING_ANTI_AFFINITY, count, partial(_anti_affinity_count, term))
 
@@ -98,26 +100,26 @@ class InterPodAffinity:
     ) -> bool:
         """Whether the required affinity still holds after the `lower` pods are evicted."""
         evicted = sum(map(state.matchers[None], lower))
-        values = [node.labels.get(term.topology_key) for term, _ in state.near]
+        values = [node.labels.get(term.topology_key) for term, _ in state.affinity]
         if None in values:
             return False
-        pairs = zip(values, state.near, strict=True)
+        pairs = zip(values, state.affinity, strict=True)
         if all(tally.get(value or "", 0) > evicted for value, (_, tally) in pairs):
             return True
         return state.matches_itself and all(
-            sum(tally.values()) == evicted for _, tally in state.near
+            sum(tally.values()) == evicted for _, tally in state.affinity
         )
 
     def _matches_all(self, terms: Sequence[Term], other: Pod) -> bool:
         namespace = self._counts.labels_of(other.metadata.namespace)
-        return all(term.means(other, namespace) for term in terms)
+        return all(term.matches(other, namespace) for term in terms)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the summed weights of the preferred terms that the node meets."""
         labels = node.labels
         return sum(
             weight * counts.get(labels.get(key, ""), 0)
-            for key, counts, weight in self.answers(pod).wishes
+            for key, counts, weight in self.counts_for(pod).scoring_terms
             if key in labels
         )
 
@@ -134,7 +136,7 @@ class InterPodAffinity:
 
         return InterPodAffinityForm(self)
 
-    def answers(self, pod: PodInfo) -> AffinityCounts:
+    def counts_for(self, pod: PodInfo) -> AffinityCounts:
         """Return the pod's counts, which are the same for all nodes; cached."""
         last = self._last
         if last is None or last.pod is not pod or last.revision != self._counts.revision:
@@ -144,21 +146,24 @@ class InterPodAffinity:
     def _count(self, pod: PodInfo) -> AffinityCounts:
         terms, counts = pod.terms, self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
-        affinity = counts.answer(CountQuery(terms.near)) if terms.near else {}
+        affinity = counts.answer(CountQuery(terms.affinity)) if terms.affinity else {}
         return AffinityCounts(
             pod,
             counts.revision,
-            tuple((term, affinity[term.topology_key]) for term in terms.near),
-            all(term.means(pod.pod, namespace) for term in terms.near),
+            tuple((term, affinity[term.topology_key]) for term in terms.affinity),
+            all(term.matches(pod.pod, namespace) for term in terms.affinity),
             tuple(
                 (term, counts.answer(CountQuery((term,)))[term.topology_key])
-                for term in terms.apart
+                for term in terms.anti_affinity
             ),
-            tuple(counts.kept_apart(pod)),
+            tuple(counts.existing_anti_affinity(pod)),
             self._preferred_terms(pod),
             {
-                None: PodMatcher(partial(self._matches_all, terms.near)),
-                **{term: PodMatcher(partial(self._matches_all, (term,))) for term in terms.apart},
+                None: PodMatcher(partial(self._matches_all, terms.affinity)),
+                **{
+                    term: PodMatcher(partial(self._matches_all, (term,)))
+                    for term in terms.anti_affinity
+                },
             },
         )
 
@@ -177,9 +182,9 @@ class InterPodAffinity:
                 for preference in pod.terms.preferences
                 if (w := preference.weight)
             ),
-            *counts.wished(pod, args.hard_pod_affinity_weight),
+            *counts.existing_scoring_terms(pod, args.hard_pod_affinity_weight),
         )
 
 
 def _anti_affinity_count(term: Term, other: PodInfo) -> int:
-    return other.terms.apart.count(term)
+    return other.terms.anti_affinity.count(term)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PluginError, PodInfo, Rejection
 
-TOLD: Final = {
+ERROR_FORMATS: Final = {
     "prefilter": 'running PreFilter plugin "{}": {}',
     "filter": 'running "{}" filter plugin: {}',
     "prescore": 'running PreScore plugin "{}": {}',
@@ -27,54 +27,62 @@ class OutOfTreePlugin:
         self._normalise: Callable[..., Mapping[str, int]] | None
         self._normalise = getattr(plugin, "normalise", None)
         wrappers: Mapping[str, Callable[[Callable[..., Any]], Callable[..., Any]]]
-        wrappers = {"prefilter": _judging(name), "filter": _judging(name), "score": _scoring}
-        there = [method for method in TOLD if callable(getattr(plugin, method, None))]
-        if not there:
-            raise ValueError(f"has none of the methods {', '.join(TOLD)}")
-        for method in there:
+        wrappers = {
+            "prefilter": _checked_filter(name),
+            "filter": _checked_filter(name),
+            "score": _checked_score,
+        }
+        implemented = [
+            method for method in ERROR_FORMATS if callable(getattr(plugin, method, None))
+        ]
+        if not implemented:
+            raise ValueError(f"has none of the methods {', '.join(ERROR_FORMATS)}")
+        for method in implemented:
             call = getattr(plugin, method)
             call = wrappers[method](call) if method in wrappers else call
-            setattr(self, method, self._guarded(TOLD[method], call))
+            setattr(self, method, self._guarded(ERROR_FORMATS[method], call))
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         """Normalise the scores. Raises PluginError if any is then outside 0 to 100."""
         if self._normalise is not None:
-            scores = self._guarded(TOLD["score"], self._normalise)(scores)
+            scores = self._guarded(ERROR_FORMATS["score"], self._normalise)(scores)
         for node, score in scores.items():
             if not 0 <= score <= SCORE_MAX:
-                told = f"score {score} of {node} is not in the range of [0, {SCORE_MAX}]"
-                raise PluginError(TOLD["score"].format(self.name, f"{told} after normalizing"))
+                detail = f"score {score} of {node} is not in the range of [0, {SCORE_MAX}]"
+                raise PluginError(
+                    ERROR_FORMATS["score"].format(self.name, f"{detail} after normalizing")
+                )
         return scores
 
-    def _guarded(self, told: str, call: Callable[..., Any]) -> Callable[..., Any]:
-        def guarded(*given: Any) -> Any:
+    def _guarded(self, error_format: str, call: Callable[..., Any]) -> Callable[..., Any]:
+        def guarded(*args: Any) -> Any:
             try:
-                return call(*given)
+                return call(*args)
             except Exception as error:
-                text = told.format(self.name, f"{type(error).__name__}: {error}")
+                text = error_format.format(self.name, f"{type(error).__name__}: {error}")
                 raise PluginError(text) from error
 
         return guarded
 
 
-def _judging(name: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def _checked_filter(name: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Wrap a filter so that its rejections are validated and carry the registered plugin name."""
 
     def wrap(call: Callable[..., Any]) -> Callable[..., Any]:
-        def judge(pod: PodInfo, *node: NodeInfo) -> Rejection | None:
-            why = call(pod, *node)
-            if why is None:
+        def checked(pod: PodInfo, *node: NodeInfo) -> Rejection | None:
+            rejection = call(pod, *node)
+            if rejection is None:
                 return None
-            if not isinstance(why, Rejection) or isinstance(why.reasons, str):
-                raise TypeError(f"returned {why!r}, not a Rejection with a tuple of reasons")
-            return Rejection(name, tuple(why.reasons), why.is_final)
+            if not isinstance(rejection, Rejection) or isinstance(rejection.reasons, str):
+                raise TypeError(f"returned {rejection!r}, not a Rejection with a tuple of reasons")
+            return Rejection(name, tuple(rejection.reasons), rejection.is_final)
 
-        return judge
+        return checked
 
     return wrap
 
 
-def _scoring(call: Callable[..., Any]) -> Callable[..., Any]:
+def _checked_score(call: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a score method so that it must return an int."""
 
     def score(pod: PodInfo, node: NodeInfo) -> int:

@@ -31,8 +31,8 @@ class VolumeBinding:
     def prefilter(self, pod: PodInfo) -> Rejection | None:
         if not pod.claims:
             return None
-        why = self._volumes.objection(pod.pod)
-        return Rejection(self.name, (why,)) if why else None
+        error = self._volumes.claims_error(pod.pod)
+        return Rejection(self.name, (error,)) if error else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not pod.claims:

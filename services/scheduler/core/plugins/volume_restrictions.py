@@ -32,17 +32,17 @@ class VolumeRestrictions:
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the number of other users of the pod's ReadWriteOncePod PVCs."""
-        alone = self._alone(pod)
-        if users := sum(map(self._cluster.users, alone)):
-            yield Excess(IN_USE, users, lambda other: len(alone.intersection(other.claims)))
+        exclusive = self._exclusive_claims(pod)
+        if users := sum(map(self._cluster.users, exclusive)):
+            yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
     def question(self, pod: PodInfo) -> Hashable:
         """Return True if one of the pod's ReadWriteOncePod PVCs is in use, else None."""
-        return any(map(self._cluster.users, self._alone(pod))) or None
+        return any(map(self._cluster.users, self._exclusive_claims(pod))) or None
 
     def kind(self, node: NodeInfo) -> Hashable:
         """Return None: the result is the same for all nodes."""
         return None
 
-    def _alone(self, pod: PodInfo) -> set[str]:
+    def _exclusive_claims(self, pod: PodInfo) -> set[str]:
         return {*self._cluster.volumes.wants_alone(pod.pod)} if pod.claims else set()

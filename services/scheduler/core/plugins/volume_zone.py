@@ -36,8 +36,8 @@ class VolumeZone:
             for key, value in volume.metadata.labels.items():
                 if key not in LABELS:
                     continue
-                place = node.labels.get(key, node.labels.get(LABELS[key]))
-                if place not in value.split(SEPARATOR):
+                location = node.labels.get(key, node.labels.get(LABELS[key]))
+                if location not in value.split(SEPARATOR):
                     reason = "node(s) had no available volume zone"
                     return Rejection(self.name, (reason,), is_final=True)
         return None
@@ -45,8 +45,11 @@ class VolumeZone:
     def question(self, pod: PodInfo) -> Hashable:
         """Return the topology labels of the pod's PVs; None if they have none."""
         volumes = self._volumes.volumes_of(pod.pod) if pod.claims else ()
-        said = (each.metadata.labels.items() for each in volumes)
-        return frozenset(label for labels in said for label in labels if label[0] in LABELS) or None
+        label_items = (each.metadata.labels.items() for each in volumes)
+        return (
+            frozenset(label for labels in label_items for label in labels if label[0] in LABELS)
+            or None
+        )
 
     def kind(self, node: NodeInfo) -> Hashable:
         """Return the node's topology labels."""

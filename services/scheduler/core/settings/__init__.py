@@ -15,8 +15,8 @@ from pybernetes.schema.validate import duplicate, required
 
 from ..backoff import BACKOFF, Backoff
 from .arguments import ARGUMENTS, Arguments
-from .extenders import Extender, faults_of_all
-from .part import Faults, Part, converted, forbidden, invalid
+from .extenders import Extender, validate_extenders
+from .part import FieldErrors, Part, decode, forbidden, invalid
 from .plugins import REMOVED, Plugins
 
 BACKOFF_INITIAL_S: Final = 1
@@ -30,7 +30,7 @@ _WITHOUT_EFFECT: Final = frozenset(
     }
 )
 
-_HEAD: Final = {
+_TYPE_META: Final = {
     "apiVersion": "kubescheduler.config.k8s.io/v1",
     "kind": "KubeSchedulerConfiguration",
 }
@@ -87,40 +87,42 @@ def settings_of(tree: Any) -> tuple[Settings, tuple[str, ...]]:
 
     Raises ValueError with the path of each invalid field.
     """
-    for name, wanted in _HEAD.items():
-        if isinstance(tree, dict) and tree.get(name) != wanted:
-            raise ValueError(f"{name}: must be {wanted}, got {tree.get(name)!r}")
-    idle = tuple(sorted(_WITHOUT_EFFECT & tree.keys())) if isinstance(tree, dict) else ()
-    file = converted({key: tree[key] for key in tree if key not in idle} if idle else tree, _File)
+    for name, expected in _TYPE_META.items():
+        if isinstance(tree, dict) and tree.get(name) != expected:
+            raise ValueError(f"{name}: must be {expected}, got {tree.get(name)!r}")
+    ignored = tuple(sorted(_WITHOUT_EFFECT & tree.keys())) if isinstance(tree, dict) else ()
+    file = decode(
+        {key: tree[key] for key in tree if key not in ignored} if ignored else tree, _File
+    )
     profiles = file.profiles or (_Profile(),)
     settings = Settings(
-        tuple(_settings_of(each, f"profiles[{at}]") for at, each in enumerate(profiles)),
+        tuple(_settings_of(each, f"profiles[{index}]") for index, each in enumerate(profiles)),
         file.extenders,
         _backoff_of(file),
     )
-    faults = [*_backoff_faults(file), *_profile_faults(profiles, settings)]
-    faults += faults_of_all("extenders", file.extenders)
-    idle += tuple(_unused_arguments(profiles))
-    if faults:
-        raise ValueError("; ".join(f"{each.field}: {each.message}" for each in faults))
-    return settings, idle
+    causes = [*_backoff_errors(file), *_profile_errors(profiles, settings)]
+    causes += validate_extenders("extenders", file.extenders)
+    ignored += tuple(_unused_arguments(profiles))
+    if causes:
+        raise ValueError("; ".join(f"{each.field}: {each.message}" for each in causes))
+    return settings, ignored
 
 
 def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
     """Yield the ignored profile fields; device allocation is limited by steps, not by time."""
-    for at, profile in enumerate(profiles):
+    for index, profile in enumerate(profiles):
         if profile.percentage_of_nodes_to_score is not None:
-            yield f"profiles[{at}].percentageOfNodesToScore"
-        for place, each in enumerate(profile.plugin_config):
+            yield f"profiles[{index}].percentageOfNodesToScore"
+        for config_index, each in enumerate(profile.plugin_config):
             if each.name == "DynamicResources" and "filterTimeout" in each.args:
-                yield f"profiles[{at}].pluginConfig[{place}].args.filterTimeout"
+                yield f"profiles[{index}].pluginConfig[{config_index}].args.filterTimeout"
 
 
 def _settings_of(profile: _Profile, path: str) -> ProfileSettings:
     args: dict[str, Any] = {}
-    for at, each in enumerate(profile.plugin_config):
-        type_, where = ARGUMENTS.get(each.name), f"{path}.pluginConfig[{at}].args"
-        args[each.name] = converted(each.args, type_, where) if type_ is not None else each.args
+    for index, each in enumerate(profile.plugin_config):
+        type_, where = ARGUMENTS.get(each.name), f"{path}.pluginConfig[{index}].args"
+        args[each.name] = decode(each.args, type_, where) if type_ is not None else each.args
     return ProfileSettings(profile.scheduler_name or "", profile.plugins, args)
 
 
@@ -132,7 +134,7 @@ def _backoff_of(file: _File) -> Backoff:
     )
 
 
-def _backoff_faults(file: _File) -> Faults:
+def _backoff_errors(file: _File) -> FieldErrors:
     initial_s, max_s = file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds
     if initial_s is not None and initial_s <= 0:
         yield invalid("podInitialBackoffSeconds", initial_s, "must be greater than 0")
@@ -142,31 +144,31 @@ def _backoff_faults(file: _File) -> Faults:
         yield invalid("podMaxBackoffSeconds", longest_s, detail)
 
 
-def _profile_faults(profiles: tuple[_Profile, ...], settings: Settings) -> Faults:
+def _profile_errors(profiles: tuple[_Profile, ...], settings: Settings) -> FieldErrors:
     names = set()
-    for at, (said, profile) in enumerate(zip(profiles, settings.profiles, strict=True)):
-        path = f"profiles[{at}]"
-        if not profile.scheduler_name and (len(profiles) > 1 or said.scheduler_name is not None):
+    for index, (raw, profile) in enumerate(zip(profiles, settings.profiles, strict=True)):
+        path = f"profiles[{index}]"
+        if not profile.scheduler_name and (len(profiles) > 1 or raw.scheduler_name is not None):
             yield required(f"{path}.schedulerName")
         elif profile.scheduler_name in names:
             yield duplicate(f"{path}.schedulerName", profile.scheduler_name)
         names.add(profile.scheduler_name)
-        yield from said.plugins.faults(f"{path}.plugins")
-        if said.plugins.queue_sort != profiles[0].plugins.queue_sort:
+        yield from raw.plugins.faults(f"{path}.plugins")
+        if raw.plugins.queue_sort != profiles[0].plugins.queue_sort:
             yield forbidden(f"{path}.plugins.queueSort", "must be the same for all profiles")
-        yield from _argument_faults(said, profile, f"{path}.pluginConfig")
+        yield from _argument_errors(raw, profile, f"{path}.pluginConfig")
 
 
-def _argument_faults(said: _Profile, profile: ProfileSettings, path: str) -> Faults:
+def _argument_errors(raw: _Profile, profile: ProfileSettings, path: str) -> FieldErrors:
     seen = set()
-    for at, each in enumerate(said.plugin_config):
+    for index, each in enumerate(raw.plugin_config):
         if each.name in seen:
-            yield duplicate(f"{path}[{at}]", each.name)
+            yield duplicate(f"{path}[{index}]", each.name)
         seen.add(each.name)
         args, kind = profile.args[each.name], f"{each.name}Args"
         if each.name in REMOVED:
-            yield invalid(f"{path}[{at}]", each.name, "this plugin has been removed")
+            yield invalid(f"{path}[{index}]", each.name, "this plugin has been removed")
         if isinstance(args, Arguments):
             if args.kind not in ("", kind):
-                yield invalid(f"{path}[{at}].args.kind", args.kind, f"must be {kind}")
-            yield from args.faults(f"{path}[{at}].args")
+                yield invalid(f"{path}[{index}].args.kind", args.kind, f"must be {kind}")
+            yield from args.faults(f"{path}[{index}].args")

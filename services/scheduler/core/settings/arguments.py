@@ -16,7 +16,7 @@ from pybernetes.machinery import durations, names
 from pybernetes.machinery.pod_resources import CPU, MEMORY
 from pybernetes.schema.validate import duplicate, not_supported, required
 
-from .part import Faults, Part, forbidden, invalid, within
+from .part import FieldErrors, Part, forbidden, invalid, within
 
 ACTIONS: Final = ("DoNotSchedule", "ScheduleAnyway")
 OPERATORS: Final = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
@@ -55,19 +55,19 @@ class Ratio(Part, frozen=True):
 
     shape: tuple[Point, ...] = ()
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         path = f"{path}.shape"
         if not self.shape:
             yield required(path)
-        places = [point.utilization for point in self.shape]
-        for at, (before, place) in enumerate(pairwise(places), 1):
-            if before >= place:
+        utilizations = [point.utilization for point in self.shape]
+        for index, (before, utilization) in enumerate(pairwise(utilizations), 1):
+            if before >= utilization:
                 detail = "values must be sorted in increasing order"
-                yield invalid(f"{path}[{at}].utilization", place, detail)
+                yield invalid(f"{path}[{index}].utilization", utilization, detail)
                 break
-        for at, point in enumerate(self.shape):
-            yield from within(f"{path}[{at}].utilization", point.utilization, 0, 100)
-            yield from within(f"{path}[{at}].score", point.score, 0, 10)
+        for index, point in enumerate(self.shape):
+            yield from within(f"{path}[{index}].utilization", point.utilization, 0, 100)
+            yield from within(f"{path}[{index}].score", point.score, 0, 10)
 
 
 DEFAULT_RESOURCES: Final = (ResourceWeight(CPU), ResourceWeight(MEMORY))
@@ -84,13 +84,13 @@ class ScoringStrategy(Part, frozen=True):
         if not self.resources:
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         by_ratio = "RequestedToCapacityRatio"
         if self.type not in ("LeastAllocated", "MostAllocated", by_ratio):
-            known = ("LeastAllocated", "MostAllocated", by_ratio)
-            yield not_supported(f"{path}.type", self.type, known)
-        for at, each in enumerate(self.resources):
-            yield from within(f"{path}.resources[{at}].weight", each.weight, 1, WEIGHT_MAX)
+            supported = ("LeastAllocated", "MostAllocated", by_ratio)
+            yield not_supported(f"{path}.type", self.type, supported)
+        for index, each in enumerate(self.resources):
+            yield from within(f"{path}.resources[{index}].weight", each.weight, 1, WEIGHT_MAX)
         ratio, path = self.requested_to_capacity_ratio, f"{path}.requestedToCapacityRatio"
         if self.type == by_ratio:
             yield from ratio.faults(path) if ratio is not None else (required(path),)
@@ -106,16 +106,16 @@ class NodeResourcesFitArgs(Arguments, frozen=True):
     """Resource name prefixes, up to the slash."""
     scoring_strategy: ScoringStrategy = ScoringStrategy("LeastAllocated")
 
-    def faults(self, path: str) -> Faults:
-        for at, name in enumerate(self.ignored_resources):
+    def faults(self, path: str) -> FieldErrors:
+        for index, name in enumerate(self.ignored_resources):
             for detail in names.qualified_name(name):
-                yield invalid(f"{path}.ignoredResources[{at}]", name, detail)
-        for at, group in enumerate(self.ignored_resource_groups):
+                yield invalid(f"{path}.ignoredResources[{index}]", name, detail)
+        for index, group in enumerate(self.ignored_resource_groups):
             if "/" in group:
                 detail = "resource group name can't contain '/'"
-                yield invalid(f"{path}.ignoredResourceGroups[{at}]", group, detail)
+                yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
             for detail in names.qualified_name(group):
-                yield invalid(f"{path}.ignoredResourceGroups[{at}]", group, detail)
+                yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
         yield from self.scoring_strategy.faults(f"{path}.scoringStrategy")
 
 
@@ -128,14 +128,14 @@ class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
         if not self.resources:
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         seen = set()
-        for at, each in enumerate(self.resources):
+        for index, each in enumerate(self.resources):
             if each.name in seen:
-                yield duplicate(f"{path}.resources[{at}].name", each.name)
+                yield duplicate(f"{path}.resources[{index}].name", each.name)
             seen.add(each.name)
             if each.weight != 1:
-                yield invalid(f"{path}.resources[{at}].weight", each.weight, "must be 1")
+                yield invalid(f"{path}.resources[{index}].weight", each.weight, "must be 1")
 
 
 class InterPodAffinityArgs(Arguments, frozen=True):
@@ -145,7 +145,7 @@ class InterPodAffinityArgs(Arguments, frozen=True):
     ignore_preferred_terms_of_existing_pods: bool = False
     """Applies only to incoming pods without preferred terms of their own."""
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         weight = self.hard_pod_affinity_weight
         yield from within(f"{path}.hardPodAffinityWeight", weight, 0, WEIGHT_MAX)
 
@@ -155,24 +155,26 @@ class NodeAffinityArgs(Arguments, frozen=True):
 
     added_affinity: NodeAffinity | None = None
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         if self.added_affinity is None:
             return
         ignored = "DuringSchedulingIgnoredDuringExecution"
-        needed = self.added_affinity.required_during_scheduling_ignored_during_execution
+        required_terms = self.added_affinity.required_during_scheduling_ignored_during_execution
         path = f"{path}.addedAffinity"
-        if needed is not None:
+        if required_terms is not None:
             at_terms = f"{path}.required{ignored}.nodeSelectorTerms"
-            for at, term in enumerate(needed.node_selector_terms):
-                yield from _term_faults(f"{at_terms}[{at}]", term)
-        wanted = self.added_affinity.preferred_during_scheduling_ignored_during_execution
-        for at, each in enumerate(wanted):
-            yield from _term_faults(f"{path}.preferred{ignored}[{at}].preference", each.preference)
+            for index, term in enumerate(required_terms.node_selector_terms):
+                yield from _term_errors(f"{at_terms}[{index}]", term)
+        preferred = self.added_affinity.preferred_during_scheduling_ignored_during_execution
+        for index, each in enumerate(preferred):
+            yield from _term_errors(
+                f"{path}.preferred{ignored}[{index}].preference", each.preference
+            )
 
 
-def _term_faults(path: str, term: NodeSelectorTerm) -> Faults:
-    for at, each in enumerate(term.match_expressions):
-        where = f"{path}.matchExpressions[{at}]"
+def _term_errors(path: str, term: NodeSelectorTerm) -> FieldErrors:
+    for index, each in enumerate(term.match_expressions):
+        where = f"{path}.matchExpressions[{index}]"
         for detail in names.qualified_name(each.key):
             yield invalid(f"{where}.key", each.key, detail)
         if each.operator not in OPERATORS:
@@ -183,9 +185,9 @@ def _term_faults(path: str, term: NodeSelectorTerm) -> Faults:
             yield forbidden(f"{where}.values", "may not be specified when operator is 'Exists'")
         elif each.operator in ("Gt", "Lt") and not _is_one_integer(each.values):
             yield invalid(f"{where}.values", list(each.values), "must be one integer")
-    for at, each in enumerate(term.match_fields):
+    for index, each in enumerate(term.match_fields):
         if each.key != "metadata.name":
-            yield not_supported(f"{path}.matchFields[{at}].key", each.key, ("metadata.name",))
+            yield not_supported(f"{path}.matchFields[{index}].key", each.key, ("metadata.name",))
 
 
 def _is_one_integer(values: Sequence[str]) -> bool:
@@ -198,13 +200,13 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
     default_constraints: tuple[TopologySpreadConstraint, ...] = ()
     defaulting_type: Literal["System", "List"] = "System"
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         if self.default_constraints and self.defaulting_type != "List":
             detail = "when .defaultConstraints are not empty"
             yield invalid(f"{path}.defaultingType", self.defaulting_type, detail)
         seen = set()
-        for at, each in enumerate(self.default_constraints):
-            where = f"{path}.defaultConstraints[{at}]"
+        for index, each in enumerate(self.default_constraints):
+            where = f"{path}.defaultConstraints[{index}]"
             if each.max_skew <= 0:
                 yield invalid(f"{where}.maxSkew", each.max_skew, "not in valid range (0, inf)")
             if not each.topology_key:
@@ -230,7 +232,7 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
     min_candidate_nodes_percentage: int = 10
     min_candidate_nodes_absolute: int = 100
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         share, count = self.min_candidate_nodes_percentage, self.min_candidate_nodes_absolute
         yield from within(f"{path}.minCandidateNodesPercentage", share, 0, 100)
         if count < 0:
@@ -252,7 +254,7 @@ class VolumeBindingArgs(Arguments, frozen=True):
     bind_timeout_seconds: int = 600
     shape: tuple[Point, ...] | None = None
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         if self.bind_timeout_seconds < 0:
             detail = "invalid BindTimeoutSeconds, should not be a negative value"
             yield invalid(f"{path}.bindTimeoutSeconds", self.bind_timeout_seconds, detail)
@@ -271,13 +273,13 @@ class DynamicResourcesArgs(Arguments, frozen=True):
         """The timeout for device binding conditions."""
         return durations.parse(self.binding_timeout) / 1e9
 
-    def faults(self, path: str) -> Faults:
-        for key, text, least_ns, detail in (
+    def faults(self, path: str) -> FieldErrors:
+        for key, text, min_ns, detail in (
             ("filterTimeout", self.filter_timeout, 0, "must be zero or positive"),
             ("bindingTimeout", self.binding_timeout, 10**9, "must be at least 1 second"),
         ):
             try:
-                if durations.parse(text) < least_ns:
+                if durations.parse(text) < min_ns:
                     yield invalid(f"{path}.{key}", text, detail)
             except ValueError as error:
                 yield invalid(f"{path}.{key}", text, str(error))

@@ -13,7 +13,7 @@ import msgspec
 from pybernetes.machinery import durations, names
 from pybernetes.schema.validate import duplicate, required
 
-from .part import Faults, Part, forbidden, invalid
+from .part import FieldErrors, Part, forbidden, invalid
 
 TIMEOUT: Final = "5s"
 _SECOND: Final = 1e9
@@ -38,7 +38,7 @@ class TlsConfig(Part, frozen=True):
     key_data: str = ""
     ca_data: str = ""
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         if self.insecure and (self.ca_file or self.ca_data):
             yield forbidden(f"{path}.insecure", "may not be set together with a CA")
         if bool(self.cert_file or self.cert_data) != bool(self.key_file or self.key_data):
@@ -80,7 +80,7 @@ class Extender(Part, frozen=True, kw_only=True):
         """The names of the managed resources."""
         return frozenset(each.name for each in self.managed_resources)
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         if not self.url_prefix.startswith(("http://", "https://")):
             yield invalid(
                 f"{path}.urlPrefix", self.url_prefix, "must begin with http:// or https://"
@@ -95,28 +95,30 @@ class Extender(Part, frozen=True, kw_only=True):
             yield invalid(f"{path}.httpTimeout", self.http_timeout, str(error))
         if self.tls_config is not None:
             yield from self.tls_config.faults(f"{path}.tlsConfig")
-        for at, resource in enumerate(self.managed_resources):
-            where = f"{path}.managedResources[{at}].name"
-            faults = names.qualified_name(resource.name)
-            for detail in faults:
+        for index, resource in enumerate(self.managed_resources):
+            where = f"{path}.managedResources[{index}].name"
+            details = names.qualified_name(resource.name)
+            for detail in details:
                 yield invalid(where, resource.name, detail)
-            if not faults and not _is_extended(resource.name):
+            if not details and not _is_extended(resource.name):
                 yield invalid(where, resource.name, "is an invalid extended resource name")
 
 
-def faults_of_all(path: str, extenders: Sequence[Extender]) -> Faults:
+def validate_extenders(path: str, extenders: Sequence[Extender]) -> FieldErrors:
     """Yield the validation errors of each extender, and of the list as a whole."""
     seen: set[str] = set()
-    for at, each in enumerate(extenders):
-        yield from each.faults(f"{path}[{at}]")
-        for place, resource in enumerate(each.managed_resources):
+    for index, each in enumerate(extenders):
+        yield from each.faults(f"{path}[{index}]")
+        for resource_index, resource in enumerate(each.managed_resources):
             if resource.name in seen:
-                yield duplicate(f"{path}[{at}].managedResources[{place}].name", resource.name)
+                yield duplicate(
+                    f"{path}[{index}].managedResources[{resource_index}].name", resource.name
+                )
             seen.add(resource.name)
     binders = sum(bool(each.bind_verb) for each in extenders)
     if binders > 1:
-        told = f"found {binders} extenders implementing bind"
-        yield invalid(path, told, "only one extender can implement bind")
+        value = f"found {binders} extenders implementing bind"
+        yield invalid(path, value, "only one extender can implement bind")
 
 
 def _is_extended(name: str) -> bool:

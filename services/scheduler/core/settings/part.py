@@ -9,31 +9,31 @@ import msgspec
 
 from pybernetes.machinery.causes import Cause
 
-Faults = Iterator[Cause]
+FieldErrors = Iterator[Cause]
 
 T = TypeVar("T")
 
-_PLACE = re.compile(r" - at `\$(?P<path>[^`]*)`$")
+_ERROR_PATH = re.compile(r" - at `\$(?P<path>[^`]*)`$")
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
     """The base of all sections of the file: camelCase names, and no unknown fields."""
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         """Yield the section's validation errors; `path` is its field path."""
         yield from ()
 
 
-def converted(tree: Any, type_: type[T], path: str = "") -> T:
+def decode(tree: Any, type_: type[T], path: str = "") -> T:
     """Decode a section of the file. Raises ValueError with the path of the invalid field."""
     try:
         return msgspec.convert(tree, type_)
     except msgspec.ValidationError as error:
         text = str(error)
-        place = _PLACE.search(text)
-        field = path + (place["path"] if place else "")
-        told = _PLACE.sub("", text)
-        raise ValueError(f"{field.lstrip('.')}: {told}" if field else told) from None
+        location = _ERROR_PATH.search(text)
+        field = path + (location["path"] if location else "")
+        detail = _ERROR_PATH.sub("", text)
+        raise ValueError(f"{field.lstrip('.')}: {detail}" if field else detail) from None
 
 
 def invalid(path: str, value: Any, detail: str) -> Cause:
@@ -46,7 +46,7 @@ def forbidden(path: str, detail: str) -> Cause:
     return Cause(path, "FieldValueForbidden", f"Forbidden: {detail}")
 
 
-def within(path: str, value: int, least: int, most: int) -> Faults:
+def within(path: str, value: int, minimum: int, maximum: int) -> FieldErrors:
     """Yield a validation error if a number is outside a range."""
-    if not least <= value <= most:
-        yield invalid(path, value, f"not in valid range [{least}, {most}]")
+    if not minimum <= value <= maximum:
+        yield invalid(path, value, f"not in valid range [{minimum}, {maximum}]")

@@ -9,13 +9,13 @@ from typing import Final
 
 from pybernetes.schema.validate import duplicate
 
-from .part import Faults, Part, invalid
+from .part import FieldErrors, Part, invalid
 
 ALL: Final = "*"
 REMOVED: Final = ("AzureDiskLimits", "CinderLimits", "EBSLimits", "GCEPDLimits")
 
 
-class Choice(Part, frozen=True):
+class PluginRef(Part, frozen=True):
     """A plugin name and its score weight; a weight of 0 is treated as 1."""
 
     name: str
@@ -25,20 +25,22 @@ class Choice(Part, frozen=True):
 class PluginSet(Part, frozen=True):
     """The enabled and disabled plugins at one extension point."""
 
-    enabled: tuple[Choice, ...] = ()
-    disabled: tuple[Choice, ...] = ()
+    enabled: tuple[PluginRef, ...] = ()
+    disabled: tuple[PluginRef, ...] = ()
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         """Yield the validation errors that do not depend on which plugins exist."""
         seen = set()
-        for at, each in enumerate(self.enabled):
-            where = f"{path}.enabled[{at}].name"
+        for index, each in enumerate(self.enabled):
+            where = f"{path}.enabled[{index}].name"
             if each.name in REMOVED:
                 yield invalid(where, each.name, "this plugin has been removed")
             if each.name in seen:
                 yield duplicate(where, each.name)
             if (each.weight or 0) < 0:
-                yield invalid(f"{path}.enabled[{at}].weight", each.weight, "must not be negative")
+                yield invalid(
+                    f"{path}.enabled[{index}].weight", each.weight, "must not be negative"
+                )
             seen.add(each.name)
 
     def disables(self, name: str) -> bool:
@@ -64,7 +66,7 @@ class Plugins(Part, frozen=True):
     multi_point: PluginSet = PluginSet()
     """Applies to every extension point that a plugin implements."""
 
-    def faults(self, path: str) -> Faults:
+    def faults(self, path: str) -> FieldErrors:
         for field in self.__struct_fields__:
             found: PluginSet = getattr(self, field)
             yield from found.faults(f"{path}.{json_name(field)}")
@@ -73,14 +75,14 @@ class Plugins(Part, frozen=True):
         """Yield the name, extension point and field path of every explicitly enabled plugin."""
         for field in self.__struct_fields__:
             found: PluginSet = getattr(self, field)
-            for at, each in enumerate(found.enabled):
-                yield each.name, field, f"{json_name(field)}.enabled[{at}].name"
+            for index, each in enumerate(found.enabled):
+                yield each.name, field, f"{json_name(field)}.enabled[{index}].name"
 
 
 POINTS: Final = tuple(name for name in Plugins.__struct_fields__ if name != "multi_point")
 """The extension points, in execution order."""
 
-Does = Callable[[str, str], bool]
+Implements = Callable[[str, str], bool]
 """Whether a plugin, by name, implements an extension point."""
 
 
@@ -90,26 +92,28 @@ def json_name(field: str) -> str:
     return first + "".join(map(str.capitalize, rest))
 
 
-def everywhere(defaults: tuple[Choice, ...], plugins: Plugins) -> tuple[Choice, ...]:
+def multi_point_plugins(defaults: tuple[PluginRef, ...], plugins: Plugins) -> tuple[PluginRef, ...]:
     """Return a profile's multiPoint plugins: the defaults merged with its own."""
-    said = plugins.multi_point
-    own = {each.name: each for each in said.enabled}
-    kept = [own.pop(each.name, each) for each in defaults if not said.disables(each.name)]
-    return (*kept, *own.values())
+    plugin_set = plugins.multi_point
+    own = {each.name: each for each in plugin_set.enabled}
+    merged = [own.pop(each.name, each) for each in defaults if not plugin_set.disables(each.name)]
+    return (*merged, *own.values())
 
 
-def chosen(point: str, plugins: Plugins, general: tuple[Choice, ...], does: Does) -> dict[str, int]:
+def enabled_at(
+    point: str, plugins: Plugins, multi_point: tuple[PluginRef, ...], implements: Implements
+) -> dict[str, int]:
     """Return the plugins at an extension point, in order, with their weights.
 
     Those enabled at this point come first if multiPoint enables them too, and otherwise last.
     """
-    said: PluginSet = getattr(plugins, point)
-    here = {each.name: each for each in said.enabled}
-    usual = {
+    plugin_set: PluginSet = getattr(plugins, point)
+    explicit = {each.name: each for each in plugin_set.enabled}
+    inherited = {
         each.name: each
-        for each in general
-        if does(each.name, point) and not said.disables(each.name)
+        for each in multi_point
+        if implements(each.name, point) and not plugin_set.disables(each.name)
     }
-    found = {name: each for name, each in here.items() if name in usual}
-    found |= {name: each for name, each in usual.items() if name not in here}
-    return {name: each.weight or 1 for name, each in (found | here).items()}
+    found = {name: each for name, each in explicit.items() if name in inherited}
+    found |= {name: each for name, each in inherited.items() if name not in explicit}
+    return {name: each.weight or 1 for name, each in (found | explicit).items()}

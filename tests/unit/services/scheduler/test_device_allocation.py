@@ -89,7 +89,9 @@ def given(devices: Devices, *claims: str, place: str = "n") -> str:
     found = needs if isinstance(needs, str) else devices.find(needs, at(place))
     if isinstance(found, str):
         return found
-    return " ".join(f"{each.wanted.name}={each.candidate.id[2]}" for all_ in found for each in all_)
+    return " ".join(
+        f"{each.request.name}={each.candidate.id[2]}" for all_ in found for each in all_
+    )
 
 
 NONE = "cannot allocate all claims"

@@ -91,7 +91,7 @@ def test_what_a_pod_waits_for_is_said_at_each_stage() -> None:
     queue.failed("a", 0.0)
     assert describe_queue_state(queued, 0.1) == "failed once and will be retried in 0.1 s"
     queue.pop(1.0)
-    queue.refused("a", frozenset({"Fit"}), 1.0)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 1.0)
     assert describe_queue_state(queued, 2.0) == (
         "is unschedulable because of Fit; it was rejected 2 times"
     )

@@ -114,7 +114,7 @@ def test_budgets_are_kept_where_they_can_be() -> None:
         "metadata": {"namespace": "default", "name": "db"},
         "spec": {"selector": {"matchLabels": {"app": "db"}}},
     }
-    world.preempting.budgets["default/db"] = msgspec.convert(budget, PodDisruptionBudget)
+    world.preempting.pdbs["default/db"] = msgspec.convert(budget, PodDisruptionBudget)
     assert world.victims(wanting("new", 9, "4")) == ("b", {"free"})
     found = world.choose(wanting("pinned", 9, "4", nodeSelector={"host": "a"}))
     assert isinstance(found, Preemption)

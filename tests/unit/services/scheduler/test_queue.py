@@ -3,7 +3,7 @@
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.queue import REFUSED_MAX_S, SchedulingQueue, State
+from pybernetes.services.scheduler.core.queue import UNSCHEDULABLE_MAX_S, SchedulingQueue, State
 from tests.support.builders import node, pod
 
 HINTS = {"Fit": frozenset({Change.POD_REMOVED}), "Taint": frozenset({Change.NODE_TAINTS})}
@@ -33,7 +33,7 @@ def test_priority_goes_first_then_age() -> None:
 def test_a_refused_pod_waits_for_a_change_that_may_help() -> None:
     queue = queue_of(info("a"))
     popped(queue)
-    queue.refused("a", frozenset({"Fit"}), 0.0)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
     queue.wake(frozenset({Change.NODE_TAINTS, Change.NODE_ADDED}), 100.0)
     assert popped(queue, 100.0) is None
     queue.wake(frozenset({Change.POD_REMOVED}), 100.0)
@@ -50,7 +50,7 @@ def test_a_pod_that_leaves_helps_those_for_whom_there_is_room_then() -> None:
     for each in (*waiting, info("important", requests={"cpu": "8"}, priority=5)):
         queue.set(each)
         popped(queue)
-        queue.refused(each.uid, frozenset({"NodeResourcesFit"}), 0.0)
+        queue.mark_unschedulable(each.uid, frozenset({"NodeResourcesFit"}), 0.0)
     changes = cluster.remove_pod("one")
     queue.wake(changes, 100.0, has_room=cluster.may_fit_on("a"))
     assert [popped(queue, 100.0) for _ in range(3)] == ["important", "small", None]
@@ -59,7 +59,7 @@ def test_a_pod_that_leaves_helps_those_for_whom_there_is_room_then() -> None:
 def test_only_refused_pods_have_nothing_left_to_do() -> None:
     queue = queue_of(info("active"), info("refused"), info("failed"))
     assert [popped(queue) for _ in range(3)] == ["active", "refused", "failed"]
-    queue.refused("refused", frozenset({"Fit"}), 0.0)
+    queue.mark_unschedulable("refused", frozenset({"Fit"}), 0.0)
     queue.failed("failed", 0.0)
     assert [found.uid for found in queue.left()] == ["active", "failed"]
 
@@ -67,7 +67,7 @@ def test_only_refused_pods_have_nothing_left_to_do() -> None:
 def test_a_pod_refused_by_an_empty_cluster_waits_for_a_node() -> None:
     queue = queue_of(info("a"))
     popped(queue)
-    queue.refused("a", frozenset(), 0.0)
+    queue.mark_unschedulable("a", frozenset(), 0.0)
     queue.wake(frozenset({Change.NODE_ADDED}), 50.0)
     assert popped(queue, 50.0) == "a"
 
@@ -77,7 +77,7 @@ def test_a_pod_woken_early_backs_off_longer_each_time() -> None:
     now_s, waits = 0.0, []
     for _ in range(8):
         assert popped(queue, now_s) == "a"
-        queue.refused("a", frozenset({"Fit"}), now_s)
+        queue.mark_unschedulable("a", frozenset({"Fit"}), now_s)
         queue.wake(frozenset({Change.POD_REMOVED}), now_s)
         assert queue.state_of("a") is State.BACKING_OFF
         due_s = queue.next_due_s()
@@ -90,16 +90,16 @@ def test_a_pod_woken_early_backs_off_longer_each_time() -> None:
 def test_a_refused_pod_is_tried_again_in_the_end_without_any_change() -> None:
     queue = queue_of(info("a"))
     popped(queue)
-    queue.refused("a", frozenset({"Fit"}), 0.0)
-    assert queue.next_due_s() == REFUSED_MAX_S
-    assert popped(queue, REFUSED_MAX_S - 1) is None
-    assert popped(queue, REFUSED_MAX_S) == "a"
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
+    assert queue.next_due_s() == UNSCHEDULABLE_MAX_S
+    assert popped(queue, UNSCHEDULABLE_MAX_S - 1) is None
+    assert popped(queue, UNSCHEDULABLE_MAX_S) == "a"
 
 
 def test_a_new_spec_wakes_a_refused_pod_and_a_new_status_does_not() -> None:
     queue = queue_of(info("a"))
     popped(queue)
-    queue.refused("a", frozenset({"Fit"}), 0.0)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
     queue.set(info("a", phase="Failed"))
     assert popped(queue) is None
     queue.set(info("a", tolerations=[{"operator": "Exists"}]))
@@ -129,11 +129,11 @@ def test_it_knows_how_many_pods_wait_where_and_because_of_whom() -> None:
     queue = queue_of(info("a"), info("b"), info("c"), info("d"))
     for uid, plugins in (("a", {"Fit"}), ("b", {"Fit", "Taint"})):
         popped(queue)
-        queue.refused(uid, frozenset(plugins), 0.0)
+        queue.mark_unschedulable(uid, frozenset(plugins), 0.0)
     popped(queue)
-    assert queue.counts() == {State.REFUSED: 2, State.IN_FLIGHT: 1, State.ACTIVE: 1}
+    assert queue.counts() == {State.UNSCHEDULABLE: 2, State.IN_FLIGHT: 1, State.ACTIVE: 1}
     of = "default-scheduler"
-    assert queue.refusals() == {("Fit", of): 2, ("Taint", of): 1}
+    assert queue.unschedulable_counts() == {("Fit", of): 2, ("Taint", of): 1}
     queue.wake(frozenset({Change.POD_REMOVED}), 100.0)
     assert queue.incoming == {
         ("active", "PodAdd"): 4,
