@@ -1,4 +1,4 @@
-"""Authorities that are URLs become ones that libnghttp2 takes, and nothing else changes."""
+"""A URL in `:authority` is rewritten so that libnghttp2 accepts it; nothing else changes."""
 
 import pytest
 from hypothesis import given
@@ -24,7 +24,7 @@ def headers(block: bytes, stream: int = 1, flags: int = 0x5) -> bytes:
 
 
 def requests(data: bytes) -> list[dict[bytes, bytes]]:
-    """Return what a server sees that reads these bytes."""
+    """Return the request headers that a server parses from these bytes."""
     server = Connection(Role.SERVER)
     server.initiate_connection()
     server.receive_data(data)

@@ -21,7 +21,7 @@ OK = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 
 @asynccontextmanager
 async def serving(name: bytes = b"", port: int = 0) -> AsyncIterator[tuple[Server, int]]:
-    """Run our server, whose Echo answers with its name before the request."""
+    """Run a server whose Echo method prefixes the request with `name`."""
 
     async def echo(request: bytes, context: Any) -> bytes:
         if request == b"wait":
@@ -51,7 +51,7 @@ async def serving(name: bytes = b"", port: int = 0) -> AsyncIterator[tuple[Serve
 
 
 class Peer(asyncio.Protocol):
-    """A server that does to each request what a test says."""
+    """A raw HTTP/2 server that runs a test's callback for each request."""
 
     def __init__(self, act: Callable[["Peer", int], None]) -> None:
         self.act = act
@@ -179,7 +179,7 @@ async def test_a_target_that_takes_connections_and_says_nothing_is_passed_over()
 
 async def test_a_server_that_falls_silent_in_the_middle_is_left_for_the_next() -> None:
     class Frozen(Peer):
-        """Greets, and answers nothing afterwards, not even pings."""
+        """Sends SETTINGS, then ignores everything, including pings."""
 
         def data_received(self, data: bytes) -> None:
             pass
@@ -383,6 +383,6 @@ async def test_calls_leave_nothing_for_the_collector() -> None:
                     pass
                 channel.unary_unary("/t.T/Echo")(b"wait").cancel()
             await asyncio.sleep(0.05)
-            assert alive() <= 2  # the last ones may be in a frame
+            assert alive() <= 2  # a stack frame may still hold the last ones
     finally:
         gc.enable()

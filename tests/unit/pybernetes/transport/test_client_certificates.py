@@ -1,4 +1,4 @@
-"""Whatever certificate a client shows, it gets its connection; only a good one names it."""
+"""The handshake succeeds with any client certificate; only a valid one authenticates."""
 
 import ssl
 from datetime import UTC, datetime, timedelta
@@ -26,7 +26,7 @@ SIGNS_CERTIFICATES = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
 
 
 class Authority:
-    """Issues certificates; `issuer` vouches for one that is not trusted itself."""
+    """A test CA; with `issuer`, an intermediate CA."""
 
     def __init__(self, directory: Path, name: str, issuer: "Authority | None" = None) -> None:
         self.directory = directory
@@ -97,7 +97,7 @@ def _written(file: Path, certificate: x509.Certificate) -> Path:
 
 
 class Server:
-    """A server, and what its clients are to it."""
+    """A TLS server that reports how it verified each client."""
 
     def __init__(self, directory: Path) -> None:
         self.clock = FakeClock()
@@ -113,7 +113,7 @@ class Server:
         version: ssl.TLSVersion,
         earlier: ssl.SSLObject | None = None,
     ) -> tuple[str, ssl.SSLObject]:
-        """Shake hands with a client, and talk; return whom it named, or why not."""
+        """Run a handshake; return the client's subject or verification error, and the client."""
         session = earlier.session if earlier else None
         context = earlier.context if earlier else self._client(files, version)
         there, back = ssl.MemoryBIO(), ssl.MemoryBIO()

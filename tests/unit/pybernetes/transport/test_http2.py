@@ -21,7 +21,7 @@ OK = [(b":status", b"200")]
 
 
 class Wire(asyncio.Transport):
-    """A transport that keeps what was written."""
+    """A transport that records what is written."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -79,7 +79,7 @@ class Handler:
 
 
 class World:
-    """A server connection and a client that talk without a network."""
+    """A server connection and a client, connected in memory."""
 
     def __init__(self, limits: Limits) -> None:
         self.handlers: list[Handler] = []
@@ -101,7 +101,7 @@ class World:
         self.gone = True
 
     def exchange(self) -> list[ngh2.Event]:
-        """Carry bytes both ways until nothing moves; return what the client saw."""
+        """Exchange bytes until both sides are idle; return the client's events."""
         events = []
         while True:
             to_server = self.client.data_to_send() if self.client.want_write else b""
@@ -231,10 +231,10 @@ async def test_a_handler_that_fails_takes_only_its_stream(world: World) -> None:
 @pytest.mark.parametrize(
     ("frames", "code"),
     [
-        (b"\0\0\4\3\0\0\0\0\x65\0\0\0\1", 1),  # RST_STREAM of a stream that never was
+        (b"\0\0\4\3\0\0\0\0\x65\0\0\0\1", 1),  # RST_STREAM on an idle stream
         (b"\0\0\3\4\0\0\0\0\0abc", 6),  # SETTINGS of a wrong size
-        (b"\0\0\4\x08\0\0\0\0\0\0\0\0\0", 1),  # WINDOW_UPDATE by nothing
-        (b"\0\0\5\1\5\0\0\0\x69\xff\xff\xff\xff\xff", 9),  # no HPACK
+        (b"\0\0\4\x08\0\0\0\0\0\0\0\0\0", 1),  # WINDOW_UPDATE with a zero increment
+        (b"\0\0\5\1\5\0\0\0\x69\xff\xff\xff\xff\xff", 9),  # invalid HPACK
         ((b"\0\0\x08\6\0\0\0\0\0" + bytes(8)) * 5000, 11),  # a flood of pings
         ((b"\0\0\0\4\0\0\0\0\0") * 5000, 11),  # a flood of settings
     ],
@@ -250,7 +250,8 @@ async def test_a_broken_peer_gets_a_goaway_with_the_reason(
 
 
 async def test_pings_one_at_a_time_are_a_flood_too(world: World) -> None:
-    world.server.limits = replace(world.server.limits, control_per_s=0)  # however slow we are
+    # independent of the test's speed
+    world.server.limits = replace(world.server.limits, control_per_s=0)
     for _ in range(world.server.limits.control_burst + 1):
         world.server.data_received(b"\0\0\x08\6\0\0\0\0\0" + bytes(8))
     assert world.wire.closing

@@ -7,7 +7,7 @@ from pybernetes.transport.light import Run, is_light, light
 
 
 class Ran:
-    """Runs a coroutine as the server does, and keeps how it ended."""
+    """Runs a coroutine as the server does, and records its outcome."""
 
     def __init__(self, coroutine: Any) -> None:
         self.loop = asyncio.get_running_loop()

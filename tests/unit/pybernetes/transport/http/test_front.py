@@ -15,7 +15,7 @@ GET = b"GET /%b HTTP/1.1\r\nHost: a\r\n\r\n"
 
 
 class Waiting:
-    """A handler that waits to be told."""
+    """A handler that blocks on /slow until it is released."""
 
     def __init__(self) -> None:
         self.asked = asyncio.Event()
@@ -81,7 +81,7 @@ async def test_grpc_goes_to_its_own_server(serve: Any, echo: Any) -> None:
 
 
 class Ignoring:
-    """A stream's handler that has nothing left to do."""
+    """A no-op stream handler."""
 
     def data_received(self, data: bytes) -> None:
         pass

@@ -41,7 +41,7 @@ async def test_a_long_pipeline_is_read_as_fast_as_it_is_answered(serve: Any, ech
         peer = await served.connect()
         for number in range(500):
             peer.send(GET % b"%d" % number)
-            if number >= 40:  # never more at once than the server takes, however slow it is
+            if number >= 40:  # stay below pipelined_max, however slow the server is
                 assert await peer.answer() == (200, b"GET /%d " % (number - 40))
         for number in range(460, 500):
             assert await peer.answer() == (200, b"GET /%d " % number)

@@ -116,7 +116,7 @@ async def test_a_handler_may_take_longer_than_any_peer(serve: Any) -> None:
 
 
 def _deaf(port: int) -> socket.socket:
-    """Return a connection that has asked for much and reads nothing."""
+    """Return a connection that has sent a request and never reads the response."""
     client = socket.socket()
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     client.connect(("127.0.0.1", port))

@@ -11,16 +11,16 @@ HOST = b"Host: a\r\n"
 
 
 class Flow:
-    """A connection that nobody waits on."""
+    """A no-op `Flow`."""
 
     def on_read_started(self, body: Body) -> None:
-        """Wait for more."""
+        """Do nothing."""
 
     def on_read_stopped(self) -> None:
-        """Wait no more."""
+        """Do nothing."""
 
     def on_consumed(self, size: int) -> None:
-        """Count nothing."""
+        """Do nothing."""
 
 
 def parser(**limits: int) -> RequestParser:
@@ -28,7 +28,7 @@ def parser(**limits: int) -> RequestParser:
 
 
 def refusal(data: bytes, **limits: int) -> int:
-    """Return with which status bytes are refused, 0 if they are not."""
+    """Return the error status for some input, or 0 if it is accepted."""
     made = parser(**limits)
     made.feed(data)
     assert made.is_over is (made.error is not None)
@@ -95,7 +95,7 @@ def test_what_could_be_read_in_two_ways_is_refused(head: bytes, status: int) -> 
         (b"GET /a#b HTTP/1.1", 400),
         (b"GET /\xff HTTP/1.1", 400),
         (b"CONNECT a:1 HTTP/1.1", 400),
-        (b"GET  / HTTP/1.1", 0),  # llhttp is lenient here, and nobody reads it otherwise
+        (b"GET  / HTTP/1.1", 0),  # llhttp accepts this, and it is unambiguous
         (b"GET ftp://a/ HTTP/1.1", 400),
     ],
 )

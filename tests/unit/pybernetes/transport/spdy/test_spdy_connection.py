@@ -1,4 +1,4 @@
-"""SPDY/3.1 without sockets: two ends that talk, and peers that break the rules."""
+"""SPDY/3.1 without sockets: client and server exchanges, and protocol violations."""
 
 import hashlib
 import struct
