@@ -16,7 +16,7 @@ START = bytes.fromhex(  # what etcdctl 3.4 sends: method, scheme, path, authorit
 )
 PLAIN = b"\x83\x86\x45\x02/a\x41\x0ahttp://a:1"
 GOOD = b"\x83\x86\x45\x02/a\x41\x03a:1"
-AGAIN = b"\x83\x86\x45\x02/b\xbf"
+INDEXED_AUTHORITY = b"\x83\x86\x45\x02/b\xbf"
 
 
 def headers(block: bytes, stream: int = 1, flags: int = 0x5) -> bytes:
@@ -31,7 +31,7 @@ def requests(data: bytes) -> list[dict[bytes, bytes]]:
     return [dict(event.headers) for event in server.events() if isinstance(event, RequestReceived)]
 
 
-def test_libnghttp2_refuses_what_go_sends() -> None:
+def test_libnghttp2_rejects_a_url_as_authority() -> None:
     assert requests(PREFACE + SETTINGS + headers(START)) == []
 
 
@@ -44,7 +44,7 @@ def test_slashes_become_dashes(block: bytes) -> None:
     assert not repair.is_over
 
 
-def test_padding_and_priority_are_stepped_over() -> None:
+def test_padding_and_priority_are_skipped() -> None:
     block = b"\x03" + b"\0\0\0\0\x10" + PLAIN + b"\0\0\0"
     (request,) = requests(
         AuthorityRepair().feed(PREFACE + SETTINGS + headers(block, flags=0x5 | 0x8 | 0x20))
@@ -53,13 +53,13 @@ def test_padding_and_priority_are_stepped_over() -> None:
 
 
 def test_later_requests_refer_to_the_repaired_one_or_are_repaired_too() -> None:
-    blocks = [PLAIN, AGAIN, PLAIN.replace(b"a:1", b"b:1")]
+    blocks = [PLAIN, INDEXED_AUTHORITY, PLAIN.replace(b"a:1", b"b:1")]
     frames = [headers(block, 1 + 2 * at) for at, block in enumerate(blocks)]
     found = requests(AuthorityRepair().feed(PREFACE + SETTINGS + PING.join(frames)))
     assert [each[b":authority"] for each in found] == [b"http:--a:1"] * 2 + [b"http:--b:1"]
 
 
-def test_a_usual_connection_is_left_alone_after_its_first_request() -> None:
+def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
     repair = AuthorityRepair()
     first = PREFACE + SETTINGS + PING + headers(GOOD)
     assert repair.feed(first[:-3]) + repair.feed(first[-3:] + b"rest") == first + b"rest"
@@ -67,8 +67,8 @@ def test_a_usual_connection_is_left_alone_after_its_first_request() -> None:
 
 
 @given(st.lists(st.integers(1, 40), max_size=30))
-def test_it_does_not_matter_how_bytes_arrive(cuts: list[int]) -> None:
-    data = PREFACE + SETTINGS + headers(START) + PING + headers(AGAIN, 3)
+def test_repair_is_independent_of_read_boundaries(cuts: list[int]) -> None:
+    data = PREFACE + SETTINGS + headers(START) + PING + headers(INDEXED_AUTHORITY, 3)
     whole = AuthorityRepair().feed(data)
     repair, parts, rest = AuthorityRepair(), [], data
     for cut in cuts:
@@ -80,6 +80,6 @@ def test_it_does_not_matter_how_bytes_arrive(cuts: list[int]) -> None:
 
 
 @given(st.binary(max_size=200), st.integers(0, 255))
-def test_broken_headers_pass_unchanged_in_length(block: bytes, flags: int) -> None:
+def test_malformed_headers_keep_their_length(block: bytes, flags: int) -> None:
     data = PREFACE + SETTINGS + headers(block, flags=flags)
     assert len(AuthorityRepair().feed(data + SETTINGS)) == len(data + SETTINGS)

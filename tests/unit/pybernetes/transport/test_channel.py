@@ -91,8 +91,8 @@ async def peer(act: Callable[[Peer, int], None]) -> AsyncIterator[Channel]:
     port = listener.sockets[0].getsockname()[1]
     async with asyncio.timeout(20), Channel(f"127.0.0.1:{port}") as channel:
         yield channel
-    for one in peers:
-        await one.lost.wait()
+    for server_peer in peers:
+        await server_peer.lost.wait()
     listener.close()
     await listener.wait_closed()
 
@@ -103,21 +103,21 @@ async def failure(call: Any) -> tuple[grpc.StatusCode, str]:
     return error.value.code(), error.value.details() or ""
 
 
-async def test_nothing_is_connected_before_the_first_call() -> None:
+async def test_channel_connects_lazily() -> None:
     async with serving() as (_, port), Channel(f"127.0.0.1:{port}") as channel:
         assert channel.get_state() is grpc.ChannelConnectivity.IDLE
         assert await channel.unary_unary("/t.T/Echo")(b"x") == b"x"
         assert channel.get_state() is grpc.ChannelConnectivity.READY
 
 
-async def test_a_channel_can_be_waited_for() -> None:
+async def test_channel_ready_waits_for_the_connection() -> None:
     async with serving() as (_, port), Channel(f"127.0.0.1:{port}") as channel:
         async with asyncio.timeout(5):
             await channel.channel_ready()
         assert channel.get_state() is grpc.ChannelConnectivity.READY
 
 
-async def test_without_a_server_a_call_fails_at_once_unless_it_waits() -> None:
+async def test_call_without_a_server_fails_fast_unless_wait_for_ready() -> None:
     async with serving() as (_, port):
         pass
     async with Channel(f"127.0.0.1:{port}") as channel:
@@ -134,7 +134,7 @@ async def test_without_a_server_a_call_fails_at_once_unless_it_waits() -> None:
             assert await waiting == b"x"
 
 
-async def test_a_restarted_server_is_found_again() -> None:
+async def test_channel_reconnects_to_a_restarted_server() -> None:
     async with serving(b"first ") as (_, port):
         channel = Channel(f"127.0.0.1:{port}")
         echo = channel.unary_unary("/t.T/Echo")
@@ -147,7 +147,7 @@ async def test_a_restarted_server_is_found_again() -> None:
         await channel.close()
 
 
-async def test_the_first_target_that_answers_is_used_and_the_next_when_it_is_gone() -> None:
+async def test_channel_uses_the_first_live_target_and_fails_over() -> None:
     async with (
         serving(b"a ") as (_, one),
         serving(b"b ") as (second, two),
@@ -159,12 +159,12 @@ async def test_the_first_target_that_answers_is_used_and_the_next_when_it_is_gon
         assert await echo(b"x", timeout=10, wait_for_ready=True) == b"a x"
 
 
-async def test_a_target_that_takes_connections_and_says_nothing_is_passed_over() -> None:
-    def mute(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def test_target_that_accepts_but_never_responds_is_skipped() -> None:
+    def accept_silently(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writers.append(writer)
 
     writers: list[asyncio.StreamWriter] = []
-    frozen = await asyncio.start_server(mute, "127.0.0.1", 0)
+    frozen = await asyncio.start_server(accept_silently, "127.0.0.1", 0)
     address = frozen.sockets[0].getsockname()
     async with (
         serving(b"alive ") as (_, port),
@@ -177,7 +177,7 @@ async def test_a_target_that_takes_connections_and_says_nothing_is_passed_over()
     await frozen.wait_closed()
 
 
-async def test_a_server_that_falls_silent_in_the_middle_is_left_for_the_next() -> None:
+async def test_keepalive_timeout_fails_over_to_the_next_target() -> None:
     class Frozen(Peer):
         """Sends SETTINGS, then ignores everything, including pings."""
 
@@ -206,18 +206,18 @@ async def test_a_server_that_falls_silent_in_the_middle_is_left_for_the_next() -
     await listener.wait_closed()
 
 
-async def test_a_goaway_moves_new_calls_and_keeps_old_ones() -> None:
-    seen: list[Peer] = []
+async def test_goaway_moves_new_calls_and_lets_old_ones_finish() -> None:
+    peers: list[Peer] = []
 
     def act(one: Peer, stream_id: int) -> None:
-        seen.append(one)
-        if len(seen) == 1:
+        peers.append(one)
+        if len(peers) == 1:
             one.engine.send_goaway(0, last_stream_id=stream_id)
             return
         one.engine.send_response(stream_id, OK)
         one.engine.send_data(stream_id, prefix(0, 3) + b"new")
         one.engine.send_trailers(stream_id, [(b"grpc-status", b"0")])
-        first = seen[0]
+        first = peers[0]
         first.engine.send_response(1, OK)
         first.engine.send_data(1, prefix(0, 3) + b"old")
         first.engine.send_trailers(1, [(b"grpc-status", b"0")])
@@ -229,10 +229,10 @@ async def test_a_goaway_moves_new_calls_and_keeps_old_ones() -> None:
         await asyncio.sleep(0.1)
         assert await echo(b"x") == b"new"
         assert await old == b"old"
-        assert seen[0] is not seen[1]
+        assert peers[0] is not peers[1]
 
 
-async def test_a_refused_stream_is_tried_once_more() -> None:
+async def test_refused_stream_is_retried_once() -> None:
     refused: list[int] = []
 
     def act(one: Peer, stream_id: int) -> None:
@@ -246,17 +246,17 @@ async def test_a_refused_stream_is_tried_once_more() -> None:
 
 
 def resetting(code: int) -> Callable[[Peer, int], None]:
-    return lambda one, stream_id: one.engine.reset_stream(stream_id, code)
+    return lambda server_peer, stream_id: server_peer.engine.reset_stream(stream_id, code)
 
 
-def answering(
+def responding(
     *trailers: tuple[bytes, bytes], status: bytes = b"200", body: bytes = prefix(0, 0)
 ) -> Callable[[Peer, int], None]:
-    def act(one: Peer, stream_id: int) -> None:
-        one.engine.send_response(stream_id, [(b":status", status)])
-        one.engine.send_data(stream_id, body, end_stream=not trailers)
+    def act(server_peer: Peer, stream_id: int) -> None:
+        server_peer.engine.send_response(stream_id, [(b":status", status)])
+        server_peer.engine.send_data(stream_id, body, end_stream=not trailers)
         if trailers:
-            one.engine.send_trailers(stream_id, trailers)
+            server_peer.engine.send_trailers(stream_id, trailers)
 
     return act
 
@@ -267,18 +267,18 @@ def answering(
         (resetting(8), Code.CANCELLED),
         (resetting(11), Code.RESOURCE_EXHAUSTED),
         (resetting(2), Code.INTERNAL),
-        (answering(), Code.UNKNOWN),
-        (answering((b"grpc-status", b"x")), Code.UNKNOWN),
-        (answering((b"grpc-status", b"0"), body=prefix(0, 9)), Code.INTERNAL),
-        (answering((b"grpc-status", b"0"), body=prefix(7, 0)), Code.INTERNAL),
-        (answering((b"grpc-status", b"0"), body=prefix(0, 1 << 30)), Code.RESOURCE_EXHAUSTED),
-        (answering(status=b"503"), Code.UNAVAILABLE),
-        (answering(status=b"404"), Code.UNIMPLEMENTED),
+        (responding(), Code.UNKNOWN),
+        (responding((b"grpc-status", b"x")), Code.UNKNOWN),
+        (responding((b"grpc-status", b"0"), body=prefix(0, 9)), Code.INTERNAL),
+        (responding((b"grpc-status", b"0"), body=prefix(7, 0)), Code.INTERNAL),
+        (responding((b"grpc-status", b"0"), body=prefix(0, 1 << 30)), Code.RESOURCE_EXHAUSTED),
+        (responding(status=b"503"), Code.UNAVAILABLE),
+        (responding(status=b"404"), Code.UNIMPLEMENTED),
         (lambda one, _: one.transport.abort(), Code.UNAVAILABLE),
         (lambda one, _: one.transport.write(b"\0\0\4\x08\0\0\0\0\0\0\0\0\0"), Code.UNAVAILABLE),
     ],
 )
-async def test_a_server_that_breaks_a_rule_fails_the_call(
+async def test_server_protocol_violation_fails_the_call(
     act: Callable[[Peer, int], None], code: grpc.StatusCode
 ) -> None:
     async with peer(act) as channel:
@@ -290,8 +290,8 @@ async def test_a_server_that_breaks_a_rule_fails_the_call(
 
 
 @pytest.mark.parametrize("body", [b"", prefix(0, 0) * 2])
-async def test_one_response_is_neither_none_nor_two(body: bytes) -> None:
-    async with peer(answering((b"grpc-status", b"0"), body=body)) as channel:
+async def test_unary_call_requires_exactly_one_response(body: bytes) -> None:
+    async with peer(responding((b"grpc-status", b"0"), body=body)) as channel:
         assert (await failure(channel.unary_unary("/t.T/Echo")(b"x")))[0] is Code.INTERNAL
 
 
@@ -309,7 +309,7 @@ async def test_cancelling_the_waiter_cancels_the_call_at_the_server() -> None:
         assert server._tasks == set()
 
 
-async def test_a_stream_is_written_and_read_both_ways() -> None:
+async def test_bidirectional_stream_is_written_and_read() -> None:
     async with serving() as (_, port), Channel(f"127.0.0.1:{port}") as channel:
         count = channel.stream_stream("/t.T/Count")
         call = count(timeout=10)
@@ -320,10 +320,10 @@ async def test_a_stream_is_written_and_read_both_ways() -> None:
         assert await call.read() is grpc.aio.EOF
         with pytest.raises(asyncio.InvalidStateError):
             await call.write(b"3")
-        assert [answer async for answer in count(iter([b"4", b"5"]))] == [b"4", b"5"]
+        assert [response async for response in count(iter([b"4", b"5"]))] == [b"4", b"5"]
 
 
-async def test_a_renewed_channel_ends_its_calls_where_they_began() -> None:
+async def test_renew_lets_open_calls_finish_on_the_old_connection() -> None:
     async with serving() as (server, port), Channel(f"127.0.0.1:{port}") as channel:
         call = channel.stream_stream("/t.T/Count")(timeout=10)
         await call.write(b"1")
@@ -340,7 +340,7 @@ async def test_a_renewed_channel_ends_its_calls_where_they_began() -> None:
                 await asyncio.sleep(0)
 
 
-async def test_a_closed_channel_cancels_its_calls_and_takes_no_more() -> None:
+async def test_closed_channel_cancels_its_calls_and_rejects_new_ones() -> None:
     async with serving() as (_, port):
         channel = Channel(f"127.0.0.1:{port}")
         echo = channel.unary_unary("/t.T/Echo")
@@ -367,9 +367,9 @@ async def test_a_message_too_large_to_send_fails_the_call() -> None:
         )
 
 
-async def test_calls_leave_nothing_for_the_collector() -> None:
+async def test_calls_create_no_reference_cycles() -> None:
     def alive() -> int:
-        return sum(isinstance(thing, Context | Call) for thing in gc.get_objects())
+        return sum(isinstance(each, Context | Call) for each in gc.get_objects())
 
     gc.collect()
     gc.disable()

@@ -25,10 +25,12 @@ SIGNS_CERTIFICATES = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
 """keyCertSign: from Python 3.13 on, the default context refuses a CA without it."""
 
 
-class Authority:
+class CertificateAuthority:
     """A test CA; with `issuer`, an intermediate CA."""
 
-    def __init__(self, directory: Path, name: str, issuer: "Authority | None" = None) -> None:
+    def __init__(
+        self, directory: Path, name: str, issuer: "CertificateAuthority | None" = None
+    ) -> None:
         self.directory = directory
         self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         self.key = ec.generate_private_key(ec.SECP256R1())
@@ -43,7 +45,7 @@ class Authority:
             )
             .sign(signer.key, hashes.SHA256())
         )
-        self.file = _written(directory / f"{id(self)}.ca", self.certificate)
+        self.file = _write_pem(directory / f"{id(self)}.ca", self.certificate)
 
     def issue(
         self,
@@ -74,7 +76,7 @@ class Authority:
                 serialization.NoEncryption(),
             )
         )
-        return _written(self.directory / f"{name}.crt", certificate), file
+        return _write_pem(self.directory / f"{name}.crt", certificate), file
 
 
 def _builder(
@@ -91,7 +93,7 @@ def _builder(
     )
 
 
-def _written(file: Path, certificate: x509.Certificate) -> Path:
+def _write_pem(file: Path, certificate: x509.Certificate) -> Path:
     file.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     return file
 
@@ -101,13 +103,13 @@ class Server:
 
     def __init__(self, directory: Path) -> None:
         self.clock = FakeClock()
-        self.authority = Authority(directory, "kubernetes")
-        own = self.authority.issue("server", SERVER)
-        self.judge = ClientCertVerifier(
-            self.authority.file.read_bytes(), KeyPair(*own), self.clock.monotonic_s
+        self.authority = CertificateAuthority(directory, "kubernetes")
+        server_files = self.authority.issue("server", SERVER)
+        self.verifier = ClientCertVerifier(
+            self.authority.file.read_bytes(), KeyPair(*server_files), self.clock.monotonic_s
         )
 
-    def meet(
+    def handshake(
         self,
         files: tuple[Path, Path] | None,
         version: ssl.TLSVersion,
@@ -116,16 +118,18 @@ class Server:
         """Run a handshake; return the client's subject or verification error, and the client."""
         session = earlier.session if earlier else None
         context = earlier.context if earlier else self._client(files, version)
-        there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-        server = self.judge.initial_context.wrap_bio(there, back, server_side=True)
-        client = context.wrap_bio(back, there, server_hostname="localhost", session=session)
-        left = [client, server]
-        while left:
+        to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+        server = self.verifier.initial_context.wrap_bio(to_server, to_client, server_side=True)
+        client = context.wrap_bio(
+            to_client, to_server, server_hostname="localhost", session=session
+        )
+        pending = [client, server]
+        while pending:
             try:
-                left[0].do_handshake()
-                del left[0]
+                pending[0].do_handshake()
+                del pending[0]
             except ssl.SSLWantReadError:
-                left.reverse()
+                pending.reverse()
         client.write(b"hello")
         assert server.read() == b"hello"
         assert client.session_reused is (earlier is not None)
@@ -150,42 +154,42 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Server:
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_a_client_is_served_whatever_it_shows(
+def test_handshake_succeeds_with_any_client_certificate(
     server: Server, version: ssl.TLSVersion, tmp_path: Path
 ) -> None:
-    ours, other = server.authority, Authority(tmp_path, "kubernetes")
+    cluster_ca, foreign_ca = server.authority, CertificateAuthority(tmp_path, "kubernetes")
     weak = rsa.generate_private_key(65537, 1024)
-    between = Authority(tmp_path, "between", ours)
-    vouched_for = between.issue("vouched-for")
-    vouched_for[0].write_bytes(vouched_for[0].read_bytes() + between.file.read_bytes())
-    shown = {
-        "CN=good": ours.issue("good"),
-        "CN=vouched-for": vouched_for,
+    intermediate = CertificateAuthority(tmp_path, "between", cluster_ca)
+    chained = intermediate.issue("vouched-for")
+    chained[0].write_bytes(chained[0].read_bytes() + intermediate.file.read_bytes())
+    certificates = {
+        "CN=good": cluster_ca.issue("good"),
+        "CN=vouched-for": chained,
         "nobody": None,
-        "certificate has expired": ours.issue("old", days=-1),
-        "unsuitable certificate purpose": ours.issue("host", SERVER),
-        "unable to get local issuer certificate": other.issue("foreign"),
-        "EE certificate key too weak": ours.issue("weak", key=weak),
+        "certificate has expired": cluster_ca.issue("old", days=-1),
+        "unsuitable certificate purpose": cluster_ca.issue("host", SERVER),
+        "unable to get local issuer certificate": foreign_ca.issue("foreign"),
+        "EE certificate key too weak": cluster_ca.issue("weak", key=weak),
     }
-    assert {said: server.meet(files, version)[0] for said, files in shown.items()} == {
-        said: said for said in shown
-    }
+    assert {
+        outcome: server.handshake(files, version)[0] for outcome, files in certificates.items()
+    } == {outcome: outcome for outcome in certificates}
 
 
-def test_a_refused_client_stays_refused_when_its_session_goes_on(tmp_path: Path) -> None:
+def test_rejected_certificate_stays_rejected_on_session_resumption(tmp_path: Path) -> None:
     server = Server(tmp_path)
-    server.judge.initial_context.options &= ~ssl.OP_NO_TICKET
+    server.verifier.initial_context.options &= ~ssl.OP_NO_TICKET
     files = server.authority.issue("late", days=-1)
-    said, client = server.meet(files, ssl.TLSVersion.TLSv1_2)
-    assert said == "certificate has expired"
-    again, _ = server.meet(files, ssl.TLSVersion.TLSv1_2, client)
-    assert again == "certificate has expired"
+    outcome, client = server.handshake(files, ssl.TLSVersion.TLSv1_2)
+    assert outcome == "certificate has expired"
+    resumed_outcome, _ = server.handshake(files, ssl.TLSVersion.TLSv1_2, client)
+    assert resumed_outcome == "certificate has expired"
 
 
-def test_a_certificate_is_judged_again_after_a_while(server: Server) -> None:
+def test_certificate_is_verified_again_after_the_cache_ttl(server: Server) -> None:
     file, _ = server.authority.issue("often")
     der = ssl.PEM_cert_to_DER_cert(file.read_text())
-    assert server.judge.refusal([der]) == ""
+    assert server.verifier.refusal([der]) == ""
     server.clock.advance(CACHE_TTL_S + 1)
-    assert server.judge.refusal([der]) == ""
-    assert server.judge.refusal([b"junk"]) == "malformed certificate"
+    assert server.verifier.refusal([der]) == ""
+    assert server.verifier.refusal([b"junk"]) == "malformed certificate"

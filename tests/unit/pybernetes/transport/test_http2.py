@@ -20,7 +20,7 @@ REQUEST = [
 OK = [(b":status", b"200")]
 
 
-class Wire(asyncio.Transport):
+class FakeTransport(asyncio.Transport):
     """A transport that records what is written."""
 
     def __init__(self) -> None:
@@ -78,14 +78,14 @@ class Handler:
         self.calls.append(("closed", error_code))
 
 
-class World:
+class Harness:
     """A server connection and a client, connected in memory."""
 
     def __init__(self, limits: Limits) -> None:
         self.handlers: list[Handler] = []
-        self.gone = False
+        self.is_closed = False
         self.server = ServerConnection(self._accept, limits, on_closed=self._on_closed)
-        self.wire = Wire()
+        self.wire = FakeTransport()
         self.server.connection_made(self.wire)
         self.client = ngh2.Connection(
             ngh2.Role.CLIENT, ngh2.Configuration(auto_window_update=False)
@@ -98,7 +98,7 @@ class World:
         return self.handlers[-1]
 
     def _on_closed(self, _: ServerConnection) -> None:
-        self.gone = True
+        self.is_closed = True
 
     def exchange(self) -> list[ngh2.Event]:
         """Exchange bytes until both sides are idle; return the client's events."""
@@ -122,13 +122,13 @@ class World:
 
 
 @pytest.fixture
-async def world() -> Iterator[World]:
-    world = World(Limits(keepalive_s=None))
+async def world() -> Iterator[Harness]:
+    world = Harness(Limits(keepalive_s=None))
     yield world
     world.server.connection_lost(None)
 
 
-async def test_a_request_is_answered_with_headers_body_and_trailers(world: World) -> None:
+async def test_response_has_headers_body_and_trailers(world: Harness) -> None:
     _, handler = world.request()
     assert (handler.stream.method, handler.stream.path) == (b"POST", b"/a/b")
     handler.stream.respond(OK)
@@ -139,7 +139,7 @@ async def test_a_request_is_answered_with_headers_body_and_trailers(world: World
     assert handler.calls == ["end", ("closed", 0)]
 
 
-async def test_an_answer_to_half_a_request_ends_the_stream(world: World) -> None:
+async def test_early_response_resets_the_incomplete_request(world: Harness) -> None:
     _, handler = world.request(end=False)
     handler.stream.respond(OK)
     handler.stream.trailers([(b"grpc-status", b"12")])
@@ -148,7 +148,7 @@ async def test_an_answer_to_half_a_request_ends_the_stream(world: World) -> None
     assert world.server.streams == ()
 
 
-async def test_a_stream_above_its_high_water_mark_waits_until_it_drained(world: World) -> None:
+async def test_stream_above_its_high_water_mark_blocks_until_drained(world: Harness) -> None:
     stream_id, handler = world.request()
     handler.stream.respond(OK)
     handler.stream.send(bytes(1 << 20))
@@ -162,7 +162,7 @@ async def test_a_stream_above_its_high_water_mark_waits_until_it_drained(world: 
     assert handler.stream.queued_bytes <= 64 << 10
 
 
-async def test_a_stream_nobody_reads_stops_its_sender_and_no_other(world: World) -> None:
+async def test_unread_stream_blocks_only_its_own_sender(world: Harness) -> None:
     slow_id, slow = world.request(end=False)
     world.client.send_data(slow_id, bytes(1 << 20))
     world.exchange()
@@ -177,7 +177,7 @@ async def test_a_stream_nobody_reads_stops_its_sender_and_no_other(world: World)
     assert sum(map(len, slow.calls)) == 2 * window
 
 
-async def test_a_reset_stream_gives_its_share_of_the_connections_window_back(world: World) -> None:
+async def test_reset_stream_releases_its_connection_window(world: Harness) -> None:
     for _ in range(1000):
         stream_id, _ = world.request(end=False)
         world.client.send_data(stream_id, bytes(200_000))
@@ -188,7 +188,7 @@ async def test_a_reset_stream_gives_its_share_of_the_connections_window_back(wor
     assert world.handlers[-1].calls[-1] == ("closed", 8)
 
 
-async def test_a_draining_connection_finishes_what_is_open_and_then_closes(world: World) -> None:
+async def test_drain_finishes_open_streams_and_then_closes(world: Harness) -> None:
     _, handler = world.request()
     world.server.drain()
     events = world.exchange()
@@ -203,18 +203,18 @@ async def test_a_draining_connection_finishes_what_is_open_and_then_closes(world
     assert world.wire.closing
 
 
-async def test_a_lost_connection_closes_every_stream_once(world: World) -> None:
+async def test_a_lost_connection_closes_every_stream_once(world: Harness) -> None:
     _, one = world.request()
     _, two = world.request(end=False)
     world.server.connection_lost(None)
     assert one.calls == ["end", ("closed", None)]
     assert two.calls == [("closed", None)]
-    assert world.gone
+    assert world.is_closed
     one.stream.send(b"too late")
     one.stream.trailers([])
 
 
-async def test_a_handler_that_fails_takes_only_its_stream(world: World) -> None:
+async def test_handler_exception_resets_only_its_stream(world: Harness) -> None:
     stream_id, handler = world.request(end=False)
 
     def fail(data: bytes) -> None:
@@ -239,8 +239,8 @@ async def test_a_handler_that_fails_takes_only_its_stream(world: World) -> None:
         ((b"\0\0\0\4\0\0\0\0\0") * 5000, 11),  # a flood of settings
     ],
 )
-async def test_a_broken_peer_gets_a_goaway_with_the_reason(
-    world: World, frames: bytes, code: int
+async def test_protocol_error_gets_a_goaway_with_its_code(
+    world: Harness, frames: bytes, code: int
 ) -> None:
     world.server.data_received(frames)
     assert world.wire.closing
@@ -249,7 +249,7 @@ async def test_a_broken_peer_gets_a_goaway_with_the_reason(
     assert goaway[10:14] == code.to_bytes(4, "big")
 
 
-async def test_pings_one_at_a_time_are_a_flood_too(world: World) -> None:
+async def test_ping_flood_is_detected_across_separate_reads(world: Harness) -> None:
     # independent of the test's speed
     world.server.limits = replace(world.server.limits, control_per_s=0)
     for _ in range(world.server.limits.control_burst + 1):
@@ -257,23 +257,23 @@ async def test_pings_one_at_a_time_are_a_flood_too(world: World) -> None:
     assert world.wire.closing
 
 
-async def test_what_is_not_http2_is_hung_up_on(world: World) -> None:
+async def test_non_http2_input_closes_the_connection(world: Harness) -> None:
     server = ServerConnection(world._accept)
-    wire = Wire()
+    wire = FakeTransport()
     server.connection_made(wire)
     server.data_received(b"GET / HTTP/1.1\r\nHost: here\r\n\r\n")
     assert wire.closing
     server.connection_lost(None)
 
 
-async def test_a_peer_that_says_nothing_is_hung_up_on() -> None:
-    world = World(Limits(handshake_timeout_s=0, keepalive_s=0, keepalive_timeout_s=0))
+async def test_silent_peer_is_disconnected() -> None:
+    world = Harness(Limits(handshake_timeout_s=0, keepalive_s=0, keepalive_timeout_s=0))
     async with asyncio.timeout(5):
         await world.wire.closed.wait()
     world.server.connection_lost(None)
 
 
-async def test_a_peer_that_does_not_read_is_not_read_from(world: World) -> None:
+async def test_paused_writing_pauses_reading(world: Harness) -> None:
     _, handler = world.request()
     world.server.pause_writing()
     assert not world.wire.reading

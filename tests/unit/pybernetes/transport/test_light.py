@@ -6,7 +6,7 @@ import pytest
 from pybernetes.transport.light import Run, is_light, light
 
 
-class Ran:
+class Runner:
     """Runs a coroutine as the server does, and records its outcome."""
 
     def __init__(self, coroutine: Any) -> None:
@@ -18,74 +18,74 @@ class Ran:
         self.ended.set_result((value, error))
 
 
-async def test_what_it_awaits_wakes_it_again_and_again() -> None:
-    one: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+async def test_coroutine_is_resumed_after_each_await() -> None:
+    future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     async def handler() -> int:
         await asyncio.sleep(0)
-        first = await one
+        first = await future
         await asyncio.sleep(0.001)
         return first + 1
 
-    ran = Ran(handler())
+    runner = Runner(handler())
     await asyncio.sleep(0)
-    one.set_result(1)
-    assert await ran.ended == (2, None)
+    future.set_result(1)
+    assert await runner.ended == (2, None)
 
 
-async def test_an_exception_ends_it() -> None:
+async def test_exception_is_passed_to_the_done_callback() -> None:
     async def handler() -> None:
         await asyncio.sleep(0)
         raise KeyError("x")
 
-    _, error = await Ran(handler()).ended
+    _, error = await Runner(handler()).ended
     assert isinstance(error, KeyError)
 
 
 @pytest.mark.parametrize("wait_s", [0, 10])
-async def test_it_is_cancelled_where_it_waits(wait_s: float) -> None:
-    seen = []
+async def test_cancellation_is_raised_at_the_await(wait_s: float) -> None:
+    events = []
 
     async def handler() -> None:
         try:
             await asyncio.sleep(wait_s)
         except asyncio.CancelledError:
-            seen.append("cancelled")
+            events.append("cancelled")
             raise
 
-    ran = Ran(handler())
-    ran.run.cancel()
-    _, error = await ran.ended
+    runner = Runner(handler())
+    runner.run.cancel()
+    _, error = await runner.ended
     assert isinstance(error, asyncio.CancelledError)
-    assert seen == ["cancelled"]
+    assert events == ["cancelled"]
 
 
-async def test_a_cancellation_after_the_awaited_is_done_arrives_too() -> None:
-    one: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+async def test_cancellation_after_the_future_is_done_is_delivered() -> None:
+    future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     async def handler() -> int:
-        return await one
+        return await future
 
-    ran = Ran(handler())
-    one.set_result(1)
-    ran.run.cancel()
-    _, error = await ran.ended
+    runner = Runner(handler())
+    future.set_result(1)
+    runner.run.cancel()
+    _, error = await runner.ended
     assert isinstance(error, asyncio.CancelledError)
 
 
 async def test_a_shielded_future_outlives_the_handler() -> None:
-    one: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+    future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     async def handler() -> int:
-        return await asyncio.shield(one)
+        return await asyncio.shield(future)
 
-    ran = Ran(handler())
-    ran.run.cancel()
-    await ran.ended
-    assert not one.cancelled()
+    runner = Runner(handler())
+    runner.run.cancel()
+    await runner.ended
+    assert not future.cancelled()
 
 
-def test_methods_are_as_light_as_their_functions() -> None:
+def test_bound_methods_inherit_the_light_marker() -> None:
     class Servicer:
         @light
         async def get(self) -> None:

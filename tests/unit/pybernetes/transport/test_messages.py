@@ -14,31 +14,29 @@ def framed(message: bytes, flag: int = 0) -> bytes:
 
 
 @given(st.lists(st.binary(max_size=40)), st.lists(st.integers(1, 30), min_size=1))
-def test_messages_are_the_same_however_the_bytes_are_cut(
-    messages: list[bytes], cuts: list[int]
-) -> None:
+def test_framing_is_independent_of_read_boundaries(messages: list[bytes], cuts: list[int]) -> None:
     wire = b"".join(map(framed, messages))
-    reader, got, at, turn = MessageReader("SERVER", 100), [], 0, 0
+    reader, received, at, step = MessageReader("SERVER", 100), [], 0, 0
     while at < len(wire):
-        size = cuts[turn % len(cuts)]
-        got += reader.feed(wire[at : at + size])
-        at, turn = at + size, turn + 1
-    assert got == messages
+        size = cuts[step % len(cuts)]
+        received += reader.feed(wire[at : at + size])
+        at, step = at + size, step + 1
+    assert received == messages
     assert reader.pending_bytes == 0
 
 
-def test_a_part_of_a_message_is_pending() -> None:
+def test_partial_message_is_counted_as_pending() -> None:
     reader = MessageReader("SERVER", 100)
     assert list(reader.feed(framed(b"whole") + framed(b"part")[:-1])) == [b"whole"]
     assert reader.pending_bytes == 8
     assert list(reader.feed(b"t")) == [b"part"]
 
 
-def test_a_message_too_large_is_refused_before_it_is_here() -> None:
-    with pytest.raises(RpcStatus) as refused:
+def test_oversized_message_is_rejected_by_its_prefix() -> None:
+    with pytest.raises(RpcStatus) as raised:
         MessageReader("SERVER", 100).feed(prefix(0, 101))
-    assert refused.value.code is grpc.StatusCode.RESOURCE_EXHAUSTED
-    assert refused.value.details == "SERVER: Received message larger than max (101 vs. 100)"
+    assert raised.value.code is grpc.StatusCode.RESOURCE_EXHAUSTED
+    assert raised.value.details == "SERVER: Received message larger than max (101 vs. 100)"
 
 
 def test_gzip_is_inflated() -> None:
@@ -62,7 +60,7 @@ def test_gzip_is_inflated() -> None:
         (framed(b"x", 2), b"identity", grpc.StatusCode.INTERNAL),
     ],
 )
-def test_a_broken_message_has_a_status(
+def test_malformed_message_raises_rpc_status(
     wire: bytes, encoding: bytes, code: grpc.StatusCode | None
 ) -> None:
     reader = MessageReader("SERVER", 100, encoding)
@@ -70,6 +68,6 @@ def test_a_broken_message_has_a_status(
         with pytest.raises(RpcStatus):
             reader.feed(wire)
         return
-    with pytest.raises(RpcStatus) as refused:
+    with pytest.raises(RpcStatus) as raised:
         reader.feed(wire)
-    assert refused.value.code is code
+    assert raised.value.code is code

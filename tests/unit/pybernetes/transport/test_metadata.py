@@ -15,11 +15,11 @@ PAIRS = st.lists(
 
 
 @given(PAIRS)
-def test_metadata_survives_the_wire_in_order(pairs: list[tuple[str, str | bytes]]) -> None:
+def test_metadata_round_trips_in_order(pairs: list[tuple[str, str | bytes]]) -> None:
     assert from_headers(to_headers(pairs)) == tuple(pairs)
 
 
-def test_headers_of_the_protocol_are_no_metadata() -> None:
+def test_reserved_headers_are_not_metadata() -> None:
     headers = [
         (b":path", b"/a"),
         (b"te", b"trailers"),
@@ -31,7 +31,7 @@ def test_headers_of_the_protocol_are_no_metadata() -> None:
     assert from_headers(headers) == (("user-agent", "me"), ("a", "1"), ("a", "2"))
 
 
-def test_binary_values_come_with_padding_without_and_several_in_one() -> None:
+def test_binary_values_may_be_padded_unpadded_or_comma_joined() -> None:
     headers = [(b"a-bin", b"/w=="), (b"a-bin", b"/w"), (b"a-bin", b"/w,AA=="), (b"a-bin", b"!")]
     assert [value for _, value in from_headers(headers)] == [b"\xff", b"\xff", b"\xff", b"\0", b""]
 
@@ -40,6 +40,6 @@ def test_binary_values_come_with_padding_without_and_several_in_one() -> None:
     ("key", "value"),
     [("Upper", "x"), ("", "x"), ("a b", "x"), ("a", "x\ny"), ("a", "é"), (":path", "/")],
 )
-def test_what_headers_cannot_have_is_refused(key: str, value: str) -> None:
+def test_invalid_metadata_is_rejected(key: str, value: str) -> None:
     with pytest.raises(ValueError, match="metadata was invalid"):
         to_headers([(key, value)])

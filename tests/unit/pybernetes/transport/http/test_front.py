@@ -14,20 +14,20 @@ from pybernetes.transport.http2 import ServerStream, StreamHandler
 GET = b"GET /%b HTTP/1.1\r\nHost: a\r\n\r\n"
 
 
-class Waiting:
+class BlockingHandler:
     """A handler that blocks on /slow until it is released."""
 
     def __init__(self) -> None:
-        self.asked = asyncio.Event()
-        self.go_on = asyncio.Event()
+        self.started = asyncio.Event()
+        self.release = asyncio.Event()
         self.cancelled = 0
         self.all_cancelled = asyncio.Event()
 
     async def handle(self, request: Any, reply: Any) -> None:
         if request.path == "/slow":
-            self.asked.set()
+            self.started.set()
             try:
-                await self.go_on.wait()
+                await self.release.wait()
             except asyncio.CancelledError:
                 self.cancelled += 1
                 if self.cancelled == 2:
@@ -36,17 +36,17 @@ class Waiting:
         await reply.respond(200, (), request.version.encode())
 
 
-async def test_one_port_speaks_both_protocols_in_the_clear(serve: Any, echo: Any) -> None:
+async def test_one_plaintext_port_serves_http1_and_http2(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
-        plain, modern = await served.connect(), await served.connect_http2()
-        assert await modern.answer(modern.ask("/2")) == (200, b"GET /2 ")
+        plain, http2_peer = await served.connect(), await served.connect_http2()
+        assert await http2_peer.answer(http2_peer.ask("/2")) == (200, b"GET /2 ")
         for byte in GET % b"1":
             plain.send(bytes([byte]))
             await asyncio.sleep(0)
         assert await plain.answer() == (200, b"GET /1 ")
 
 
-async def test_a_preface_that_comes_byte_by_byte_is_one(serve: Any, echo: Any) -> None:
+async def test_http2_preface_is_detected_byte_by_byte(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         peer = await served.connect_http2()
         peer.engine.send_request(
@@ -65,10 +65,10 @@ async def test_a_preface_that_comes_byte_by_byte_is_one(serve: Any, echo: Any) -
         assert await peer.answer(1) == (200, b"GET / ")
 
 
-async def test_grpc_goes_to_its_own_server(serve: Any, echo: Any) -> None:
+async def test_grpc_requests_are_routed_to_the_grpc_server(serve: Any, echo: Any) -> None:
     def accept(stream: ServerStream) -> StreamHandler:
         stream.respond([(b":status", b"200"), (b"grpc-status", b"0")], end=True)
-        return Ignoring()
+        return NoOpHandler()
 
     async with serve(echo, grpc=accept) as served:
         peer = await served.connect_http2()
@@ -80,7 +80,7 @@ async def test_grpc_goes_to_its_own_server(serve: Any, echo: Any) -> None:
         assert await peer.answer(stream) == (200, b"POST /a.B/C x")
 
 
-class Ignoring:
+class NoOpHandler:
     """A no-op stream handler."""
 
     def data_received(self, data: bytes) -> None:
@@ -96,49 +96,49 @@ class Ignoring:
         pass
 
 
-async def test_draining_finishes_what_is_in_flight(serve: Any) -> None:
-    waiting = Waiting()
-    async with serve(waiting.handle) as served, asyncio.timeout(5):
-        idle, busy, modern = (
+async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
+    handler = BlockingHandler()
+    async with serve(handler.handle) as served, asyncio.timeout(5):
+        idle, busy, http2_peer = (
             await served.connect(),
             await served.connect(),
             await served.connect_http2(),
         )
         idle.send(GET % b"")
         await idle.answer()
-        stream = modern.ask("/slow")
+        stream = http2_peer.ask("/slow")
         busy.send(GET % b"slow")
-        await waiting.asked.wait()
-        await modern.until(lambda: not modern.engine.want_write)
+        await handler.started.wait()
+        await http2_peer.until(lambda: not http2_peer.engine.want_write)
         drained = asyncio.ensure_future(served.front.drain(5.0))
         assert await idle.rest() == b""
         with pytest.raises(ConnectionRefusedError):
             await served.connect()
         assert not drained.done()
-        waiting.go_on.set()
-        answer = await busy.rest()
-        assert answer.startswith(b"HTTP/1.1 200 ")
-        assert b"\r\nConnection: close\r\n" in answer
-        assert await modern.answer(stream) == (200, b"2")
-        assert modern.is_going_away
+        handler.release.set()
+        response = await busy.rest()
+        assert response.startswith(b"HTTP/1.1 200 ")
+        assert b"\r\nConnection: close\r\n" in response
+        assert await http2_peer.answer(stream) == (200, b"2")
+        assert http2_peer.is_going_away
         await drained
-        assert waiting.cancelled == 0
+        assert handler.cancelled == 0
 
 
-async def test_what_is_not_finished_in_time_is_cancelled(serve: Any) -> None:
-    waiting = Waiting()
-    async with serve(waiting.handle) as served, asyncio.timeout(5):
-        busy, modern = await served.connect(), await served.connect_http2()
+async def test_drain_cancels_requests_after_the_grace_period(serve: Any) -> None:
+    handler = BlockingHandler()
+    async with serve(handler.handle) as served, asyncio.timeout(5):
+        busy, http2_peer = await served.connect(), await served.connect_http2()
         busy.send(GET % b"slow")
-        await waiting.asked.wait()
-        waiting.asked.clear()
-        modern.ask("/slow")
-        await waiting.asked.wait()
+        await handler.started.wait()
+        handler.started.clear()
+        http2_peer.ask("/slow")
+        await handler.started.wait()
         await served.front.drain(0.05)
-        await waiting.all_cancelled.wait()
+        await handler.all_cancelled.wait()
 
 
-async def test_an_address_that_is_taken_is_named(serve: Any, echo: Any) -> None:
+async def test_bind_error_names_the_address(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         with pytest.raises(OSError, match=f"cannot listen on 127.0.0.1:{served.front.port}: "):
             await served.front.start(f"127.0.0.1:{served.front.port}")
@@ -154,20 +154,20 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> dict[str, TlsFiles]:
     }
 
 
-async def _who(request: Any, reply: Any) -> None:
+async def _report_certificate(request: Any, reply: Any) -> None:
     certificate = request.peer.certificate
     text = "nobody" if certificate is None else str(len(certificate))
     await reply.respond(200, (), f"{request.version} {text}".encode())
 
 
 @pytest.mark.parametrize("alpn", ["h2", "http/1.1", ""])
-async def test_tls_chooses_the_protocol_and_shows_the_certificate(
+async def test_alpn_selects_the_protocol_and_the_client_certificate_is_exposed(
     serve: Any, files: dict[str, TlsFiles], alpn: str
 ) -> None:
     bob = client_ssl_context(files["bob"])
     nobody = ssl.create_default_context(cafile=str(files["bob"].ca))
     der = len(ssl.PEM_cert_to_DER_cert(Path(files["bob"].cert).read_text()))
-    async with serve(_who, context=server_ssl_context(files["server"])) as served:
+    async with serve(_report_certificate, context=server_ssl_context(files["server"])) as served:
         for context, name in ((bob, str(der)), (nobody, "nobody")):
             if alpn:
                 context.set_alpn_protocols([alpn])
@@ -182,17 +182,17 @@ async def test_tls_chooses_the_protocol_and_shows_the_certificate(
                 assert await peer.answer() == (200, f"1.1 {name}".encode())
 
 
-async def test_nothing_new_begins_once_the_tasks_are_being_cancelled() -> None:
-    waiting = Waiting()
-    seen: list[str] = []
+async def test_no_new_requests_start_while_the_task_group_is_cancelled() -> None:
+    handler = BlockingHandler()
+    events: list[str] = []
 
     async def crash() -> None:
-        await waiting.asked.wait()
+        await handler.started.wait()
         raise LookupError("another task")
 
     try:
         async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
-            front = Front(waiting.handle, tasks, FakeClock())
+            front = Front(handler.handle, tasks, FakeClock())
             port = await front.start("127.0.0.1:0")
             streams = [await asyncio.open_connection("127.0.0.1", port) for _ in range(2)]
             (_, idle), (busy_reader, busy) = streams
@@ -201,8 +201,8 @@ async def test_nothing_new_begins_once_the_tasks_are_being_cancelled() -> None:
             tasks.create_task(crash())
             await asyncio.Event().wait()
     except* LookupError:
-        seen.append("crashed")
-    assert (waiting.cancelled, seen) == (1, ["crashed"])
+        events.append("crashed")
+    assert (handler.cancelled, events) == (1, ["crashed"])
     async with asyncio.timeout(5):
         idle.write((GET % b"late")[1:])
         assert await busy_reader.read() == b""

@@ -7,7 +7,7 @@ GET = b"GET /%b HTTP/1.1\r\nHost: a\r\n\r\n"
 CLOSE = b"GET /%b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
 
 
-async def test_a_request_gets_its_answer_in_one_write(serve: Any, echo: Any) -> None:
+async def test_response_has_the_expected_wire_format(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         assert await served.ask(CLOSE % b"a%20b?c=d") == (
             b"HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\n"
@@ -15,7 +15,7 @@ async def test_a_request_gets_its_answer_in_one_write(serve: Any, echo: Any) -> 
         )
 
 
-async def test_a_connection_is_kept_for_the_next_request(serve: Any, echo: Any) -> None:
+async def test_connection_is_kept_alive_between_requests(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         peer = await served.connect()
         for number in range(3):
@@ -23,7 +23,7 @@ async def test_a_connection_is_kept_for_the_next_request(serve: Any, echo: Any) 
             assert await peer.answer() == (200, b"GET /%d " % number)
 
 
-async def test_pipelined_requests_are_answered_in_their_order(serve: Any) -> None:
+async def test_pipelined_responses_are_in_request_order(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/slow":
             await asyncio.sleep(0.02)
@@ -36,7 +36,7 @@ async def test_pipelined_requests_are_answered_in_their_order(serve: Any) -> Non
         assert [(await peer.answer())[1] for _ in paths] == [b"/" + path for path in paths]
 
 
-async def test_a_long_pipeline_is_read_as_fast_as_it_is_answered(serve: Any, echo: Any) -> None:
+async def test_long_pipeline_is_served_with_backpressure(serve: Any, echo: Any) -> None:
     async with serve(echo, pipelined=2, pipelined_max=50) as served:
         peer = await served.connect()
         for number in range(500):
@@ -47,7 +47,7 @@ async def test_a_long_pipeline_is_read_as_fast_as_it_is_answered(serve: Any, ech
             assert await peer.answer() == (200, b"GET /%d " % number)
 
 
-async def test_a_pipeline_beyond_the_limit_ends_the_connection(serve: Any, echo: Any) -> None:
+async def test_pipeline_over_the_limit_gets_429_and_is_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, pipelined_max=8, linger_s=0.05) as served:
         peer = await served.connect()
         peer.send(b"".join(GET % b"%d" % number for number in range(20)))
@@ -70,15 +70,15 @@ async def test_a_chunked_body_is_read_and_its_trailers_are_dropped(serve: Any, e
     async with serve(echo) as served:
         peer = await served.connect()
         peer.send(b"POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: Chunked\r\n\r\n")
-        for piece in (b"3;x=y\r\nabc\r\n", b"2\r\nd", b"e\r\n", b"0\r\nSum: 1\r\n", b"\r\n"):
-            peer.send(piece)
+        for chunk in (b"3;x=y\r\nabc\r\n", b"2\r\nd", b"e\r\n", b"0\r\nSum: 1\r\n", b"\r\n"):
+            peer.send(chunk)
             await asyncio.sleep(0.005)
         assert await peer.answer() == (200, b"POST /x abcde")
         peer.send(GET % b"next")
         assert await peer.answer() == (200, b"GET /next ")
 
 
-async def test_who_expects_it_is_told_to_go_on_once_the_body_is_wanted(serve: Any) -> None:
+async def test_expect_100_continue_is_sent_when_the_handler_reads_the_body(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/refused":
             await reply.respond(401, (), b"no")
@@ -93,12 +93,12 @@ async def test_who_expects_it_is_told_to_go_on_once_the_body_is_wanted(serve: An
         peer.send(b"ok")
         assert await peer.answer() == (200, b"ok")
         peer.send(head % b"refused")
-        refused = await peer.head()
-        assert refused.startswith(b"HTTP/1.1 401 ")
-        assert b"Connection: close\r\n" in refused
+        rejection = await peer.head()
+        assert rejection.startswith(b"HTTP/1.1 401 ")
+        assert b"Connection: close\r\n" in rejection
 
 
-async def test_nothing_else_can_be_expected(serve: Any, echo: Any) -> None:
+async def test_unsupported_expectation_gets_417(serve: Any, echo: Any) -> None:
     head = b"PUT / HTTP/1.1\r\nHost: a\r\nExpect: magic\r\nContent-Length: 2\r\n\r\n"
     async with serve(echo, linger_s=0.05) as served:
         assert (await served.ask(head)).startswith(b"HTTP/1.1 417 ")
@@ -112,9 +112,7 @@ async def test_head_gets_the_length_but_no_body(serve: Any, echo: Any) -> None:
         assert await peer.answer() == (200, b"GET /y ")
 
 
-async def test_http_1_0_ends_with_the_answer_unless_it_asks_otherwise(
-    serve: Any, echo: Any
-) -> None:
+async def test_http_1_0_closes_after_the_response_unless_keep_alive(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         assert (await served.ask(b"GET /x HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\nGET /x ")
         peer = await served.connect()
@@ -126,12 +124,12 @@ async def test_http_1_0_ends_with_the_answer_unless_it_asks_otherwise(
 
 async def _stream(request: Any, reply: Any) -> None:
     reply.start(200, ())
-    for piece in (b"one", b"", b"x" * 100_000, b"two"):
-        await reply.write(piece)
+    for chunk in (b"one", b"", b"x" * 100_000, b"two"):
+        await reply.write(chunk)
     reply.end()
 
 
-async def test_an_answer_in_pieces_is_chunked(serve: Any) -> None:
+async def test_streamed_response_is_chunked(serve: Any) -> None:
     async with serve(_stream) as served:
         peer = await served.connect()
         peer.send(GET % b"" + b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n" + CLOSE % b"")
@@ -142,17 +140,17 @@ async def test_an_answer_in_pieces_is_chunked(serve: Any) -> None:
         assert (await peer.rest()).endswith(b"Connection: close\r\n\r\n" + framed)
 
 
-async def test_an_answer_in_pieces_ends_with_the_connection_in_http_1_0(serve: Any) -> None:
+async def test_streamed_http_1_0_response_is_close_delimited(serve: Any) -> None:
     async with serve(_stream) as served:
-        answer = await served.ask(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
-        head, _, body = answer.partition(b"\r\n\r\n")
+        response = await served.ask(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+        head, _, body = response.partition(b"\r\n\r\n")
         assert b"chunked" not in head
         assert b"Connection: close" in head
         assert body == b"one" + b"x" * 100_000 + b"two"
 
 
 @pytest.mark.parametrize("status", [204, 304])
-async def test_answers_without_a_body_say_nothing_of_its_length(serve: Any, status: int) -> None:
+async def test_bodiless_statuses_have_no_content_length(serve: Any, status: int) -> None:
     async def handle(request: Any, reply: Any) -> None:
         await reply.respond(status, ())
 
@@ -160,7 +158,7 @@ async def test_answers_without_a_body_say_nothing_of_its_length(serve: Any, stat
         assert b"content-length" not in (await served.ask(CLOSE % b"")).lower()
 
 
-async def test_an_answer_that_waits_out_of_a_handlers_error_is_a_500(serve: Any) -> None:
+async def test_handler_error_or_missing_response_is_a_500(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/silent":
             return
@@ -173,7 +171,7 @@ async def test_an_answer_that_waits_out_of_a_handlers_error_is_a_500(serve: Any)
             assert await peer.answer() == (500, b"internal error\n")
 
 
-async def test_an_answer_that_breaks_off_never_looks_complete(serve: Any) -> None:
+async def test_interrupted_response_has_no_final_chunk(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         reply.start(200, ())
         await reply.write(b"half")
@@ -192,7 +190,7 @@ async def test_an_answer_that_breaks_off_never_looks_complete(serve: Any) -> Non
             assert not rest.endswith(b"0\r\n\r\n")
 
 
-async def test_a_header_cannot_smuggle_another(serve: Any) -> None:
+async def test_header_injection_is_rejected(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         await reply.respond(200, (("X", "a\r\nSet-Cookie: b"),))
 
@@ -200,12 +198,12 @@ async def test_a_header_cannot_smuggle_another(serve: Any) -> None:
         assert b"Set-Cookie" not in await served.ask(CLOSE % b"")
 
 
-async def test_the_handler_of_a_client_that_left_is_cancelled(serve: Any) -> None:
-    asked, cancelled = asyncio.Event(), asyncio.Event()
+async def test_handler_is_cancelled_when_the_client_disconnects(serve: Any) -> None:
+    started, cancelled = asyncio.Event(), asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
         try:
-            asked.set()
+            started.set()
             await asyncio.Event().wait()
         except asyncio.CancelledError:
             cancelled.set()
@@ -214,6 +212,6 @@ async def test_the_handler_of_a_client_that_left_is_cancelled(serve: Any) -> Non
     async with serve(handle) as served, asyncio.timeout(5):
         peer = await served.connect()
         peer.send(GET % b"")
-        await asked.wait()
+        await started.wait()
         await peer.close()
         await cancelled.wait()

@@ -6,18 +6,18 @@ from pybernetes.transport.http.request import HttpError
 INTERNAL_ERROR, CANCEL = 2, 8
 
 
-async def test_a_request_is_the_same_in_http_2(serve: Any) -> None:
-    seen: list[Any] = []
+async def test_http2_request_has_the_same_fields_as_http1(serve: Any) -> None:
+    received: list[Any] = []
 
     async def handle(request: Any, reply: Any) -> None:
-        seen.append((request.method, request.path, request.query, request.version))
-        seen.append((request.header("Host"), request.header("X"), request.header("cookie")))
+        received.append((request.method, request.path, request.query, request.version))
+        received.append((request.header("Host"), request.header("X"), request.header("cookie")))
         await reply.respond(201, (("Content-Type", "text/plain"),), await request.read())
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        more = ((b"x", b"y"), (b"cookie", b"a"), (b"cookie", b"b"))
-        stream = peer.ask("/a%20b?c=d", "POST", b"body", *more)
+        extra_headers = ((b"x", b"y"), (b"cookie", b"a"), (b"cookie", b"b"))
+        stream = peer.ask("/a%20b?c=d", "POST", b"body", *extra_headers)
         assert await peer.answer(stream) == (201, b"body")
         assert peer.heads[stream] == {
             b":status": b"201",
@@ -25,15 +25,15 @@ async def test_a_request_is_the_same_in_http_2(serve: Any) -> None:
             b"content-type": b"text/plain",
             b"content-length": b"4",
         }
-    assert seen == [("POST", "/a b", [("c", "d")], "2"), ("here", "y", "a; b")]
+    assert received == [("POST", "/a b", [("c", "d")], "2"), ("here", "y", "a; b")]
 
 
-async def test_requests_do_not_wait_for_each_other(serve: Any, echo: Any) -> None:
-    go_on = asyncio.Event()
+async def test_slow_request_does_not_block_other_streams(serve: Any, echo: Any) -> None:
+    release = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/slow":
-            await go_on.wait()
+            await release.wait()
         await echo(request, reply)
 
     async with serve(handle) as served:
@@ -41,11 +41,11 @@ async def test_requests_do_not_wait_for_each_other(serve: Any, echo: Any) -> Non
         slow = peer.ask("/slow")
         for _ in range(50):
             assert (await peer.answer(peer.ask("/fast")))[1] == b"GET /fast "
-        go_on.set()
+        release.set()
         assert (await peer.answer(slow))[1] == b"GET /slow "
 
 
-async def test_head_and_bodiless_answers_end_with_their_headers(serve: Any) -> None:
+async def test_head_and_bodiless_responses_have_no_body(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/none":
             await reply.respond(304, ())
@@ -65,7 +65,7 @@ async def test_head_and_bodiless_answers_end_with_their_headers(serve: Any) -> N
         assert await peer.answer(peer.ask("/none")) == (304, b"")
 
 
-async def test_errors_are_answers_and_half_an_answer_is_reset(serve: Any) -> None:
+async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/teapot":
             raise HttpError(418, "I am one")
@@ -85,7 +85,7 @@ async def test_errors_are_answers_and_half_an_answer_is_reset(serve: Any) -> Non
         assert peer.ended[half] == INTERNAL_ERROR
 
 
-async def test_a_body_beyond_the_bound_is_refused(serve: Any, echo: Any) -> None:
+async def test_body_over_the_limit_gets_413(serve: Any, echo: Any) -> None:
     async with serve(echo, body_bytes_max=100_000) as served:
         peer = await served.connect_http2()
         length = (b"content-length", b"100001")
@@ -95,14 +95,14 @@ async def test_a_body_beyond_the_bound_is_refused(serve: Any, echo: Any) -> None
         assert (status, len(body)) == (200, 100_000 + len("POST / "))
 
 
-async def test_a_body_that_nobody_wants_fills_its_window_only(serve: Any) -> None:
-    go_on = asyncio.Event()
+async def test_unread_body_is_limited_to_its_stream_window(serve: Any) -> None:
+    release = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
         if request.path == "/other":
             await reply.respond(204, ())
             return
-        await go_on.wait()
+        await release.wait()
         await reply.respond(200, (), b"%d" % len(await request.read()))
 
     size = 1 << 20
@@ -112,11 +112,11 @@ async def test_a_body_that_nobody_wants_fills_its_window_only(serve: Any) -> Non
         for _ in range(5):
             assert (await peer.answer(peer.ask("/other")))[0] == 204
         assert peer.engine.queued_body_size(stream) >= size // 2
-        go_on.set()
+        release.set()
         assert await peer.answer(stream) == (200, b"%d" % size)
 
 
-async def test_a_slow_reader_holds_back_its_writer_only(serve: Any) -> None:
+async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
     written = 0
 
     async def handle(request: Any, reply: Any) -> None:
@@ -143,7 +143,7 @@ async def test_a_slow_reader_holds_back_its_writer_only(serve: Any) -> None:
         assert await peer.answer(stream) == (200, bytes(10_000_000))
 
 
-async def test_a_large_answer_arrives_whole(serve: Any) -> None:
+async def test_large_response_arrives_intact(serve: Any) -> None:
     body = bytes(range(256)) * (20 << 12)
 
     async def handle(request: Any, reply: Any) -> None:
@@ -154,11 +154,11 @@ async def test_a_large_answer_arrives_whole(serve: Any) -> None:
         assert await peer.answer(peer.ask("/")) == (200, body)
 
 
-async def test_the_handler_of_a_stream_that_was_reset_is_cancelled(serve: Any) -> None:
-    asked, cancelled = asyncio.Event(), asyncio.Event()
+async def test_handler_is_cancelled_when_its_stream_is_reset(serve: Any) -> None:
+    started, cancelled = asyncio.Event(), asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
-        asked.set()
+        started.set()
         try:
             await asyncio.Event().wait()
         except asyncio.CancelledError:
@@ -168,13 +168,13 @@ async def test_the_handler_of_a_stream_that_was_reset_is_cancelled(serve: Any) -
     async with serve(handle) as served, asyncio.timeout(5):
         peer = await served.connect_http2()
         stream = peer.ask("/")
-        await asked.wait()
+        await started.wait()
         peer.engine.reset_stream(stream, CANCEL)
         peer.flush()
         await cancelled.wait()
 
 
-async def test_a_reader_that_takes_nothing_is_given_up(serve: Any) -> None:
+async def test_stalled_reader_is_reset_after_the_stall_timeout(serve: Any) -> None:
     ended = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:

@@ -11,22 +11,24 @@ GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
 
 
-async def test_a_body_that_says_it_is_too_long_is_refused_unread(serve: Any, echo: Any) -> None:
+async def test_content_length_over_the_limit_gets_413_without_reading(
+    serve: Any, echo: Any
+) -> None:
     async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
-        answer = await served.ask(POST + b"Content-Length: 11\r\n\r\n")
-        assert answer.startswith(b"HTTP/1.1 413 ")
-        assert b"Connection: close\r\n" in answer
-        assert answer.endswith(b"request body too large: limit is 10\n")
+        response = await served.ask(POST + b"Content-Length: 11\r\n\r\n")
+        assert response.startswith(b"HTTP/1.1 413 ")
+        assert b"Connection: close\r\n" in response
+        assert response.endswith(b"request body too large: limit is 10\n")
 
 
-async def test_a_chunked_body_is_refused_as_soon_as_it_is_too_long(serve: Any, echo: Any) -> None:
+async def test_chunked_body_gets_413_as_soon_as_it_exceeds_the_limit(serve: Any, echo: Any) -> None:
     async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
         chunks = b"6\r\n123456\r\n" * 2
-        answer = await served.ask(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
-        assert answer.startswith(b"HTTP/1.1 413 ")
+        response = await served.ask(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
+        assert response.startswith(b"HTTP/1.1 413 ")
 
 
-async def test_who_still_sends_gets_to_read_why_it_is_refused(serve: Any, echo: Any) -> None:
+async def test_client_that_is_still_sending_receives_the_413(serve: Any, echo: Any) -> None:
     async with serve(echo, body_bytes_max=10) as served:
         peer = await served.connect()
         peer.send(POST + b"Content-Length: 20000000\r\n\r\n")
@@ -37,7 +39,7 @@ async def test_who_still_sends_gets_to_read_why_it_is_refused(serve: Any, echo: 
         assert (await peer.answer())[0] == 413
 
 
-async def test_a_handler_may_set_its_own_bound(serve: Any) -> None:
+async def test_handler_can_set_its_own_body_limit(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         try:
             await request.read(3)
@@ -50,11 +52,11 @@ async def test_a_handler_may_set_its_own_bound(serve: Any) -> None:
         assert await peer.answer() == (413, b"mine")
 
 
-async def test_a_body_that_nobody_wants_is_not_read_on(serve: Any) -> None:
-    go_on = asyncio.Event()
+async def test_unread_body_applies_backpressure(serve: Any) -> None:
+    release = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
-        await go_on.wait()
+        await release.wait()
         body = await request.read(64 << 20)
         await reply.respond(200, (), b"%d" % len(body))
 
@@ -66,11 +68,11 @@ async def test_a_body_that_nobody_wants_is_not_read_on(serve: Any) -> None:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.3):
                 await peer.writer.drain()
-        go_on.set()
+        release.set()
         assert await peer.answer() == (200, b"%d" % size)
 
 
-async def test_a_head_that_trickles_in_is_cut_off(serve: Any, echo: Any) -> None:
+async def test_slow_headers_get_408(serve: Any, echo: Any) -> None:
     async with serve(echo, head_s=0.15) as served:
         peer = await served.connect()
         peer.send(GET)
@@ -84,13 +86,13 @@ async def test_a_head_that_trickles_in_is_cut_off(serve: Any, echo: Any) -> None
         assert (await peer.answer())[0] == 408
 
 
-async def test_a_connection_that_says_nothing_is_closed(serve: Any, echo: Any) -> None:
+async def test_connection_without_a_request_is_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, head_s=0.1) as served:
         peer = await served.connect()
         assert await peer.rest() == b""
 
 
-async def test_a_connection_that_asks_nothing_more_is_closed(serve: Any, echo: Any) -> None:
+async def test_idle_keep_alive_connection_is_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, idle_s=0.1) as served:
         peer = await served.connect()
         peer.send(GET)
@@ -98,13 +100,13 @@ async def test_a_connection_that_asks_nothing_more_is_closed(serve: Any, echo: A
         assert await peer.rest() == b""
 
 
-async def test_a_body_that_trickles_in_is_cut_off(serve: Any, echo: Any) -> None:
+async def test_slow_body_gets_408(serve: Any, echo: Any) -> None:
     async with serve(echo, body_s=0.1, linger_s=0.1) as served:
-        answer = await served.ask(POST + b"Content-Length: 5\r\n\r\n1")
-        assert answer.startswith(b"HTTP/1.1 408 ")
+        response = await served.ask(POST + b"Content-Length: 5\r\n\r\n1")
+        assert response.startswith(b"HTTP/1.1 408 ")
 
 
-async def test_a_handler_may_take_longer_than_any_peer(serve: Any) -> None:
+async def test_client_timeouts_do_not_apply_to_a_slow_handler(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         await asyncio.sleep(0.5)
         await reply.respond(200, (), b"late")
@@ -115,7 +117,7 @@ async def test_a_handler_may_take_longer_than_any_peer(serve: Any) -> None:
         assert await peer.answer() == (200, b"late")
 
 
-def _deaf(port: int) -> socket.socket:
+def _stalled_client(port: int) -> socket.socket:
     """Return a connection that has sent a request and never reads the response."""
     client = socket.socket()
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -124,7 +126,7 @@ def _deaf(port: int) -> socket.socket:
     return client
 
 
-async def test_a_peer_that_takes_nothing_is_cut_off_and_its_handler_ends(serve: Any) -> None:
+async def test_stalled_client_is_disconnected_and_its_handler_ends(serve: Any) -> None:
     ended = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
@@ -136,11 +138,11 @@ async def test_a_peer_that_takes_nothing_is_cut_off_and_its_handler_ends(serve: 
             ended.set()
 
     async with serve(handle, stall_s=0.2) as served, asyncio.timeout(10):
-        with _deaf(served.front.port):
+        with _stalled_client(served.front.port):
             await ended.wait()
 
 
-async def test_a_slow_peer_holds_back_its_writer_only(serve: Any) -> None:
+async def test_slow_client_blocks_only_its_own_handler(serve: Any) -> None:
     written = 0
 
     async def handle(request: Any, reply: Any) -> None:
@@ -154,17 +156,17 @@ async def test_a_slow_peer_holds_back_its_writer_only(serve: Any) -> None:
             written += 100_000
 
     async with serve(handle) as served, asyncio.timeout(10):
-        with _deaf(served.front.port):
+        with _stalled_client(served.front.port):
             before = -1
             while before != written:
                 before = written
-                answer = await served.ask(b"HEAD / HTTP/1.0\r\n\r\n")
-                assert answer.startswith(b"HTTP/1.1 204 ")
+                response = await served.ask(b"HEAD / HTTP/1.0\r\n\r\n")
+                assert response.startswith(b"HTTP/1.1 204 ")
                 await asyncio.sleep(0.05)
             assert written < 16 << 20
 
 
-async def test_a_large_answer_arrives_whole(serve: Any) -> None:
+async def test_large_response_arrives_intact(serve: Any) -> None:
     body = bytes(range(256)) * (40 << 12)
 
     async def handle(request: Any, reply: Any) -> None:
@@ -177,7 +179,7 @@ async def test_a_large_answer_arrives_whole(serve: Any) -> None:
             assert await peer.answer() == (200, body)
 
 
-async def test_more_connections_than_allowed_are_closed(serve: Any, echo: Any) -> None:
+async def test_connections_over_the_limit_are_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, connections_max=1) as served:
         peer = await served.connect()
         peer.send(GET)

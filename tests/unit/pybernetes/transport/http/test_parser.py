@@ -27,19 +27,19 @@ def parser(**limits: int) -> RequestParser:
     return RequestParser(HttpLimits(**limits), Peer("1.2.3.4:5", None), Flow())
 
 
-def refusal(data: bytes, **limits: int) -> int:
+def error_status(data: bytes, **limits: int) -> int:
     """Return the error status for some input, or 0 if it is accepted."""
-    made = parser(**limits)
-    made.feed(data)
-    assert made.is_over is (made.error is not None)
-    return made.error.status if made.error is not None else 0
+    request_parser = parser(**limits)
+    request_parser.feed(data)
+    assert request_parser.is_over is (request_parser.error is not None)
+    return request_parser.error.status if request_parser.error is not None else 0
 
 
-def one(data: bytes) -> Request:
-    made = parser()
-    made.feed(data)
-    assert made.error is None
-    return made.requests.popleft()
+def parse_one(data: bytes) -> Request:
+    request_parser = parser()
+    request_parser.feed(data)
+    assert request_parser.error is None
+    return request_parser.requests.popleft()
 
 
 @pytest.mark.parametrize(
@@ -73,13 +73,13 @@ def one(data: bytes) -> Request:
         (b"Host: b\r\n", 400),
     ],
 )
-def test_what_could_be_read_in_two_ways_is_refused(head: bytes, status: int) -> None:
+def test_ambiguous_framing_is_rejected(head: bytes, status: int) -> None:
     data = b"POST / HTTP/1.1\r\n" + HOST + head + b"\r\n0\r\n\r\nGET /smuggled HTTP/1.1\r\n\r\n"
-    made = parser()
-    made.feed(data)
-    assert made.error is not None
-    assert made.error.status == status
-    assert [request.path for request in made.requests] == []
+    request_parser = parser()
+    request_parser.feed(data)
+    assert request_parser.error is not None
+    assert request_parser.error.status == status
+    assert [request.path for request in request_parser.requests] == []
 
 
 @pytest.mark.parametrize(
@@ -99,8 +99,8 @@ def test_what_could_be_read_in_two_ways_is_refused(head: bytes, status: int) -> 
         (b"GET ftp://a/ HTTP/1.1", 400),
     ],
 )
-def test_a_request_line_has_one_form(line: bytes, status: int) -> None:
-    assert refusal(line + b"\r\n" + HOST + b"\r\n") == status
+def test_invalid_request_line_is_rejected(line: bytes, status: int) -> None:
+    assert error_status(line + b"\r\n" + HOST + b"\r\n") == status
 
 
 @pytest.mark.parametrize(
@@ -115,18 +115,20 @@ def test_a_request_line_has_one_form(line: bytes, status: int) -> None:
         (b"/%ff", "/\N{REPLACEMENT CHARACTER}", []),
     ],
 )
-def test_targets_come_in_every_form(target: bytes, path: str, query: list[tuple[str, str]]) -> None:
-    request = one(b"GET " + target + b" HTTP/1.1\r\n" + HOST + b"\r\n")
+def test_origin_and_absolute_form_targets_are_parsed(
+    target: bytes, path: str, query: list[tuple[str, str]]
+) -> None:
+    request = parse_one(b"GET " + target + b" HTTP/1.1\r\n" + HOST + b"\r\n")
     assert (request.path, request.query, request.target) == (path, query, target)
 
 
-def test_an_asterisk_is_a_target_too() -> None:
-    assert one(b"OPTIONS * HTTP/1.1\r\n" + HOST + b"\r\n").path == "*"
+def test_asterisk_form_target_is_parsed() -> None:
+    assert parse_one(b"OPTIONS * HTTP/1.1\r\n" + HOST + b"\r\n").path == "*"
 
 
-def test_headers_are_found_in_any_case_and_joined() -> None:
+def test_headers_are_case_insensitive_and_repeats_are_joined() -> None:
     lines = b"ACCEPT: a \r\naccept:\tb\r\nCookie: c\r\ncookie: d\r\nX-Empty:\r\n"
-    headers = one(b"GET / HTTP/1.1\r\n" + HOST + lines + b"\r\n").headers
+    headers = parse_one(b"GET / HTTP/1.1\r\n" + HOST + lines + b"\r\n").headers
     assert headers["Accept"] == "a, b"
     assert headers.all("accept") == ["a", "b"]
     assert headers["COOKIE"] == "c; d"
@@ -136,79 +138,83 @@ def test_headers_are_found_in_any_case_and_joined() -> None:
 
 
 def test_http_1_1_needs_a_host_and_1_0_does_not() -> None:
-    assert refusal(b"GET / HTTP/1.1\r\n\r\n") == 400
-    assert refusal(b"GET / HTTP/1.0\r\n\r\n") == 0
+    assert error_status(b"GET / HTTP/1.1\r\n\r\n") == 400
+    assert error_status(b"GET / HTTP/1.0\r\n\r\n") == 0
 
 
-def test_chunks_need_http_1_1() -> None:
+def test_chunked_encoding_requires_http_1_1() -> None:
     head = b"POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"
-    assert refusal(head) == 400
+    assert error_status(head) == 400
 
 
-def test_heads_are_limited_in_every_direction() -> None:
+def test_target_size_header_size_and_header_count_are_limited() -> None:
     long = b"GET /" + b"x" * 200 + b" HTTP/1.1\r\n" + HOST + b"\r\n"
     many = b"GET / HTTP/1.1\r\n" + HOST + b"X: y\r\n" * 20 + b"\r\n"
-    assert refusal(long, target_bytes_max=100) == 414
-    assert refusal(long, head_bytes_max=100) == 431
-    assert refusal(many, headers_max=20) == 431
-    assert refusal(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=21) == 0
+    assert error_status(long, target_bytes_max=100) == 414
+    assert error_status(long, head_bytes_max=100) == 431
+    assert error_status(many, headers_max=20) == 431
+    assert error_status(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=21) == 0
 
 
-def test_an_endless_head_is_refused_before_it_ends() -> None:
-    made = parser(head_bytes_max=1_000)
-    made.feed(b"GET / HTTP/1.1\r\nX: ")
+def test_oversized_headers_are_rejected_before_they_end() -> None:
+    request_parser = parser(head_bytes_max=1_000)
+    request_parser.feed(b"GET / HTTP/1.1\r\nX: ")
     for _ in range(200):
-        made.feed(b"x" * 10)
-    assert made.error is not None
-    assert made.error.status == 431
+        request_parser.feed(b"x" * 10)
+    assert request_parser.error is not None
+    assert request_parser.error.status == 431
 
 
 def test_endless_trailers_are_refused() -> None:
-    made = parser(head_bytes_max=1_000)
-    made.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n0\r\nX: ")
+    request_parser = parser(head_bytes_max=1_000)
+    request_parser.feed(
+        b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n0\r\nX: "
+    )
     for _ in range(200):
-        made.feed(b"x" * 10)
-    assert made.is_over
-    assert not made.requests[0].body.is_complete
+        request_parser.feed(b"x" * 10)
+    assert request_parser.is_over
+    assert not request_parser.requests[0].body.is_complete
 
 
 def test_endless_chunk_extensions_are_refused() -> None:
-    made = parser(head_bytes_max=1_000)
-    made.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n1;")
+    request_parser = parser(head_bytes_max=1_000)
+    request_parser.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n1;")
     for _ in range(200):
-        made.feed(b"x" * 10)
-    assert made.is_over
+        request_parser.feed(b"x" * 10)
+    assert request_parser.is_over
 
 
-def test_small_chunks_are_fine() -> None:
-    made = parser(head_bytes_max=1_000)
-    made.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n")
+def test_one_byte_chunks_are_accepted() -> None:
+    request_parser = parser(head_bytes_max=1_000)
+    request_parser.feed(b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n")
     for _ in range(5_000):
-        made.feed(b"1\r\nx\r\n")
-    made.feed(b"0\r\n\r\n")
-    body = made.requests.popleft().body
+        request_parser.feed(b"1\r\nx\r\n")
+    request_parser.feed(b"0\r\n\r\n")
+    body = request_parser.requests.popleft().body
     assert (body.is_complete, body.size) == (True, 5_000)
 
 
-def test_what_follows_an_upgrade_is_held_back() -> None:
+def test_bytes_after_an_upgrade_request_are_buffered() -> None:
     head = (
         b"GET / HTTP/1.1\r\n" + HOST + b"Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n"
     )
-    made = parser()
-    made.feed(head + b"\r\n\x81")
-    made.feed(b"\x82")
-    assert made.requests.popleft().upgrade == "websocket"
-    assert made.take_held() == b"\x81\x82"
+    request_parser = parser()
+    request_parser.feed(head + b"\r\n\x81")
+    request_parser.feed(b"\x82")
+    assert request_parser.requests.popleft().upgrade == "websocket"
+    assert request_parser.take_held() == b"\x81\x82"
 
 
-def test_what_follows_an_upgrade_that_nobody_wants_is_the_next_request() -> None:
-    made = parser()
-    made.feed(b"GET /1 HTTP/1.1\r\n" + HOST + b"Connection: Upgrade\r\nUpgrade: h2c\r\n\r\nGET /2 ")
-    made.feed(b"HTTP/1.1\r\n" + HOST + b"\r\n")
-    assert [request.path for request in made.requests] == ["/1"]
-    made.resume()
-    assert [request.path for request in made.requests] == ["/1", "/2"]
-    assert made.unread_bytes == 0
+def test_parsing_resumes_after_a_declined_upgrade() -> None:
+    request_parser = parser()
+    request_parser.feed(
+        b"GET /1 HTTP/1.1\r\n" + HOST + b"Connection: Upgrade\r\nUpgrade: h2c\r\n\r\nGET /2 "
+    )
+    request_parser.feed(b"HTTP/1.1\r\n" + HOST + b"\r\n")
+    assert [request.path for request in request_parser.requests] == ["/1"]
+    request_parser.resume()
+    assert [request.path for request in request_parser.requests] == ["/1", "/2"]
+    assert request_parser.unread_bytes == 0
 
 
 @pytest.mark.parametrize("cut", [1, 3, 1_000])
@@ -219,37 +225,39 @@ def test_what_follows_an_upgrade_that_nobody_wants_is_the_next_request() -> None
         (b"Transfer-Encoding: chunked", b"1b\r\nGET /smuggled HTTP/1.1\r\n\r\nx\r\n0\r\n\r\n"),
     ],
 )
-def test_who_sends_a_body_is_not_upgraded(cut: int, framing: bytes, body: bytes) -> None:
-    wish = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
-    data = b"POST /1 HTTP/1.1\r\n" + HOST + wish + framing + b"\r\n\r\n" + body
+def test_upgrade_is_ignored_for_a_request_with_a_body(
+    cut: int, framing: bytes, body: bytes
+) -> None:
+    upgrade_headers = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
+    data = b"POST /1 HTTP/1.1\r\n" + HOST + upgrade_headers + framing + b"\r\n\r\n" + body
     data += b"GET /2 HTTP/1.1\r\n" + HOST + b"\r\n"
-    made = parser()
+    request_parser = parser()
     for at in range(0, len(data), cut):
-        made.feed(data[at : at + cut])
-    first, second = made.requests
+        request_parser.feed(data[at : at + cut])
+    first, second = request_parser.requests
     assert (first.path, first.upgrade, first.body.size) == ("/1", "", 27)
     assert second.path == "/2"
-    assert made.held is None
+    assert request_parser.held is None
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_how_bytes_are_cut_changes_nothing(seed: int) -> None:
+def test_parsing_is_independent_of_read_boundaries(seed: int) -> None:
     rng = random.Random(seed)
     body = rng.randbytes(rng.randrange(50))
     data = b"\r\nPOST /a?b HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body
     data += b"PUT /c HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
     data += b"%x\r\n%b\r\n0\r\nT: u\r\n\r\n" % (len(body) + 1, body + b"x")
     data += b"GET /d HTTP/1.1\r\n" + HOST + b"Connection: close\r\n\r\n"
-    made = parser()
+    request_parser = parser()
     while data:
         size = rng.randrange(1, 12)
-        made.feed(data[:size])
+        request_parser.feed(data[:size])
         data = data[size:]
-    seen = [
+    parsed = [
         (request.method, request.path, request.body.size, request.keep_alive)
-        for request in made.requests
+        for request in request_parser.requests
     ]
-    assert seen == [
+    assert parsed == [
         ("POST", "/a", len(body), True),
         ("PUT", "/c", len(body) + 1, True),
         ("GET", "/d", 0, False),

@@ -14,7 +14,7 @@ async def _shout(request: Any, reply: Any) -> None:
     await duplex.write(b"bye")
 
 
-async def test_after_an_upgrade_bytes_pass_as_they_are(serve: Any) -> None:
+async def test_upgraded_connection_carries_raw_bytes(serve: Any) -> None:
     async with serve(_shout) as served:
         peer = await served.connect()
         peer.send(HEAD % b"shout" + b"early")
@@ -26,30 +26,30 @@ async def test_after_an_upgrade_bytes_pass_as_they_are(serve: Any) -> None:
         assert await peer.reader.readexactly(10) == b"GET / HTTP"
 
 
-async def test_an_upgrade_that_is_not_taken_is_an_ordinary_request(serve: Any) -> None:
+async def test_declined_upgrade_is_served_as_a_normal_request(serve: Any) -> None:
     async with serve(_shout) as served:
         peer = await served.connect()
         peer.send(HEAD % b"1" + HEAD % b"2" + b"GET /3 HTTP/1.1\r\nHost: a\r\n\r\n")
         assert [(await peer.answer())[1] for _ in range(3)] == [b"/1", b"/2", b"/3"]
 
 
-async def test_nobody_is_upgraded_who_did_not_ask(serve: Any) -> None:
+async def test_upgrade_without_an_upgrade_request_is_400(serve: Any) -> None:
     async with serve(_shout) as served:
-        answer = await served.ask(b"GET /shout HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
-        assert answer.startswith(b"HTTP/1.1 400 ")
+        response = await served.ask(b"GET /shout HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        assert response.startswith(b"HTTP/1.1 400 ")
 
 
-async def test_a_reader_that_does_not_read_stops_its_peer(serve: Any) -> None:
-    go_on = asyncio.Event()
-    got = 0
+async def test_upgraded_connection_applies_backpressure(serve: Any) -> None:
+    release = asyncio.Event()
+    received_bytes = 0
 
     async def handle(request: Any, reply: Any) -> None:
-        nonlocal got
+        nonlocal received_bytes
         duplex = reply.upgrade(())
-        await go_on.wait()
+        await release.wait()
         while data := await duplex.read():
-            got += len(data)
-            if got == 32 << 20:
+            received_bytes += len(data)
+            if received_bytes == 32 << 20:
                 await duplex.write(b"all")
 
     async with serve(handle) as served, asyncio.timeout(10):
@@ -60,6 +60,6 @@ async def test_a_reader_that_does_not_read_stops_its_peer(serve: Any) -> None:
         sent = asyncio.ensure_future(peer.writer.drain())
         await asyncio.wait({sent}, timeout=0.3)
         assert not sent.done()
-        go_on.set()
+        release.set()
         await sent
         assert await peer.reader.readexactly(3) == b"all"

@@ -23,7 +23,7 @@ async def _echo(request: Any, reply: Any) -> None:
 
 
 @asynccontextmanager
-async def dialled(serve: Any, *protocols: str, **options: Any) -> AsyncIterator[Any]:
+async def connected_websocket(serve: Any, *protocols: str, **options: Any) -> AsyncIterator[Any]:
     async with serve(_echo) as served, aiohttp.ClientSession() as session:
         url = f"http://127.0.0.1:{served.front.port}/"
         async with (
@@ -33,8 +33,8 @@ async def dialled(serve: Any, *protocols: str, **options: Any) -> AsyncIterator[
             yield socket
 
 
-async def test_messages_of_both_kinds_and_any_size_come_back(serve: Any) -> None:
-    async with dialled(serve) as socket:
+async def test_binary_and_text_messages_of_any_size_are_echoed(serve: Any) -> None:
+    async with connected_websocket(serve) as socket:
         for size in (0, 1, 125, 126, 65_535, 65_536, 1 << 20):
             await socket.send_bytes(bytes(size))
             assert (await socket.receive_bytes()) == bytes(size)
@@ -42,14 +42,14 @@ async def test_messages_of_both_kinds_and_any_size_come_back(serve: Any) -> None
         assert await socket.receive_str() == "grüße"
 
 
-async def test_the_best_subprotocol_of_both_is_agreed_on(serve: Any) -> None:
-    async with dialled(serve, "v3", "v4", "v5") as socket:
+async def test_best_common_subprotocol_is_negotiated(serve: Any) -> None:
+    async with connected_websocket(serve, "v3", "v4", "v5") as socket:
         assert socket.protocol == "v5"
-    async with dialled(serve) as socket:
+    async with connected_websocket(serve) as socket:
         assert socket.protocol is None
 
 
-async def test_who_speaks_no_subprotocol_of_ours_is_refused(serve: Any) -> None:
+async def test_unsupported_subprotocol_gets_403(serve: Any) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     lines = b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v3\r\nSec-WebSocket-Key: "
     async with serve(_echo) as served:
@@ -58,8 +58,8 @@ async def test_who_speaks_no_subprotocol_of_ours_is_refused(serve: Any) -> None:
         assert (await peer.answer())[0] == 403
 
 
-async def test_a_message_in_many_frames_is_one(serve: Any) -> None:
-    async with dialled(serve) as socket:
+async def test_fragmented_message_is_reassembled(serve: Any) -> None:
+    async with connected_websocket(serve) as socket:
         transport = socket._response.connection.transport
         mask = b"\0\0\0\0"
         transport.write(b"\x02\x81" + mask + b"a")
@@ -69,44 +69,44 @@ async def test_a_message_in_many_frames_is_one(serve: Any) -> None:
         assert await socket.receive_bytes() == b"ab"
 
 
-async def test_a_message_that_is_too_big_ends_the_conversation(serve: Any) -> None:
-    async with dialled(serve) as socket:
+async def test_oversized_message_closes_with_1009(serve: Any) -> None:
+    async with connected_websocket(serve) as socket:
         await socket.send_bytes(bytes((1 << 20) + 1))
         message = await socket.receive()
         assert (message.type, message.data) == (WSMsgType.CLOSE, websocket.TOO_BIG)
 
 
-async def test_a_close_is_answered_with_its_own_code(serve: Any) -> None:
-    async with dialled(serve, autoclose=False) as socket:
+async def test_close_frame_is_echoed_with_its_code(serve: Any) -> None:
+    async with connected_websocket(serve, autoclose=False) as socket:
         await socket.close(code=4000)
         assert socket.close_code == 4000
 
 
-async def test_the_server_says_why_it_closes(serve: Any) -> None:
-    async with dialled(serve) as socket:
+async def test_server_close_carries_code_and_reason(serve: Any) -> None:
+    async with connected_websocket(serve) as socket:
         await socket.send_bytes(b"enough")
         message = await socket.receive()
         assert (message.type, message.data, message.extra) == (WSMsgType.CLOSE, 4001, "enough")
 
 
 async def test_a_broken_frame_is_a_protocol_error(serve: Any) -> None:
-    async with dialled(serve) as socket:
+    async with connected_websocket(serve) as socket:
         socket._response.connection.transport.write(b"\xff\xff\xff\xff")
         message = await socket.receive()
         assert (message.type, message.data) == (WSMsgType.CLOSE, websocket.PROTOCOL_ERROR)
 
 
-async def test_a_peer_that_answers_pings_may_be_silent(serve: Any) -> None:
-    async with dialled(serve) as socket:
-        answer = asyncio.ensure_future(socket.receive_bytes())
-        await asyncio.wait({answer}, timeout=0.5)
-        assert not answer.done()
+async def test_idle_peer_that_responds_to_pings_stays_connected(serve: Any) -> None:
+    async with connected_websocket(serve) as socket:
+        response = asyncio.ensure_future(socket.receive_bytes())
+        await asyncio.wait({response}, timeout=0.5)
+        assert not response.done()
         await socket.send_bytes(b"still here")
-        assert await answer == b"still here"
+        assert await response == b"still here"
 
 
-async def test_a_peer_that_answers_no_ping_is_left(serve: Any) -> None:
-    async with dialled(serve, autoping=False) as socket:
+async def test_peer_that_ignores_pings_is_disconnected(serve: Any) -> None:
+    async with connected_websocket(serve, autoping=False) as socket:
         kinds = []
         async for message in socket:
             kinds.append(message.type)
@@ -121,7 +121,7 @@ async def test_a_peer_that_answers_no_ping_is_left(serve: Any) -> None:
         b"Sec-WebSocket-Version: 13",
     ],
 )
-async def test_a_handshake_must_be_whole(serve: Any, lines: bytes) -> None:
+async def test_invalid_handshake_gets_400(serve: Any, lines: bytes) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     async with serve(_echo) as served:
         peer = await served.connect()

@@ -23,24 +23,24 @@ from pybernetes.transport.spdy.frames import SpdyError
 HEADERS = {"streamtype": "data", "port": "80", "requestid": "0"}
 
 
-def ends() -> tuple[Connection, Connection]:
+def connection_pair() -> tuple[Connection, Connection]:
     return Connection(is_server=False), Connection(is_server=True)
 
 
-def opened() -> tuple[Connection, Connection, int]:
-    client, server = ends()
+def open_stream() -> tuple[Connection, Connection, int]:
+    client, server = connection_pair()
     stream = client.open(HEADERS)
     assert server.receive(client.take()) == [StreamOpened(stream, HEADERS, ends=False)]
     return client, server, stream
 
 
-def test_the_dictionary_is_the_one_of_the_protocol() -> None:
+def test_zlib_dictionary_matches_the_specification() -> None:
     expected = "51d27341373f923f3cd88e1eb7162aeaa3723d7585ff2399201dc06498407f02"
     assert hashlib.sha256(DICTIONARY).hexdigest() == expected
 
 
-def test_a_stream_is_opened_answered_used_and_over() -> None:
-    client, server, stream = opened()
+def test_stream_lifecycle_from_open_to_close() -> None:
+    client, server, stream = open_stream()
     server.reply(stream, {"a": "b"})
     server.send(stream, b"hello", ends=True)
     assert client.receive(server.take()) == [
@@ -53,16 +53,16 @@ def test_a_stream_is_opened_answered_used_and_over() -> None:
     assert (client.streams_open, server.streams_open) == (0, 0)
 
 
-def test_nothing_is_sent_on_a_stream_that_is_over() -> None:
-    _, server, stream = opened()
+def test_send_after_fin_is_ignored() -> None:
+    _, server, stream = open_stream()
     server.send(stream, b"x", ends=True)
     server.take()
     server.send(stream, b"more")
     assert server.take() == b""
 
 
-def test_a_reset_ends_both_halves() -> None:
-    client, server, stream = opened()
+def test_reset_closes_both_directions() -> None:
+    client, server, stream = open_stream()
     client.reset(stream)
     assert server.receive(client.take()) == [StreamReset(stream, frames.CANCEL)]
     assert server.streams_open == 0
@@ -71,19 +71,19 @@ def test_a_reset_ends_both_halves() -> None:
 
 
 def test_data_for_a_stream_that_was_just_reset_is_dropped() -> None:
-    client, server, stream = opened()
+    client, server, stream = open_stream()
     client.send(stream, b"on its way")
     late = client.take()
     server.reset(stream)
     assert server.receive(late) == []
 
 
-def test_a_ping_is_answered_and_an_answer_is_not() -> None:
-    client, server = ends()
+def test_ping_is_echoed_exactly_once() -> None:
+    client, server = connection_pair()
     client.ping(1)
     assert server.receive(client.take()) == []
-    answer = server.take()
-    assert client.receive(answer) == []
+    reply = server.take()
+    assert client.receive(reply) == []
     assert client.take() == b""
 
 
@@ -95,8 +95,8 @@ def test_more_streams_than_allowed_are_refused() -> None:
     assert client.receive(server.take()) == [StreamReset(second, frames.REFUSED_STREAM)]
 
 
-def test_who_goes_away_takes_no_new_streams() -> None:
-    client, server = ends()
+def test_new_streams_are_refused_after_goaway() -> None:
+    client, server = connection_pair()
     server.go_away()
     assert client.receive(server.take()) == [GoAwayReceived(0)]
     stream = client.open(HEADERS)
@@ -104,7 +104,7 @@ def test_who_goes_away_takes_no_new_streams() -> None:
     assert client.receive(server.take()) == [StreamReset(stream, frames.REFUSED_STREAM)]
 
 
-def test_settings_windows_and_unknown_frames_change_nothing() -> None:
+def test_settings_window_updates_and_unknown_frames_are_ignored() -> None:
     server = Connection(is_server=True)
     settings = struct.pack(">III", 1, 7, 65536)
     sent = frames.control(frames.SETTINGS, settings)
@@ -139,12 +139,12 @@ def bomb() -> bytes:
         frames.control(frames.SETTINGS, struct.pack(">I", 5)),
     ],
 )
-def test_a_peer_that_breaks_the_rules_is_found_out(sent: bytes) -> None:
+def test_protocol_violation_raises_spdy_error(sent: bytes) -> None:
     with pytest.raises(SpdyError):
         Connection(is_server=True).receive(sent)
 
 
-def test_a_number_is_not_used_twice() -> None:
+def test_stream_ids_must_increase() -> None:
     writer, server = frames.HeaderWriter(), Connection(is_server=True)
     server.receive(syn(3, writer.write({})))
     with pytest.raises(SpdyError, match="stream 1 cannot be opened"):
@@ -159,10 +159,10 @@ texts = st.text(st.characters(min_codepoint=0x20, max_codepoint=0x7E), min_size=
     st.lists(st.binary(max_size=200), max_size=8),
     st.data(),
 )
-def test_whatever_is_sent_arrives_however_it_is_cut(
+def test_data_arrives_intact_across_any_read_boundaries(
     headers: dict[str, str], pieces: list[bytes], data: st.DataObject
 ) -> None:
-    client, server = ends()
+    client, server = connection_pair()
     stream = client.open(headers)
     for piece in pieces:
         client.send(stream, piece)
@@ -180,7 +180,7 @@ def test_whatever_is_sent_arrives_however_it_is_cut(
 
 
 @given(st.lists(st.binary(max_size=64), max_size=5))
-def test_noise_is_an_event_or_an_error_and_nothing_else(noise: list[bytes]) -> None:
+def test_random_input_raises_only_spdy_error(noise: list[bytes]) -> None:
     server = Connection(is_server=True)
     try:
         for piece in noise:
