@@ -30,7 +30,7 @@ class Peer:
         async with asyncio.timeout(WAIT_S):
             return await self.reader.readuntil(b"\r\n\r\n")
 
-    async def answer(self) -> tuple[int, bytes]:
+    async def response(self) -> tuple[int, bytes]:
         """Read a response with a Content-Length; return its status and body."""
         head = await self.head()
         length = 0
@@ -40,7 +40,7 @@ class Peer:
         async with asyncio.timeout(WAIT_S):
             return int(head.split()[1]), await self.reader.readexactly(length)
 
-    async def rest(self) -> bytes:
+    async def read_to_eof(self) -> bytes:
         """Read until the server closes the connection."""
         async with asyncio.timeout(WAIT_S):
             return await self.reader.read()
@@ -66,7 +66,7 @@ class Http2Peer:
         self.is_going_away = False
         self.auto_acknowledges = True
 
-    def ask(
+    def request(
         self,
         path: str,
         method: str = "GET",
@@ -116,7 +116,7 @@ class Http2Peer:
             case ngh2.GoAwayReceived():
                 self.is_going_away = True
 
-    async def answer(self, stream: int) -> tuple[int, bytes]:
+    async def response(self, stream: int) -> tuple[int, bytes]:
         """Return the status and the body of one stream."""
         await self.until(lambda: stream in self.ended)
         assert self.ended[stream] == 0
@@ -149,11 +149,11 @@ class Served:
         self.peers.append(peer)
         return peer
 
-    async def ask(self, data: bytes) -> bytes:
+    async def request(self, data: bytes) -> bytes:
         """Send bytes on a new connection and read until the server closes it."""
         peer = await self.connect()
         peer.send(data)
-        return await peer.rest()
+        return await peer.read_to_eof()
 
 
 Serve = Callable[..., Any]

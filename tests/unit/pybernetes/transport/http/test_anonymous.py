@@ -54,9 +54,9 @@ async def test_at_the_limit_the_oldest_is_closed_and_known_clients_stay(
         by_certificate = await connect(served, client_ssl_context(files))
         by_token = await connect(served, nameless)
         by_token.send(get("/login"))
-        await by_token.answer()
+        await by_token.response()
         by_token_2 = await connect(served, nameless, is_http2=True)
-        await by_token_2.answer(by_token_2.ask("/login"))
+        await by_token_2.response(by_token_2.request("/login"))
 
         context = None if stage == "tcp" else nameless
         idle = [await connect(served, context, is_http2=stage == "http2") for _ in range(6)]
@@ -64,8 +64,8 @@ async def test_at_the_limit_the_oldest_is_closed_and_known_clients_stay(
             await until_closed(peer.reader)
         for peer in (by_certificate, by_token, await connect(served, nameless)):
             peer.send(get("/"))
-            assert await peer.answer() == (200, b"ok")
-        assert await by_token_2.answer(by_token_2.ask("/")) == (200, b"ok")
+            assert await peer.response() == (200, b"ok")
+        assert await by_token_2.response(by_token_2.request("/")) == (200, b"ok")
 
 
 async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: Any) -> None:
@@ -73,10 +73,10 @@ async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: A
         known, anonymous = await served.connect(), await served.connect()
         for peer, path in ((known, "/login"), (anonymous, "/")):
             peer.send(get(path))
-            await peer.answer()
+            await peer.response()
         await until_closed(anonymous.reader)
         known.send(get("/"))
-        assert await known.answer() == (200, b"ok")
+        assert await known.response() == (200, b"ok")
 
 
 async def test_http2_that_answers_pings_but_never_calls_is_closed(serve: Any) -> None:

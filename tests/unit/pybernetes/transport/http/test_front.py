@@ -39,11 +39,11 @@ class BlockingHandler:
 async def test_one_plaintext_port_serves_http1_and_http2(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
         plain, http2_peer = await served.connect(), await served.connect_http2()
-        assert await http2_peer.answer(http2_peer.ask("/2")) == (200, b"GET /2 ")
+        assert await http2_peer.response(http2_peer.request("/2")) == (200, b"GET /2 ")
         for byte in GET % b"1":
             plain.send(bytes([byte]))
             await asyncio.sleep(0)
-        assert await plain.answer() == (200, b"GET /1 ")
+        assert await plain.response() == (200, b"GET /1 ")
 
 
 async def test_http2_preface_is_detected_byte_by_byte(serve: Any, echo: Any) -> None:
@@ -62,7 +62,7 @@ async def test_http2_preface_is_detected_byte_by_byte(serve: Any, echo: Any) -> 
         for byte in peer.engine.data_to_send():
             peer.writer.write(bytes([byte]))
             await asyncio.sleep(0.0005)
-        assert await peer.answer(1) == (200, b"GET / ")
+        assert await peer.response(1) == (200, b"GET / ")
 
 
 async def test_grpc_requests_are_routed_to_the_grpc_server(serve: Any, echo: Any) -> None:
@@ -73,11 +73,11 @@ async def test_grpc_requests_are_routed_to_the_grpc_server(serve: Any, echo: Any
     async with serve(echo, grpc=accept) as served:
         peer = await served.connect_http2()
         for content_type in (b"application/grpc", b"application/grpc+proto"):
-            stream = peer.ask("/a.B/C", "POST", b"", (b"content-type", content_type))
+            stream = peer.request("/a.B/C", "POST", b"", (b"content-type", content_type))
             await peer.until(lambda stream=stream: stream in peer.heads)
             assert peer.heads[stream][b"grpc-status"] == b"0"
-        stream = peer.ask("/a.B/C", "POST", b"x", (b"content-type", b"application/json"))
-        assert await peer.answer(stream) == (200, b"POST /a.B/C x")
+        stream = peer.request("/a.B/C", "POST", b"x", (b"content-type", b"application/json"))
+        assert await peer.response(stream) == (200, b"POST /a.B/C x")
 
 
 class NoOpHandler:
@@ -105,21 +105,21 @@ async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
             await served.connect_http2(),
         )
         idle.send(GET % b"")
-        await idle.answer()
-        stream = http2_peer.ask("/slow")
+        await idle.response()
+        stream = http2_peer.request("/slow")
         busy.send(GET % b"slow")
         await handler.started.wait()
         await http2_peer.until(lambda: not http2_peer.engine.want_write)
         drained = asyncio.ensure_future(served.front.drain(5.0))
-        assert await idle.rest() == b""
+        assert await idle.read_to_eof() == b""
         with pytest.raises(ConnectionRefusedError):
             await served.connect()
         assert not drained.done()
         handler.release.set()
-        response = await busy.rest()
+        response = await busy.read_to_eof()
         assert response.startswith(b"HTTP/1.1 200 ")
         assert b"\r\nConnection: close\r\n" in response
-        assert await http2_peer.answer(stream) == (200, b"2")
+        assert await http2_peer.response(stream) == (200, b"2")
         assert http2_peer.is_going_away
         await drained
         assert handler.cancelled == 0
@@ -132,7 +132,7 @@ async def test_drain_cancels_requests_after_the_grace_period(serve: Any) -> None
         busy.send(GET % b"slow")
         await handler.started.wait()
         handler.started.clear()
-        http2_peer.ask("/slow")
+        http2_peer.request("/slow")
         await handler.started.wait()
         await served.front.drain(0.05)
         await handler.all_cancelled.wait()
@@ -176,10 +176,10 @@ async def test_alpn_selects_the_protocol_and_the_client_certificate_is_exposed(
             )
             peer = served.peer(reader, writer, is_http2=alpn == "h2")
             if alpn == "h2":
-                assert await peer.answer(peer.ask("/")) == (200, f"2 {name}".encode())
+                assert await peer.response(peer.request("/")) == (200, f"2 {name}".encode())
             else:
                 peer.send(GET % b"")
-                assert await peer.answer() == (200, f"1.1 {name}".encode())
+                assert await peer.response() == (200, f"1.1 {name}".encode())
 
 
 async def test_no_new_requests_start_while_the_task_group_is_cancelled() -> None:

@@ -9,7 +9,7 @@ CLOSE = b"GET /%b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
 
 async def test_response_has_the_expected_wire_format(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
-        assert await served.ask(CLOSE % b"a%20b?c=d") == (
+        assert await served.request(CLOSE % b"a%20b?c=d") == (
             b"HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\n"
             b"Content-Type: text/plain\r\nContent-Length: 9\r\nConnection: close\r\n\r\nGET /a b "
         )
@@ -20,7 +20,7 @@ async def test_connection_is_kept_alive_between_requests(serve: Any, echo: Any) 
         peer = await served.connect()
         for number in range(3):
             peer.send(GET % b"%d" % number)
-            assert await peer.answer() == (200, b"GET /%d " % number)
+            assert await peer.response() == (200, b"GET /%d " % number)
 
 
 async def test_pipelined_responses_are_in_request_order(serve: Any) -> None:
@@ -33,7 +33,7 @@ async def test_pipelined_responses_are_in_request_order(serve: Any) -> None:
         peer = await served.connect()
         paths = [b"slow", b"1", b"slow", b"2"]
         peer.send(b"".join(GET % path for path in paths))
-        assert [(await peer.answer())[1] for _ in paths] == [b"/" + path for path in paths]
+        assert [(await peer.response())[1] for _ in paths] == [b"/" + path for path in paths]
 
 
 async def test_long_pipeline_is_served_with_backpressure(serve: Any, echo: Any) -> None:
@@ -42,9 +42,9 @@ async def test_long_pipeline_is_served_with_backpressure(serve: Any, echo: Any) 
         for number in range(500):
             peer.send(GET % b"%d" % number)
             if number >= 40:  # stay below pipelined_max, however slow the server is
-                assert await peer.answer() == (200, b"GET /%d " % (number - 40))
+                assert await peer.response() == (200, b"GET /%d " % (number - 40))
         for number in range(460, 500):
-            assert await peer.answer() == (200, b"GET /%d " % number)
+            assert await peer.response() == (200, b"GET /%d " % number)
 
 
 async def test_pipeline_over_the_limit_gets_429_and_is_closed(serve: Any, echo: Any) -> None:
@@ -52,8 +52,8 @@ async def test_pipeline_over_the_limit_gets_429_and_is_closed(serve: Any, echo: 
         peer = await served.connect()
         peer.send(b"".join(GET % b"%d" % number for number in range(20)))
         for number in range(8):
-            assert await peer.answer() == (200, b"GET /%d " % number)
-        assert (await peer.rest()).startswith(b"HTTP/1.1 429 ")
+            assert await peer.response() == (200, b"GET /%d " % number)
+        assert (await peer.read_to_eof()).startswith(b"HTTP/1.1 429 ")
 
 
 async def test_a_body_of_known_length_is_read(serve: Any, echo: Any) -> None:
@@ -62,8 +62,8 @@ async def test_a_body_of_known_length_is_read(serve: Any, echo: Any) -> None:
         peer.send(b"POST /x HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n01234")
         await asyncio.sleep(0.01)
         peer.send(b"56789" + GET % b"next")
-        assert await peer.answer() == (200, b"POST /x 0123456789")
-        assert await peer.answer() == (200, b"GET /next ")
+        assert await peer.response() == (200, b"POST /x 0123456789")
+        assert await peer.response() == (200, b"GET /next ")
 
 
 async def test_a_chunked_body_is_read_and_its_trailers_are_dropped(serve: Any, echo: Any) -> None:
@@ -73,9 +73,9 @@ async def test_a_chunked_body_is_read_and_its_trailers_are_dropped(serve: Any, e
         for chunk in (b"3;x=y\r\nabc\r\n", b"2\r\nd", b"e\r\n", b"0\r\nSum: 1\r\n", b"\r\n"):
             peer.send(chunk)
             await asyncio.sleep(0.005)
-        assert await peer.answer() == (200, b"POST /x abcde")
+        assert await peer.response() == (200, b"POST /x abcde")
         peer.send(GET % b"next")
-        assert await peer.answer() == (200, b"GET /next ")
+        assert await peer.response() == (200, b"GET /next ")
 
 
 async def test_expect_100_continue_is_sent_when_the_handler_reads_the_body(serve: Any) -> None:
@@ -91,7 +91,7 @@ async def test_expect_100_continue_is_sent_when_the_handler_reads_the_body(serve
         peer.send(head % b"wanted")
         assert await peer.head() == b"HTTP/1.1 100 Continue\r\n\r\n"
         peer.send(b"ok")
-        assert await peer.answer() == (200, b"ok")
+        assert await peer.response() == (200, b"ok")
         peer.send(head % b"refused")
         rejection = await peer.head()
         assert rejection.startswith(b"HTTP/1.1 401 ")
@@ -101,7 +101,7 @@ async def test_expect_100_continue_is_sent_when_the_handler_reads_the_body(serve
 async def test_unsupported_expectation_gets_417(serve: Any, echo: Any) -> None:
     head = b"PUT / HTTP/1.1\r\nHost: a\r\nExpect: magic\r\nContent-Length: 2\r\n\r\n"
     async with serve(echo, linger_s=0.05) as served:
-        assert (await served.ask(head)).startswith(b"HTTP/1.1 417 ")
+        assert (await served.request(head)).startswith(b"HTTP/1.1 417 ")
 
 
 async def test_head_gets_the_length_but_no_body(serve: Any, echo: Any) -> None:
@@ -109,12 +109,12 @@ async def test_head_gets_the_length_but_no_body(serve: Any, echo: Any) -> None:
         peer = await served.connect()
         peer.send(b"HEAD /x HTTP/1.1\r\nHost: a\r\n\r\n" + GET % b"y")
         assert b"Content-Length: 8\r\n" in await peer.head()
-        assert await peer.answer() == (200, b"GET /y ")
+        assert await peer.response() == (200, b"GET /y ")
 
 
 async def test_http_1_0_closes_after_the_response_unless_keep_alive(serve: Any, echo: Any) -> None:
     async with serve(echo) as served:
-        assert (await served.ask(b"GET /x HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\nGET /x ")
+        assert (await served.request(b"GET /x HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\nGET /x ")
         peer = await served.connect()
         for _ in range(2):
             peer.send(b"GET /x HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
@@ -137,12 +137,12 @@ async def test_streamed_response_is_chunked(serve: Any) -> None:
         assert b"Transfer-Encoding: chunked\r\n" in await peer.head()
         assert await peer.reader.readexactly(len(framed)) == framed
         assert b"Transfer-Encoding: chunked\r\n" in await peer.head()
-        assert (await peer.rest()).endswith(b"Connection: close\r\n\r\n" + framed)
+        assert (await peer.read_to_eof()).endswith(b"Connection: close\r\n\r\n" + framed)
 
 
 async def test_streamed_http_1_0_response_is_close_delimited(serve: Any) -> None:
     async with serve(_stream) as served:
-        response = await served.ask(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+        response = await served.request(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
         head, _, body = response.partition(b"\r\n\r\n")
         assert b"chunked" not in head
         assert b"Connection: close" in head
@@ -155,7 +155,7 @@ async def test_bodiless_statuses_have_no_content_length(serve: Any, status: int)
         await reply.respond(status, ())
 
     async with serve(handle) as served:
-        assert b"content-length" not in (await served.ask(CLOSE % b"")).lower()
+        assert b"content-length" not in (await served.request(CLOSE % b"")).lower()
 
 
 async def test_handler_error_or_missing_response_is_a_500(serve: Any) -> None:
@@ -168,7 +168,7 @@ async def test_handler_error_or_missing_response_is_a_500(serve: Any) -> None:
         peer = await served.connect()
         for path in (b"silent", b"loud"):
             peer.send(GET % path)
-            assert await peer.answer() == (500, b"internal error\n")
+            assert await peer.response() == (500, b"internal error\n")
 
 
 async def test_interrupted_response_has_no_final_chunk(serve: Any) -> None:
@@ -184,7 +184,7 @@ async def test_interrupted_response_has_no_final_chunk(serve: Any) -> None:
             peer.send(GET % path)
             await peer.head()
             try:
-                rest = await peer.rest()
+                rest = await peer.read_to_eof()
             except ConnectionError:
                 rest = b""
             assert not rest.endswith(b"0\r\n\r\n")
@@ -195,7 +195,7 @@ async def test_header_injection_is_rejected(serve: Any) -> None:
         await reply.respond(200, (("X", "a\r\nSet-Cookie: b"),))
 
     async with serve(handle) as served:
-        assert b"Set-Cookie" not in await served.ask(CLOSE % b"")
+        assert b"Set-Cookie" not in await served.request(CLOSE % b"")
 
 
 async def test_handler_is_cancelled_when_the_client_disconnects(serve: Any) -> None:

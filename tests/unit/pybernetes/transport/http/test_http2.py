@@ -17,8 +17,8 @@ async def test_http2_request_has_the_same_fields_as_http1(serve: Any) -> None:
     async with serve(handle) as served:
         peer = await served.connect_http2()
         extra_headers = ((b"x", b"y"), (b"cookie", b"a"), (b"cookie", b"b"))
-        stream = peer.ask("/a%20b?c=d", "POST", b"body", *extra_headers)
-        assert await peer.answer(stream) == (201, b"body")
+        stream = peer.request("/a%20b?c=d", "POST", b"body", *extra_headers)
+        assert await peer.response(stream) == (201, b"body")
         assert peer.heads[stream] == {
             b":status": b"201",
             b"date": b"Thu, 01 Jan 2026 00:00:00 GMT",
@@ -38,11 +38,11 @@ async def test_slow_request_does_not_block_other_streams(serve: Any, echo: Any) 
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        slow = peer.ask("/slow")
+        slow = peer.request("/slow")
         for _ in range(50):
-            assert (await peer.answer(peer.ask("/fast")))[1] == b"GET /fast "
+            assert (await peer.response(peer.request("/fast")))[1] == b"GET /fast "
         release.set()
-        assert (await peer.answer(slow))[1] == b"GET /slow "
+        assert (await peer.response(slow))[1] == b"GET /slow "
 
 
 async def test_head_and_bodiless_responses_have_no_body(serve: Any) -> None:
@@ -58,11 +58,11 @@ async def test_head_and_bodiless_responses_have_no_body(serve: Any) -> None:
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        stream = peer.ask("/", "HEAD")
-        assert await peer.answer(stream) == (200, b"")
+        stream = peer.request("/", "HEAD")
+        assert await peer.response(stream) == (200, b"")
         assert peer.heads[stream][b"content-length"] == b"7"
-        assert await peer.answer(peer.ask("/pieces", "HEAD")) == (200, b"")
-        assert await peer.answer(peer.ask("/none")) == (304, b"")
+        assert await peer.response(peer.request("/pieces", "HEAD")) == (200, b"")
+        assert await peer.response(peer.request("/none")) == (304, b"")
 
 
 async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -> None:
@@ -77,10 +77,10 @@ async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        assert await peer.answer(peer.ask("/teapot")) == (418, b"I am one\n")
-        assert await peer.answer(peer.ask("/loud")) == (500, b"internal error\n")
-        assert await peer.answer(peer.ask("/silent")) == (500, b"internal error\n")
-        half = peer.ask("/half")
+        assert await peer.response(peer.request("/teapot")) == (418, b"I am one\n")
+        assert await peer.response(peer.request("/loud")) == (500, b"internal error\n")
+        assert await peer.response(peer.request("/silent")) == (500, b"internal error\n")
+        half = peer.request("/half")
         await peer.until(lambda: half in peer.ended)
         assert peer.ended[half] == INTERNAL_ERROR
 
@@ -89,9 +89,9 @@ async def test_body_over_the_limit_gets_413(serve: Any, echo: Any) -> None:
     async with serve(echo, body_bytes_max=100_000) as served:
         peer = await served.connect_http2()
         length = (b"content-length", b"100001")
-        assert (await peer.answer(peer.ask("/", "POST", bytes(100_001), length)))[0] == 413
-        assert (await peer.answer(peer.ask("/", "POST", bytes(100_001))))[0] == 413
-        status, body = await peer.answer(peer.ask("/", "POST", bytes(100_000)))
+        assert (await peer.response(peer.request("/", "POST", bytes(100_001), length)))[0] == 413
+        assert (await peer.response(peer.request("/", "POST", bytes(100_001))))[0] == 413
+        status, body = await peer.response(peer.request("/", "POST", bytes(100_000)))
         assert (status, len(body)) == (200, 100_000 + len("POST / "))
 
 
@@ -108,12 +108,12 @@ async def test_unread_body_is_limited_to_its_stream_window(serve: Any) -> None:
     size = 1 << 20
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        stream = peer.ask("/", "POST", bytes(size))
+        stream = peer.request("/", "POST", bytes(size))
         for _ in range(5):
-            assert (await peer.answer(peer.ask("/other")))[0] == 204
+            assert (await peer.response(peer.request("/other")))[0] == 204
         assert peer.engine.queued_body_size(stream) >= size // 2
         release.set()
-        assert await peer.answer(stream) == (200, b"%d" % size)
+        assert await peer.response(stream) == (200, b"%d" % size)
 
 
 async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
@@ -133,14 +133,14 @@ async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
     async with serve(handle) as served:
         peer = await served.connect_http2()
         peer.auto_acknowledges = False
-        stream = peer.ask("/")
+        stream = peer.request("/")
         for _ in range(20):
-            assert (await peer.answer(peer.ask("/other")))[0] == 204
+            assert (await peer.response(peer.request("/other")))[0] == 204
         assert 0 < written < 2_000_000
         peer.auto_acknowledges = True
         peer.engine.acknowledge_received_data(len(peer.bodies[stream]), stream)
         peer.flush()
-        assert await peer.answer(stream) == (200, bytes(10_000_000))
+        assert await peer.response(stream) == (200, bytes(10_000_000))
 
 
 async def test_large_response_arrives_intact(serve: Any) -> None:
@@ -151,7 +151,7 @@ async def test_large_response_arrives_intact(serve: Any) -> None:
 
     async with serve(handle) as served:
         peer = await served.connect_http2()
-        assert await peer.answer(peer.ask("/")) == (200, body)
+        assert await peer.response(peer.request("/")) == (200, body)
 
 
 async def test_handler_is_cancelled_when_its_stream_is_reset(serve: Any) -> None:
@@ -167,7 +167,7 @@ async def test_handler_is_cancelled_when_its_stream_is_reset(serve: Any) -> None
 
     async with serve(handle) as served, asyncio.timeout(5):
         peer = await served.connect_http2()
-        stream = peer.ask("/")
+        stream = peer.request("/")
         await started.wait()
         peer.engine.reset_stream(stream, CANCEL)
         peer.flush()
@@ -186,7 +186,7 @@ async def test_stalled_reader_is_reset_after_the_stall_timeout(serve: Any) -> No
     async with serve(handle, stall_s=0.2) as served, asyncio.timeout(5):
         peer = await served.connect_http2()
         peer.auto_acknowledges = False
-        stream = peer.ask("/")
+        stream = peer.request("/")
         await peer.until(lambda: stream in peer.ended)
         assert peer.ended[stream] == CANCEL
         await ended.wait()

@@ -15,7 +15,7 @@ async def test_content_length_over_the_limit_gets_413_without_reading(
     serve: Any, echo: Any
 ) -> None:
     async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
-        response = await served.ask(POST + b"Content-Length: 11\r\n\r\n")
+        response = await served.request(POST + b"Content-Length: 11\r\n\r\n")
         assert response.startswith(b"HTTP/1.1 413 ")
         assert b"Connection: close\r\n" in response
         assert response.endswith(b"request body too large: limit is 10\n")
@@ -24,7 +24,7 @@ async def test_content_length_over_the_limit_gets_413_without_reading(
 async def test_chunked_body_gets_413_as_soon_as_it_exceeds_the_limit(serve: Any, echo: Any) -> None:
     async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
         chunks = b"6\r\n123456\r\n" * 2
-        response = await served.ask(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
+        response = await served.request(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
         assert response.startswith(b"HTTP/1.1 413 ")
 
 
@@ -36,7 +36,7 @@ async def test_client_that_is_still_sending_receives_the_413(serve: Any, echo: A
             for _ in range(20):
                 peer.send(b"x" * 1_000_000)
                 await peer.writer.drain()
-        assert (await peer.answer())[0] == 413
+        assert (await peer.response())[0] == 413
 
 
 async def test_handler_can_set_its_own_body_limit(serve: Any) -> None:
@@ -49,7 +49,7 @@ async def test_handler_can_set_its_own_body_limit(serve: Any) -> None:
     async with serve(handle) as served:
         peer = await served.connect()
         peer.send(POST + b"Content-Length: 4\r\n\r\nbody")
-        assert await peer.answer() == (413, b"mine")
+        assert await peer.response() == (413, b"mine")
 
 
 async def test_unread_body_applies_backpressure(serve: Any) -> None:
@@ -69,40 +69,40 @@ async def test_unread_body_applies_backpressure(serve: Any) -> None:
             async with asyncio.timeout(0.3):
                 await peer.writer.drain()
         release.set()
-        assert await peer.answer() == (200, b"%d" % size)
+        assert await peer.response() == (200, b"%d" % size)
 
 
 async def test_slow_headers_get_408(serve: Any, echo: Any) -> None:
     async with serve(echo, head_s=0.15) as served:
         peer = await served.connect()
         peer.send(GET)
-        await peer.answer()
+        await peer.response()
         async with asyncio.timeout(5):
             for byte in b"GET / HTTP/1.1\r\nX: " + b"x" * 1_000:
                 peer.send(bytes([byte]))
                 await asyncio.sleep(0.01)
                 if peer.reader.at_eof() or peer.reader._buffer:  # type: ignore[attr-defined]
                     break
-        assert (await peer.answer())[0] == 408
+        assert (await peer.response())[0] == 408
 
 
 async def test_connection_without_a_request_is_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, head_s=0.1) as served:
         peer = await served.connect()
-        assert await peer.rest() == b""
+        assert await peer.read_to_eof() == b""
 
 
 async def test_idle_keep_alive_connection_is_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, idle_s=0.1) as served:
         peer = await served.connect()
         peer.send(GET)
-        await peer.answer()
-        assert await peer.rest() == b""
+        await peer.response()
+        assert await peer.read_to_eof() == b""
 
 
 async def test_slow_body_gets_408(serve: Any, echo: Any) -> None:
     async with serve(echo, body_s=0.1, linger_s=0.1) as served:
-        response = await served.ask(POST + b"Content-Length: 5\r\n\r\n1")
+        response = await served.request(POST + b"Content-Length: 5\r\n\r\n1")
         assert response.startswith(b"HTTP/1.1 408 ")
 
 
@@ -114,7 +114,7 @@ async def test_client_timeouts_do_not_apply_to_a_slow_handler(serve: Any) -> Non
     async with serve(handle, head_s=0.1, body_s=0.1, idle_s=0.1, stall_s=0.1) as served:
         peer = await served.connect()
         peer.send(GET)
-        assert await peer.answer() == (200, b"late")
+        assert await peer.response() == (200, b"late")
 
 
 def _stalled_client(port: int) -> socket.socket:
@@ -160,7 +160,7 @@ async def test_slow_client_blocks_only_its_own_handler(serve: Any) -> None:
             before = -1
             while before != written:
                 before = written
-                response = await served.ask(b"HEAD / HTTP/1.0\r\n\r\n")
+                response = await served.request(b"HEAD / HTTP/1.0\r\n\r\n")
                 assert response.startswith(b"HTTP/1.1 204 ")
                 await asyncio.sleep(0.05)
             assert written < 16 << 20
@@ -176,15 +176,15 @@ async def test_large_response_arrives_intact(serve: Any) -> None:
         peer = await served.connect()
         for _ in range(2):
             peer.send(GET)
-            assert await peer.answer() == (200, body)
+            assert await peer.response() == (200, body)
 
 
 async def test_connections_over_the_limit_are_closed(serve: Any, echo: Any) -> None:
     async with serve(echo, connections_max=1) as served:
         peer = await served.connect()
         peer.send(GET)
-        await peer.answer()
+        await peer.response()
         with suppress(ConnectionError):  # it may be closed before it is read
-            assert await served.ask(GET) == b""
+            assert await served.request(GET) == b""
         peer.send(GET)
-        assert (await peer.answer())[0] == 200
+        assert (await peer.response())[0] == 200

@@ -66,4 +66,4 @@ async def test_large_body_is_streamed_without_buffering(serve: Any) -> None:
         for _ in range(20):
             peer.send(b"x" * (1 << 20))
             await peer.writer.drain()
-        assert await peer.answer() == (200, b"%d" % size)
+        assert await peer.response() == (200, b"%d" % size)

@@ -30,12 +30,14 @@ async def test_declined_upgrade_is_served_as_a_normal_request(serve: Any) -> Non
     async with serve(_shout) as served:
         peer = await served.connect()
         peer.send(HEAD % b"1" + HEAD % b"2" + b"GET /3 HTTP/1.1\r\nHost: a\r\n\r\n")
-        assert [(await peer.answer())[1] for _ in range(3)] == [b"/1", b"/2", b"/3"]
+        assert [(await peer.response())[1] for _ in range(3)] == [b"/1", b"/2", b"/3"]
 
 
 async def test_upgrade_without_an_upgrade_request_is_400(serve: Any) -> None:
     async with serve(_shout) as served:
-        response = await served.ask(b"GET /shout HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        response = await served.request(
+            b"GET /shout HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
+        )
         assert response.startswith(b"HTTP/1.1 400 ")
 
 

@@ -55,7 +55,7 @@ async def test_unsupported_subprotocol_gets_403(serve: Any) -> None:
     async with serve(_echo) as served:
         peer = await served.connect()
         peer.send(head + lines + KEY + b"\r\n\r\n")
-        assert (await peer.answer())[0] == 403
+        assert (await peer.response())[0] == 403
 
 
 async def test_fragmented_message_is_reassembled(serve: Any) -> None:
@@ -126,4 +126,4 @@ async def test_invalid_handshake_gets_400(serve: Any, lines: bytes) -> None:
     async with serve(_echo) as served:
         peer = await served.connect()
         peer.send(head + lines + b"\r\n\r\n")
-        assert (await peer.answer())[0] == 400
+        assert (await peer.response())[0] == 400
