@@ -41,6 +41,7 @@ MODULES = {
 """The public names of each module: its `__all__`, or those of its own that match."""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
+PROGRAMS = ("api_fuzz", "dra_driver", "robustness", "simulated_store")
 VARIABLE = r"PYBERNETES_(?:DATA_DIR|TRANSPORT|KIND_\w+|GRPC_)"
 
 Api = dict[str, list[str]]
@@ -144,10 +145,9 @@ def file_entries() -> Entries:
     yield "make targets", re.findall(r"^([a-z-]+):.*## ", makefile, re.MULTILINE)
     sources = (path.read_text() for path in (ROOT / "pybernetes").rglob("*.py"))
     yield "variables", sorted({name for each in sources for name in re.findall(VARIABLE, each)})
-    drivers = (ROOT / "pybernetes").glob("testing/dra_driver.py")
-    yield "python -m", [f"pybernetes.testing.{each.stem}" for each in drivers]
-    for action in ROOT.glob("action.yml"):
-        yield "action inputs", yaml.safe_load(action.read_text())["inputs"]
+    programs = {each.stem for each in (ROOT / "pybernetes" / "testing").iterdir()}
+    yield "python -m", [f"pybernetes.testing.{each}" for each in PROGRAMS if each in programs]
+    yield "action inputs", yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]
 
 
 def merged(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:
