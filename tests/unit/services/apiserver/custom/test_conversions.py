@@ -140,7 +140,7 @@ def test_field_selector_applies_to_the_requested_version() -> None:
     asyncio.run(ensure_converted([small, same, large], things))
 
     def event_type(type_: str, now: Entry, before: Entry | None = None) -> str:
-        delivery = chosen.seen(Delivery(type_, now, before))
+        delivery = chosen.filter_event(Delivery(type_, now, before))
         return "" if delivery is None else delivery.type
 
     assert [event_type(type_, small) for type_ in ("ADDED", "DELETED")] == ["ADDED", "DELETED"]
