@@ -1,10 +1,10 @@
 """Pod volumes on disk: creates them, bind-mounts them for containers, and removes them.
 
-volumes/UID/NAME          a volume; a mount point, if it is not an ordinary directory
-memory/UID/NAME           the same, if it is written by us and secret (memory.py)
-volumes/UID/..mounts/     what containers see that is less than a volume, or more restricted
-volumes/UID/termination_messages/     what containers said last (pods/termination.py)
-csi/                      volumes that drivers have made ready (csi/mounter.py)
+- `volumes/UID/NAME`: a volume; either a plain directory or a mount point
+- `memory/UID/NAME`: a volume with secret files that the agent writes (memory.py)
+- `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
+- `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
+- `csi/`: staged CSI volumes (csi/mounter.py)
 """
 
 import errno
@@ -26,7 +26,7 @@ from . import atomic, memory, mounting, ownership, paths, sub_paths
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
 """No volume can have these names."""
 STAGED = "csi"
-"""Below which drivers make volumes ready for all pods."""
+"""The directory of CSI staging paths."""
 NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)
 
 
@@ -38,16 +38,15 @@ def prepare(
     policy: str = "",
     counted: Callable[[str], AbstractContextManager[object]] = nullcontext,
 ) -> dict[str, Path]:
-    """Make every volume that is a directory or a path of the node; return where each is.
+    """Create or update the volumes that are host directories or paths; return their paths.
 
-    Those that are there already are brought up to date. They belong to `group`; with the policy
-    `OnRootMismatch` one that seems to is not gone through. `counted` is entered with the name of
-    each volume while it is made. Raises NotMounted.
+    They are owned by `group`; the policy `OnRootMismatch` skips a volume whose root already
+    matches. `counted` is entered with each volume's name during its setup. Raises NotMounted.
     """
     places: dict[str, Path] = {}
     if not root.is_dir():
         root.parent.mkdir(parents=True, exist_ok=True)
-        root.parent.chmod(0o700)  # what pods keep is nothing for other users of the machine
+        root.parent.chmod(0o700)  # pod data is private from the host's other users
     for content in contents:
         if not isinstance(content, Empty | Written | Host | Local):
             continue
@@ -66,7 +65,8 @@ def _prepare(
         case Empty():
             _empty(directory, content, group)
         case Written(files=files, in_memory=in_memory):
-            if in_memory and not (directory / atomic.DATA).is_symlink():  # by an earlier version
+            # or written by an older release
+            if in_memory and not (directory / atomic.DATA).is_symlink():
                 root = directory.parent
                 directory = memory.folder(root.parents[1], root.name) / directory.name
             directory.mkdir(parents=True, exist_ok=True)
@@ -81,7 +81,7 @@ def _prepare(
 def bind(
     root: Path, container: str, mounts: Iterable[Mount], places: Mapping[str, Path]
 ) -> list[BoundMount]:
-    """Return the paths of the node that a container sees, and where. Raises ConfigError."""
+    """Return a container's bind mounts. Raises ConfigError."""
     found, nested = [], []
     for number, mount in enumerate(mounts):
         if mount.volume not in places:
@@ -118,19 +118,19 @@ def bind(
 
 
 def root_of(data_dir: Path, uid: str) -> Path:
-    """Return where the volumes of a pod are."""
+    """Return the directory of a pod's volumes."""
     return data_dir.absolute() / "volumes" / uid
 
 
 def pods(data_dir: Path) -> set[str]:
-    """Return the uids of all pods that have volumes here."""
+    """Return the UIDs of all pods that have volumes on disk or in memory."""
     everything = data_dir / "volumes"
     on_disk = {each.name for each in everything.iterdir()} if everything.is_dir() else set()
     return on_disk | memory.pods(data_dir)
 
 
 def remove_all(data_dir: Path) -> None:
-    """Remove the volumes of all pods, and whatever else is mounted in the node's folder."""
+    """Remove the volumes of all pods, and unmount the staged CSI volumes."""
     for uid in pods(data_dir):
         remove(root_of(data_dir, uid))
     memory.remove(data_dir, "")
@@ -138,19 +138,19 @@ def remove_all(data_dir: Path) -> None:
 
 
 def unbind(root: Path) -> None:
-    """Take away what containers saw, all of which have ended. Raises OSError."""
+    """Remove the bind mounts of a pod whose containers have all exited. Raises OSError."""
     mounting.unmount_below(root / MOUNTS)
 
 
 def remove(root: Path) -> None:
-    """Remove all volumes of a pod, and nothing that was only mounted there. Raises OSError."""
+    """Remove a pod's volumes; mounted data is unmounted, never deleted. Raises OSError."""
     release(root)
     if root.is_dir():
         shutil.rmtree(root)
 
 
 def release(root: Path) -> None:
-    """Do the same for a pod that is over: what its containers said last stays. Raises OSError."""
+    """Like `remove`, but keep the termination messages of a terminal pod. Raises OSError."""
     if root.is_dir():
         mounting.unmount_below(root)
         if mounting.below(root):
@@ -159,7 +159,7 @@ def release(root: Path) -> None:
             if path.name == MESSAGES:
                 continue
             if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)  # it follows no links
+                shutil.rmtree(path)  # does not follow symlinks
             else:
                 path.unlink()
     memory.remove(root.parents[1], root.name)
@@ -190,14 +190,14 @@ def _local(content: Local, group: int | None, policy: str) -> Path:
 
 
 def _sub_path(volume: Path, mount: Mount, container: str, place: Path) -> Path:
-    """Return a place that shows a path inside a volume; the reason of a failure stays here.
+    """Return a safe path for a subPath mount.
 
-    It could tell of files of the node that the pod does not see.
+    The cause of a failure is not in the message, since it could reveal host files to the pod.
     """
     try:
         opened = sub_paths.opened(volume, mount.sub_path)
         try:
-            if not is_root():  # nothing can be mounted here
+            if not is_root():  # mounting is not possible
                 return Path(os.readlink(f"/proc/self/fd/{opened}"))
             return sub_paths.held(opened, place)
         finally:
@@ -208,7 +208,7 @@ def _sub_path(volume: Path, mount: Mount, container: str, place: Path) -> Path:
 
 
 def _all_read_only(source: Path, mount: Mount, place: Path) -> Path:
-    """Return a place where a path is read-only with all that is mounted below it."""
+    """Return a recursively read-only bind mount of a path."""
     if source != place:
         opened = os.open(source, os.O_PATH | os.O_CLOEXEC)
         try:
@@ -227,7 +227,7 @@ def _all_read_only(source: Path, mount: Mount, place: Path) -> Path:
 
 
 def _share(source: Path, *, within: Path) -> None:
-    """Let mounts that are made in a volume be seen where else it is. Raises ConfigError."""
+    """Make a volume a shared mount, for mount propagation. Raises ConfigError."""
     holder = mounting.holder_of(source)
     if holder.is_shared:
         return

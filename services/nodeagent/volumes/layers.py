@@ -9,7 +9,7 @@ from . import mounting, sub_paths
 
 
 def mount(layers: Sequence[Path], target: Path) -> Path:
-    """Return where the layers are mounted, the top first. Raises OSError."""
+    """Mount layers (topmost first) at `target` and return it. Raises OSError."""
     target.mkdir(parents=True, exist_ok=True)
     if not layers or mounting.below(target):
         return target
@@ -26,9 +26,9 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
 
 
 def _overlay(layers: Sequence[Path], target: Path) -> None:
-    """Mount several layers: by short names, for all have to fit into one page.
+    """Mount several layers by relative names, since the options must fit into one page.
 
-    They are short from a common directory, which only a thread of its own goes to.
+    A dedicated thread changes into their common directory.
     """
     together = os.path.commonpath([each.parent for each in layers])
     names = [_escaped(os.path.relpath(each, together)) for each in layers]

@@ -1,7 +1,7 @@
-"""Local PVs, which are directories on this node: removed if their reclaim policy says so.
+"""Local PVs, which are directories on this node: removed if their reclaim policy is Delete.
 
-A directory is made when a pod first mounts it (`volumes.py`). The volume's finalizer keeps the
-object until its directory is gone, so that an agent that was away finds out what it missed.
+A directory is created when a pod first mounts it (`paths.py`). A finalizer keeps the PV until its
+directory is removed, so an agent that was down still sees the deletion.
 """
 
 import asyncio
@@ -22,12 +22,12 @@ log = get_logger("local-volumes")
 
 
 def root_of(data_dir: Path) -> Path:
-    """Return the directory below which volumes are that outlive pods, and this node's processes."""
+    """Return the parent directory of local PVs, which outlive pods and the agent."""
     return data_dir.absolute() / "local-volumes"
 
 
 class LocalVolumes:
-    """Follows the volumes of this node."""
+    """Watches this node's local PVs and cleans up deleted ones."""
 
     name = "local-volumes"
 
@@ -41,11 +41,11 @@ class LocalVolumes:
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Name the volumes whose directories are to be removed."""
+        """Yield the PVs whose directories are waiting for removal."""
         yield from self._queue.left()
 
     async def run(self) -> None:
-        """Remove directories, for ever."""
+        """Remove the directories of deleted PVs until cancelled."""
         try:
             while True:
                 name = await self._queue.get()
@@ -79,7 +79,7 @@ class LocalVolumes:
 
 
 async def give_up(client: ObjectsClient, volume: PersistentVolume) -> None:
-    """Let a volume go whose directory is no more. Raises ApiError."""
+    """Remove the finalizer of a PV whose directory is gone. Raises ApiError."""
     meta = volume.metadata
     kept = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
     guard = {"uid": meta.uid, "resourceVersion": meta.resource_version}
@@ -91,7 +91,7 @@ async def give_up(client: ObjectsClient, volume: PersistentVolume) -> None:
 
 
 def is_over(volume: PersistentVolume) -> bool:
-    """Whether a volume is deleted, and only its directory is left."""
+    """Return whether a PV is being deleted and waits only for this agent's cleanup."""
     meta = volume.metadata
     return (
         meta.deletion_timestamp is not None

@@ -1,7 +1,7 @@
 """One tmpfs for all pods of a node, for data that must never be written to disk.
 
-Mounting one for each pod would cost more than all else of a volume. It is there only as long as
-there are such pods, so that nothing stays of a node without pods.
+A mount per pod would dominate the cost of a volume. The tmpfs is mounted only while a pod uses it,
+so a node without pods leaves nothing behind.
 """
 
 import os
@@ -16,9 +16,9 @@ _lock = threading.Lock()
 
 
 def folder(data_dir: Path, uid: str) -> Path:
-    """Return a pod's folder in memory, made if need be. Raises OSError.
+    """Return a pod's directory on the tmpfs, creating it if necessary. Raises OSError.
 
-    Differs: who is not root can mount nothing, and has it on the disk, where nobody else reads it.
+    Differs: a rootless agent cannot mount, so it uses a private directory on disk.
     """
     top = data_dir / "memory"
     with _lock:
@@ -31,19 +31,19 @@ def folder(data_dir: Path, uid: str) -> Path:
 
 
 def pods(data_dir: Path) -> set[str]:
-    """Return the uids of all pods that have something in memory."""
+    """Return the UIDs of all pods that have a directory on the tmpfs."""
     top = data_dir / "memory"
     return {each.name for each in top.iterdir()} if top.is_dir() else set()
 
 
 def remove(data_dir: Path, uid: str) -> None:
-    """Remove a pod's folder, and with the last one the memory. Raises OSError."""
+    """Remove a pod's directory, and unmount the tmpfs after the last one. Raises OSError."""
     top = data_dir / "memory"
     with _lock:
         if pods(data_dir) - {uid}:
             shutil.rmtree(top / uid, ignore_errors=not (top / uid).exists())
             return
         if os.path.ismount(top):
-            mounting.unmount(top)  # with all that is in it: nobody can be interrupted halfway
+            mounting.unmount(top)  # discards all contents atomically
         if top.is_dir():
             shutil.rmtree(top)

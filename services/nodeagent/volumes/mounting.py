@@ -11,20 +11,20 @@ from pybernetes.machinery.dataclass import dataclass
 MS_RDONLY: Final = 1
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
 QUIET: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
-"""For what holds no programs."""
+"""For file systems that hold no executables."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 CLONE_FS: Final = 0x200
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000
 MOUNT_ATTR_RDONLY: Final = 1
 SYS_MOUNT_SETATTR: Final = 442
-"""The same number on every machine. Linux 5.12."""
+"""The same on all architectures; needs Linux 5.12."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _Attributes(ctypes.Structure):
-    """What mount_setattr changes (struct mount_attr)."""
+    """The argument of mount_setattr (struct mount_attr)."""
 
     _fields_ = (
         ("attr_set", ctypes.c_uint64),
@@ -41,11 +41,11 @@ class Mounted:
     path: Path
     type: str
     is_shared: bool
-    """Whether mounts below it are seen elsewhere."""
+    """Whether the mount has shared propagation."""
 
 
 def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
-    """Mount. Raises OSError."""
+    """Wrap the mount system call. Raises OSError."""
     done = _libc.mount(
         os.fsencode(source),
         os.fsencode(target),
@@ -58,7 +58,7 @@ def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: st
 
 
 def mount_memory(target: Path, options: str) -> None:
-    """Mount memory that is never swapped out, where the kernel can promise that. Raises OSError."""
+    """Mount a tmpfs, with `noswap` if the kernel supports it. Raises OSError."""
     try:
         mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, f"{options},noswap")
     except OSError as error:
@@ -68,7 +68,7 @@ def mount_memory(target: Path, options: str) -> None:
 
 
 def make_read_only(target: Path) -> None:
-    """Make a mount and all that is mounted below it read-only. Raises OSError."""
+    """Make a mount and its submounts read-only. Raises OSError."""
     change = _Attributes(attr_set=MOUNT_ATTR_RDONLY)
     path, size = os.fsencode(target), ctypes.sizeof(change)
     call = _libc.syscall
@@ -77,38 +77,38 @@ def make_read_only(target: Path) -> None:
 
 
 def leave_directory() -> None:
-    """Let this thread have a working directory of its own. Raises OSError."""
+    """Give this thread its own working directory. Raises OSError."""
     if _libc.unshare(CLONE_FS) != 0:
         raise _error(Path("."))
 
 
 def unmount(target: Path) -> None:
-    """Take a mount away, even while it is used; the target is never a link. Raises OSError."""
+    """Lazily unmount `target`, without following a symlink. Raises OSError."""
     if _libc.umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW) != 0:
         raise _error(target)
 
 
 def below(directory: Path) -> list[Mounted]:
-    """Return what is mounted at a directory and below it, in the order in which it came."""
+    """Return the mounts at or below a directory, in mount order."""
     real = Path(os.path.realpath(directory))
     return [each for each in _mounts(os.fsencode(real)) if each.path.is_relative_to(real)]
 
 
 def holder_of(path: Path) -> Mounted:
-    """Return the mount in which a path is."""
+    """Return the mount that contains a path."""
     real = Path(os.path.realpath(path))
     found = [each for each in _mounts(b"") if real.is_relative_to(each.path)]
     return max(reversed(found), key=lambda each: len(each.path.parts))
 
 
 def unmount_below(directory: Path) -> None:
-    """Take all mounts at a directory and below it away. Raises OSError if one stays."""
+    """Unmount everything at or below a directory. Raises OSError if that fails."""
     for each in reversed(below(directory)):
         unmount(each.path)
 
 
 def _mounts(mark: bytes) -> list[Mounted]:
-    """Return the mounts whose line contains some bytes; one cannot be wrong, only more."""
+    """Parse the mountinfo lines that contain `mark`; the result may include extra mounts."""
     found = []
     with open("/proc/self/mountinfo", "rb") as file:
         for line in file:

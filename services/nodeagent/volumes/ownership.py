@@ -1,7 +1,7 @@
 """Applies a pod's `fsGroup` to the files of a volume.
 
-Containers that run may change a volume while we go through it: no link is followed, ever.
-Source: Kubernetes pkg/volume/volume_linux.go.
+Running containers may modify a volume during the walk, so symlinks are never followed. Source:
+Kubernetes pkg/volume/volume_linux.go.
 """
 
 import os
@@ -13,11 +13,11 @@ from ..privileges import is_root
 READS, WRITES = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
 OF_DIRECTORY = stat.S_ISGID | 0o110
-"""What directories get beside: files that are made in them belong to the group, too."""
+"""Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
 def give(path: Path, group: int | None, *, read_only: bool = False) -> None:
-    """Let a group have a path and all below it; itself last: it says that the others are done."""
+    """Set the group of a tree; the root comes last, because it marks the tree as done."""
     if group is None or not is_root():
         return
     mode = READS if read_only else WRITES
@@ -29,13 +29,13 @@ def give(path: Path, group: int | None, *, read_only: bool = False) -> None:
 
 
 def ensure(path: Path, group: int | None, *, policy: str) -> None:
-    """Let a group have a volume; with the policy OnRootMismatch only if it seems not to."""
+    """Set the group of a volume; OnRootMismatch skips one whose root already matches."""
     if group is not None and not (policy == ON_ROOT_MISMATCH and _has(path, group)):
         give(path, group)
 
 
 def _has(path: Path, group: int) -> bool:
-    """Whether a directory says that the group has had all of it already."""
+    """Return whether a volume's root directory already has the group and mode."""
     seen = path.stat()
     wanted = WRITES | OF_DIRECTORY
     return seen.st_gid == group and seen.st_mode & wanted == wanted and path.is_dir()
@@ -44,7 +44,7 @@ def _has(path: Path, group: int) -> bool:
 def _give(name: str, directory: int | None, group: int, mode: int) -> None:
     try:
         opened = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=directory)
-    except FileNotFoundError:  # somebody who runs has removed it
+    except FileNotFoundError:  # a running container has removed it
         return
     try:
         found = os.fstat(opened)

@@ -19,9 +19,9 @@ OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
 
 
 def host(content: Host, data_dir: Path) -> Path:
-    """Return a path of the node that is what it should be. Raises OSError, or ConfigError.
+    """Check a hostPath against its type and return it. Raises OSError or ConfigError.
 
-    One of which nothing is said is made as a directory if need be, as runtimes of containers do.
+    Without a type, a missing path is created as a directory, as container runtimes do.
     """
     path = Path(content.path)
     if ".." in path.parts:
@@ -50,7 +50,10 @@ def host(content: Host, data_dir: Path) -> Path:
 
 
 def _of_node(path: Path, data_dir: Path) -> Path:
-    """Return where a path is. Differs: nodes share a host, so some are in the data directory."""
+    """Map a hostPath to its location.
+
+    Differs: nodes share a host, so some paths are redirected to the data directory.
+    """
     if path.is_relative_to(DEVICE_PLUGINS):
         return data_dir / path.relative_to(DEVICE_PLUGINS.parent)
     if path == LOGS or any(path.is_relative_to(LOGS / name) for name in OWN_LOGS):
@@ -61,7 +64,7 @@ def _of_node(path: Path, data_dir: Path) -> Path:
 
 
 def host_logs(own: Path) -> Iterator[Path]:
-    """Yield the host's entries of /var/log, and give each a mount point in the node's `own`."""
+    """Yield the host's /var/log entries, creating a mount point for each in `node_logs`."""
     for entry in sorted(LOGS.iterdir()) if os.access(LOGS, os.R_OK) else ():
         point = own / entry.name
         if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
@@ -73,7 +76,7 @@ def host_logs(own: Path) -> Iterator[Path]:
 
 
 def local(content: Local) -> Path:
-    """Return where a volume of this node is. Raises OSError, or ConfigError."""
+    """Return the path of a local PV, creating it if allowed. Raises OSError or ConfigError."""
     path = Path(content.path)
     if content.may_create and not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)  # closed to the host's users

@@ -29,14 +29,14 @@ from .metrics import VolumeMetrics
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """What of its pod's volumes a container gets."""
+    """The mounts and block devices of one container."""
 
     mounts: list[BoundMount] = field(default_factory=list)
     devices: Mapping[str, str] = field(default_factory=dict)
 
 
 class PodVolumes:
-    """Looks at what there is; what it remembers of pods only saves work."""
+    """Manages pod volumes from the state on disk; its in-memory state is only a cache."""
 
     def __init__(
         self,
@@ -52,19 +52,19 @@ class PodVolumes:
         self._csi = CsiMounter(client, config, self.drivers)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
-        """Told the uid of a pod whose volumes can be had now, or have to be written anew."""
+        """Called with the UID of a pod whose volumes have become available or need an update."""
         self._waiting: dict[str, set[str]] = {}
-        """Pods that want a driver which is not there, by its name."""
+        """The UIDs of pods that wait for a CSI driver, by driver name."""
         self.drivers.on_driver = self._driver_came
         self._written: dict[str, list[Written]] = {}
-        """By pod, the files that we have last seen to be in place."""
+        """The files last written, by pod UID."""
         self._kept: dict[str, set[str]] = {}
-        """By pod, the volumes whose images the runtime has been told to keep."""
+        """The image volumes that the runtime has pinned, by pod UID."""
         self._given: set[str] = set()
-        """The pods whose `fsGroup` has had all files once: so long as that, it takes no more."""
+        """Pods whose `fsGroup` has been applied once; later syncs use OnRootMismatch."""
 
     def driver(self, name: str) -> Driver | None:
-        """Return a CSI driver of this node; None while it is not there."""
+        """Return a CSI driver of this node; None if it is not registered."""
         return self.drivers.find(name)
 
     async def bind(
@@ -75,7 +75,7 @@ class PodVolumes:
         references: References,
         ip: str,
     ) -> Bound:
-        """Bring a pod's volumes, and return what a container gets. Raises ConfigError."""
+        """Set up a pod's volumes and return a container's mounts. Raises ConfigError."""
         uid, held = pod.metadata.uid, self._contents(pod, references, ip)
         places = await self._prepare(pod, held)
         for volume in held:
@@ -95,7 +95,7 @@ class PodVolumes:
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
         uid, held = pod.metadata.uid, self._contents(pod, references, ip)
-        self.metrics.in_use(uid)  # its containers run
+        self.metrics.in_use(uid)  # its containers are running
         files_of = [each for each in held if isinstance(each, Written)]
         if self._written.get(uid) != files_of:
             await self._prepare(pod, files_of)
@@ -106,18 +106,18 @@ class PodVolumes:
                 await self._image(pod, volume, references)
 
     def pods(self) -> set[str]:
-        """Return the uids of all pods that have volumes here."""
+        """Return the UIDs of all pods that have volumes on this node."""
         return files.pods(self._config.data_dir)
 
     async def release(self, uid: str) -> None:
-        """Take the volumes of a pod away whose containers are all done for good. Raises OSError."""
+        """Tear down the volumes of a terminated pod. Raises OSError."""
         root = files.root_of(self._config.data_dir, uid)
         await self._csi.unmount_all(root)
         await in_thread(files.release, root)
         self.metrics.forget(uid)
 
     async def remove(self, uid: str) -> None:
-        """Remove all volumes of a pod; what lives on without it stays. Raises OSError."""
+        """Remove all volumes of a pod; persistent data is kept. Raises OSError."""
         root = files.root_of(self._config.data_dir, uid)
         await self._csi.unmount_all(root)
         await in_thread(files.remove, root)
@@ -127,7 +127,7 @@ class PodVolumes:
         self._kept.pop(uid, None)
 
     def _contents(self, pod: Pod, references: References, ip: str) -> list[Content]:
-        """Return what each volume of a pod is. Raises NotMounted."""
+        """Resolve each volume of a pod. Raises NotMounted."""
         held: list[Content] = []
         try:
             for content in contents(pod, references, self._config.node_ip, ip):
@@ -143,7 +143,7 @@ class PodVolumes:
         uid, group = pod.metadata.uid, fs_group(pod)
         policy = ownership.ON_ROOT_MISMATCH if uid in self._given else fs_group_policy(pod)
         written = [each for each in held if isinstance(each, Written)]
-        if self._config.runtime == "fake":  # nobody reads what its pods would find
+        if self._config.runtime == "fake":  # fake containers read no files
             held = [each for each in held if each not in written]
         root, counted = self._root(pod), partial(self.metrics.mounting, uid)
         places = await in_thread(files.prepare, root, held, group, policy=policy, counted=counted)
@@ -153,7 +153,7 @@ class PodVolumes:
         return places
 
     async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
-        """Return where an image's files are. Raises StartError, or NotMounted."""
+        """Mount an image volume and return its path. Raises StartError or NotMounted."""
         uid, target = pod.metadata.uid, self._root(pod) / volume.name
         is_new = not await in_thread(mounting.below, target)
         names = [each.name for each in pod.spec.image_pull_secrets]
@@ -178,7 +178,7 @@ class PodVolumes:
             raise failed(volume.name, error) from error
 
     async def _mounted(self, pod: Pod, volume: Csi | Remote, *, again: bool = False) -> Path:
-        """Return where a volume is that somebody else mounts. Raises NotMounted, ApiError."""
+        """Mount a CSI or NFS volume and return its path. Raises NotMounted or ApiError."""
         root = self._root(pod)
         try:
             if isinstance(volume, Remote):

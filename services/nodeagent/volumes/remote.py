@@ -15,7 +15,7 @@ TIMEOUT_S = 120.0
 
 
 async def mount(volume: Remote, target: Path) -> Path:
-    """Return where a volume is, mounted if need be. Raises ConfigError, or OSError."""
+    """Mount a volume if necessary and return its path. Raises ConfigError or OSError."""
     if not await in_thread(_is_mounted, target):
         await finish(_mount(volume, target))
     return target

@@ -1,7 +1,8 @@
 """Watches the ConfigMaps and Secrets that pods reference; a change triggers a sync of those pods.
 
-Each has a watch of its own, as a node may see no others; all pods that name it share the watch.
-What is immutable is read once. Source: kubelet, pkg/kubelet/util/manager/watch_based_manager.go.
+Each object has its own watch, since a node may read no others; all pods that reference it share
+that watch. Immutable objects are read once. Source: kubelet,
+pkg/kubelet/util/manager/watch_based_manager.go.
 """
 
 from collections.abc import Callable, Iterable
@@ -22,22 +23,22 @@ Key = tuple[type[ConfigMap] | type[Secret], str, str]
 class _Watch:
     informer: Informer[Any]
     pods: set[str] = field(default_factory=set)
-    """Uids of those that refer to it."""
+    """UIDs of the pods that reference the object."""
     constant: ConfigMap | Secret | None = None
-    """What it is for ever."""
+    """The cached object, if it is immutable."""
 
 
 class Sources:
-    """What is followed for the pods of this node."""
+    """The ConfigMap and Secret watches of this node's pods."""
 
     def __init__(self, informers: Informers) -> None:
         self.on_change: Callable[[str], None] = lambda _uid: None
-        """Told the uid of each pod that refers to what has changed."""
+        """Called with the UID of each pod that references a changed object."""
         self._informers = informers
         self._followed: dict[Key, _Watch] = {}
 
     def follow(self, uid: str, wanted: Iterable[Key]) -> None:
-        """Follow what a pod refers to, until it is forgotten."""
+        """Watch the objects that a pod references, until `forget` is called."""
         for key in wanted:
             found = self._followed.get(key)
             if found is None or (found.constant is not None and uid not in found.pods):
@@ -45,7 +46,7 @@ class Sources:
             found.pods.add(uid)
 
     def get(self, kind: type[Followed], namespace: str, name: str) -> tuple[bool, Followed | None]:
-        """Return whether it is known what an object is, and the object; None: there is none."""
+        """Return whether an object's watch has synced, and the object if it exists."""
         followed = self._followed.get((kind, namespace, name))
         if followed is None or not followed.informer.synced.is_set():
             return False, None
@@ -54,7 +55,7 @@ class Sources:
         return True, found
 
     def forget(self, uid: str) -> None:
-        """Follow nothing any more for a pod that is gone."""
+        """Stop the watches that only this pod used."""
         for key, followed in [*self._followed.items()]:
             followed.pods.discard(uid)
             if not followed.pods:
@@ -62,7 +63,7 @@ class Sources:
                 self._informers.drop(followed.informer)
 
     def _follow(self, key: Key, pods: set[str]) -> _Watch:
-        """Begin to follow an object; one that was immutable may have been made anew."""
+        """Start a watch; an immutable object may have been deleted and recreated."""
         kind, namespace, name = key
         selector = f"metadata.name={name}"
         informer: Informer[Any] = self._informers.of(

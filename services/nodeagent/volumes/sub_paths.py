@@ -1,9 +1,8 @@
 """subPath mounts: holds the path open, so that it cannot be swapped after it was checked.
 
-A container may put a link in the place of a directory at any moment. So each step of a path is
-opened without following links, and what is found at its end is mounted at a place where no
-container can change it; that place is what a runtime is told.
-Source: Kubernetes pkg/volume/util/subpath/subpath_linux.go.
+A container may replace a directory with a symlink at any time. So each path component is opened
+without following symlinks, and the result is bind-mounted where no container can change it. The
+runtime is given that bind mount. Source: Kubernetes pkg/volume/util/subpath/subpath_linux.go.
 """
 
 import os
@@ -17,13 +16,13 @@ STEP = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def opened(volume: Path, relative: str, *, make: bool = True) -> int:
-    """Open a path inside a volume; the descriptor is the caller's to close.
+    """Open a path inside a volume; the caller must close the descriptor.
 
-    Directories that are missing are made, as open as the volume, unless that is not wanted. Raises
-    OSError, or ConfigError for a path that leads out of its volume.
+    With `make`, missing directories are created with the volume's mode. Raises OSError, or
+    ConfigError for a path that escapes the volume.
     """
     root = Path(os.path.realpath(volume))
-    path = Path(os.path.realpath(root / relative))  # links are followed here, and only here
+    path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
     if not path.is_relative_to(root):
         raise ConfigError("the path points outside its volume")
     here = os.open(root, STEP)
@@ -38,7 +37,7 @@ def opened(volume: Path, relative: str, *, make: bool = True) -> int:
 
 
 def held(opened: int, place: Path) -> Path:
-    """Mount what is open at a place, instead of what was there. Raises OSError."""
+    """Bind-mount an open descriptor at `target`, replacing any mount there. Raises OSError."""
     place.parent.mkdir(parents=True, exist_ok=True)
     mounting.unmount_below(place)
     if stat.S_ISDIR(os.fstat(opened).st_mode):
@@ -64,7 +63,7 @@ def _step(directory: int, name: str, mode: int | None) -> int:
         found = os.open(name, STEP, dir_fd=directory)
         if stat.S_ISDIR(os.fstat(found).st_mode):
             os.chmod(f"/proc/self/fd/{found}", mode)
-    if stat.S_ISLNK(os.fstat(found).st_mode):  # it was none a moment ago
+    if stat.S_ISLNK(os.fstat(found).st_mode):  # replaced by a symlink since it was resolved
         os.close(found)
         raise ConfigError("the path contains a symlink that was created concurrently")
     return found

@@ -8,29 +8,28 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
 BLOCK_BYTES = 512
-"""In which the kernel counts what a file takes."""
+"""The unit of st_blocks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What a volume takes of the node."""
+    """The bytes and inodes that a volume uses."""
 
     bytes: int = 0
     inodes: int = 0
 
 
 def of_pod(root: Path, pod: Pod) -> Mapping[str, Usage]:
-    """Return what a pod's emptyDir volumes take, by their names; blocks for as long as it takes.
+    """Return the usage of a pod's emptyDir volumes by name. May block for a long time.
 
-    That of memory is known at once; the files of others are gone through. A pod without such a
-    volume costs nothing.
+    Memory-backed volumes are measured with statvfs; the others are walked.
     """
     empty = [each.name for each in pod.spec.volumes if each.empty_dir is not None]
     return {name: of_directory(root / name) for name in empty if (root / name).is_dir()}
 
 
 def of_directory(directory: Path) -> Usage:
-    """Return what a directory takes; a file with several names counts once, a mount not at all."""
+    """Return a directory's usage; hard links count once, and submounts not at all."""
     if os.path.ismount(directory):
         found = os.statvfs(directory)
         used = (found.f_blocks - found.f_bfree) * found.f_frsize

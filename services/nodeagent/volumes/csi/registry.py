@@ -32,19 +32,19 @@ log = get_logger("csi")
 
 
 class Registry:
-    """Knows the drivers of this node, and tells of them in its CSINode."""
+    """Tracks this node's CSI drivers and publishes them in its CSINode."""
 
     def __init__(self, client: ObjectsClient, config: Config) -> None:
         self._client = client
         self._config = config
         self.on_driver: Callable[[str], None] = lambda _name: None
-        """Told the name of each driver that comes."""
+        """Called with the name of each newly registered driver."""
         self._drivers: Sequence[Driver] = ()
         self._about: dict[Driver, NodeGetInfoResponse] = {}
         self._changed = asyncio.Event()
 
     async def run(self, informers: Informers) -> None:
-        """Update each driver's allocatable count as often as its CSIDriver asks, for ever."""
+        """Refresh each driver's volume limit at the period in its CSIDriver, until cancelled."""
         await self._changed.wait()  # a node without drivers watches nothing
         objects = informers.of(CSIDriver)
         objects.add_handler(lambda _old, _new: self._changed.set())
@@ -64,24 +64,24 @@ class Registry:
                     asked_s[driver] = loop.time()
 
     async def refresh(self, name: str) -> None:
-        """Ask a driver again how many volumes the node can take, and publish a change."""
+        """Query a driver's volume limit again, and publish any change."""
         driver = self.find(name)
         if driver is None:
             return
         try:
             count = (await driver.info()).max_volumes_per_node
-            if driver in self._about:  # its identity must stay as it is
+            if driver in self._about:  # its node ID and topology must not change
                 self._about[driver].max_volumes_per_node = count
                 await self._tell()
         except (ConfigError, errors.ApiError) as error:
             log.warning("cannot update the allocatable volume count", driver=name, why=str(error))
 
     def find(self, name: str) -> Driver | None:
-        """Return a driver by its name; None while it is not there."""
+        """Return a driver by name; None if it is not registered."""
         return next((each for each in self._drivers if each.name == name), None)
 
     async def connect(self, about: pb.PluginInfo, endpoint: str) -> Driver:
-        """Return a driver that answers. Raises ConfigError."""
+        """Connect to a driver and call NodeGetInfo. Raises ConfigError."""
         versions = [each.lstrip("v").split(".")[0] for each in about.supported_versions]
         if "1" not in versions:
             text = f"none of the versions {list(about.supported_versions)} is supported"
@@ -95,7 +95,7 @@ class Registry:
         return driver
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
-        """Take the drivers that are there now. Raises ApiError."""
+        """Replace the set of registered drivers. Raises ApiError."""
         new = [each for each in plugins if each not in self._drivers]
         self._drivers = plugins
         self._about = {each: self._about[each] for each in plugins}
@@ -105,7 +105,7 @@ class Registry:
         await self._tell()
 
     async def _tell(self) -> None:
-        """Write what schedulers and provisioners want to know of drivers. Raises ApiError."""
+        """Update the CSINode, and the Node's topology labels and node IDs. Raises ApiError."""
         name = self._config.node_name
         node = await self._client.get(Node, name)
         if self._about:

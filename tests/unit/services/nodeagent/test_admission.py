@@ -1,4 +1,4 @@
-"""Pods that a node refuses."""
+"""Node admission of pods."""
 
 from dataclasses import replace
 from typing import Any

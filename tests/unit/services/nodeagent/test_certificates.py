@@ -1,4 +1,4 @@
-"""The certificates of nodes: what they ask for, when, and how these are kept."""
+"""Node certificates: their CSRs, rotation deadlines and files."""
 
 import base64
 from datetime import UTC, datetime, timedelta

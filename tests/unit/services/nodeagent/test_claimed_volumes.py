@@ -1,4 +1,4 @@
-"""What is behind a claim, as its pod sees it on this node."""
+"""Resolving PVCs and hostPath volumes on the node."""
 
 import os
 from pathlib import Path
@@ -22,7 +22,7 @@ OURS = {words.PROVISIONED_BY: local_volumes.PROVISIONER}
 
 
 def pod(**more: Any) -> Pod:
-    """A pod on node-1 that mounts the claim `data`."""
+    """Return a pod on node-1 that mounts the PVC `data`."""
     container = {"name": "main", "volumeMounts": [{"name": "v", "mountPath": "/data"}]}
     volume = {"name": "v", "persistentVolumeClaim": {"claimName": "data"} | more}
     return builders.pod(node="node-1", containers=[container], volumes=[volume])
@@ -31,7 +31,7 @@ def pod(**more: Any) -> Pod:
 def references(
     path: Path | None = None, *, phase: str = "Bound", node: str = "node-1", **spec: Any
 ) -> References:
-    """The claim, bound to a directory of a node that is not there yet."""
+    """Return the PVC, bound to a local PV whose directory does not exist yet."""
     meta = {"name": "data", "namespace": "default", "uid": "c1"}
     tree = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": phase}}
     claim = msgspec.convert(tree, PersistentVolumeClaim)

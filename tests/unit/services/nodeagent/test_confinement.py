@@ -1,4 +1,4 @@
-"""What a security context means: which capabilities are left, which system calls are forbidden."""
+"""Security contexts in the process runtime: capabilities, seccomp and user namespaces."""
 
 import base64
 import json
@@ -123,4 +123,4 @@ def test_a_profile_means_what_it_means_to_runc() -> None:
     calls = [f"{umask} 1", f"{umask} 2", f"{umask} 3", f"{getpid}", f"{clone3} 0 0"]
     command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()), *calls]
     errors = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
-    assert errors == ["0", "0", "1", "1", "38"]  # EPERM, and ENOSYS for what is newer than all
+    assert errors == ["0", "0", "1", "1", "38"]  # EPERM, and ENOSYS for a newer syscall

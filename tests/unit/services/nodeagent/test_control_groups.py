@@ -1,4 +1,4 @@
-"""Control groups: what they are set to, and how both versions spell it."""
+"""Cgroup settings and their files in cgroup v1 and v2."""
 
 from pathlib import Path
 from typing import Any
@@ -161,7 +161,7 @@ def test_the_version_is_what_is_mounted() -> None:
 
 
 def test_version_2_hands_on_controllers_and_writes_what_the_kernel_has(tmp_path: Path) -> None:
-    """Plain files stand for the kernel's: it offers two controllers at the top."""
+    """Regular files stand in for cgroupfs, with two controllers available at the root."""
     (tmp_path / "cgroup.controllers").write_text("cpu memory rdma\n")
     (tmp_path / "cgroup.subtree_control").write_text("cpu\n")
     pods = tmp_path / "kubepods"
@@ -190,7 +190,7 @@ def test_both_versions_report_disk_io_by_device() -> None:
 
 
 def test_version_1_limits_a_group_that_cannot_join_blkio(tmp_path: Path) -> None:
-    (tmp_path / "blkio").touch()  # no directory can be made in it, even by root
+    (tmp_path / "blkio").touch()  # mkdir below a file fails, even for root
     hierarchy = V1({name: Mount(tmp_path / name) for name in ("blkio", "pids")})
     hierarchy.make("/pod", Values(pids=7))
     assert (tmp_path / "pids/pod/pids.max").read_text() == "7"

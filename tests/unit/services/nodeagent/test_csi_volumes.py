@@ -1,4 +1,4 @@
-"""CSI drivers register themselves, and mount the volumes of pods."""
+"""CSI driver registration and volume mounting."""
 
 import asyncio
 import os
@@ -41,7 +41,7 @@ class _End(Exception):
 
 
 class Bench:
-    """A node with its volumes, and a driver on it."""
+    """A node's volume manager and a CSI driver."""
 
     def __init__(self, fake: FakeObjects, channel: Any, folder: Path) -> None:
         self.fake = fake
@@ -61,7 +61,7 @@ class Bench:
         self.socket = registry_dir(self.config) / "d.sock"
 
     def drivers(self) -> Sequence[CSINodeDriver]:
-        """Return what the API knows of the node's drivers."""
+        """Return the drivers in the CSINode."""
         found = self.fake.list(CSINode)
         return found[0].spec.drivers if found else ()
 
@@ -96,7 +96,7 @@ def pod(name: str, source: dict[str, Any]) -> Pod:
 
 
 def claimed(**more: Any) -> References:
-    """A claim, bound to a volume of the driver."""
+    """Return a PVC that is bound to a PV of the driver."""
     meta = {"name": "data", "namespace": "default", "uid": "c"}
     claim = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
     source = {"driver": NAME, "volumeHandle": "disk", **more}

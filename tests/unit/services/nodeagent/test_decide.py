@@ -1,4 +1,4 @@
-"""decide: what to do next for a pod."""
+"""`decide`: the next steps for a pod."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

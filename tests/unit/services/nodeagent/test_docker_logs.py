@@ -1,4 +1,4 @@
-"""The engine's log stream: frames and lines, however the bytes are cut."""
+"""Parsing Docker's log stream, for any chunking of the bytes."""
 
 import pytest
 
