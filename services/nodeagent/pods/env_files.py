@@ -7,7 +7,7 @@ from pathlib import Path
 from pybernetes.api.core_v1 import Container
 
 from ..core.pods.environment import ConfigError
-from ..volumes.sub_paths import opened
+from ..volumes.sub_paths import open_inside
 
 BYTES_MAX = 1 << 20
 
@@ -28,7 +28,7 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
 
 
 def _text(volume: Path, path: str) -> str:
-    descriptor = opened(volume, path, make=False)
+    descriptor = open_inside(volume, path, make=False)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise ConfigError(f"couldn't parse env file: {path} is not a file")

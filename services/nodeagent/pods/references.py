@@ -20,7 +20,7 @@ from pybernetes.machinery.errors import NotFound
 
 from ..core.pods.environment import References
 from ..core.pods.references import has_resource_field_ref, referenced_names
-from ..volumes.sources import Followed, Key, Sources
+from ..volumes.sources import Key, Source, Sources
 from .tokens import Tokens
 
 T = TypeVar("T", ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)
@@ -82,9 +82,9 @@ class ReferenceReader:
         return (await self._client.get(Node, pod.spec.node_name)).status.allocatable
 
     async def _follow(
-        self, kind: type[Followed], names: Iterable[str], namespace: str, *, fresh: bool
-    ) -> dict[str, Followed | None]:
-        found: dict[str, Followed | None] = {}
+        self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool
+    ) -> dict[str, Source | None]:
+        found: dict[str, Source | None] = {}
         for name in sorted(names):
             is_cached, found[name] = self._sources.get(kind, namespace, name)
             if fresh or not is_cached:

@@ -8,7 +8,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery import local_volumes
 
-from ..volumes.local import give_up, is_over
+from ..volumes.local import awaits_cleanup, remove_finalizer
 from .nodes import Nodes
 from .workers import work
 
@@ -35,12 +35,12 @@ class Volumes:
         await work(self._queue, self._sync)
 
     def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and is_over(new):
+        if new is not None and awaits_cleanup(new):
             self._queue.add(new.metadata.name)
 
     async def _sync(self, name: str) -> None:
         volume = self._cache.get("", name)
-        if volume is None or not is_over(volume):
+        if volume is None or not awaits_cleanup(volume):
             return
         if self._nodes.block(volume.metadata.labels[local_volumes.NODE]) is not None:
-            await give_up(self._client, volume)
+            await remove_finalizer(self._client, volume)

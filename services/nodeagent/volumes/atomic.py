@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ..core.volumes.kinds import File
 from ..privileges import is_root
-from .ownership import give
+from .ownership import set_group
 
 DIRECTORY_MODE = 0o755
 """The mode of directories; access is restricted per file."""
@@ -33,7 +33,7 @@ def write(directory: Path, files: Iterable[File], group: int | None) -> None:
     if not (data.is_symlink() and os.readlink(data) == target.name and target.is_dir()):
         shutil.rmtree(target, ignore_errors=True)
         _write(target, ordered)
-        give(target, group, read_only=True)
+        set_group(target, group, read_only=True)
         temporary = directory / f"{DATA}.new"
         temporary.unlink(missing_ok=True)
         temporary.symlink_to(target.name)

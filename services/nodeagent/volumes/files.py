@@ -43,7 +43,7 @@ def prepare(
     They are owned by `group`; the policy `OnRootMismatch` skips a volume whose root already
     matches. `counted` is entered with each volume's name during its setup. Raises NotMounted.
     """
-    places: dict[str, Path] = {}
+    volume_paths: dict[str, Path] = {}
     if not root.is_dir():
         root.parent.mkdir(parents=True, exist_ok=True)
         root.parent.chmod(0o700)  # pod data is private from the host's other users
@@ -52,10 +52,10 @@ def prepare(
             continue
         try:
             with counted(content.name):
-                places[content.name] = _prepare(root / content.name, content, group, policy)
+                volume_paths[content.name] = _prepare(root / content.name, content, group, policy)
         except (OSError, ConfigError) as error:
             raise failed(label(content), error) from error
-    return places
+    return volume_paths
 
 
 def _prepare(
@@ -79,31 +79,31 @@ def _prepare(
 
 
 def bind(
-    root: Path, container: str, mounts: Iterable[Mount], places: Mapping[str, Path]
+    root: Path, container: str, mounts: Iterable[Mount], volume_paths: Mapping[str, Path]
 ) -> list[BoundMount]:
     """Return a container's bind mounts. Raises ConfigError."""
     found, nested = [], []
     for number, mount in enumerate(mounts):
-        if mount.volume not in places:
+        if mount.volume not in volume_paths:
             text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
             raise ConfigError(text)
-        source = places[mount.volume]
-        place = root / MOUNTS / container / str(number)
+        source = volume_paths[mount.volume]
+        mount_point = root / MOUNTS / container / str(number)
         if source == log_links.root_of(root.parents[1]):
-            of_host = {each.name: each for each in paths.host_logs(source)}
-            if mount.sub_path.partition("/")[0] in of_host:
+            host_entries = {each.name: each for each in paths.host_logs(source)}
+            if mount.sub_path.partition("/")[0] in host_entries:
                 source = paths.LOGS
             elif not mount.sub_path:
                 nested += [
                     BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
-                    for name, path in of_host.items()
+                    for name, path in host_entries.items()
                 ]
         if mount.propagation:
             _share(source, within=root)
         if mount.sub_path:
-            source = _sub_path(source, mount, container, place)
+            source = _sub_path(source, mount, container, mount_point)
         if mount.recursive_read_only and is_root():
-            source = _all_read_only(source, mount, place)
+            source = _recursive_read_only(source, mount, mount_point)
         found.append(
             BoundMount(
                 source=str(source),
@@ -124,8 +124,8 @@ def root_of(data_dir: Path, uid: str) -> Path:
 
 def pods(data_dir: Path) -> set[str]:
     """Return the UIDs of all pods that have volumes on disk or in memory."""
-    everything = data_dir / "volumes"
-    on_disk = {each.name for each in everything.iterdir()} if everything.is_dir() else set()
+    volumes_dir = data_dir / "volumes"
+    on_disk = {each.name for each in volumes_dir.iterdir()} if volumes_dir.is_dir() else set()
     return on_disk | memory.pods(data_dir)
 
 
@@ -167,11 +167,11 @@ def release(root: Path) -> None:
 
 def _empty(directory: Path, content: Empty, group: int | None) -> None:
     if not directory.is_dir():
-        fresh = directory.with_name(f"..{directory.name}")  # no volume can have this name
-        fresh.mkdir(parents=True, exist_ok=True)
-        fresh.chmod(0o777)
-        ownership.give(fresh, group)
-        fresh.rename(directory)
+        temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
+        temporary.mkdir(parents=True, exist_ok=True)
+        temporary.chmod(0o777)
+        ownership.set_group(temporary, group)
+        temporary.rename(directory)
     if not content.in_memory or not is_root() or os.path.ismount(directory):
         return
     options = "mode=1777" if group is None else f"mode=3777,gid={group}"
@@ -189,46 +189,46 @@ def _local(content: Local, group: int | None, policy: str) -> Path:
     return path
 
 
-def _sub_path(volume: Path, mount: Mount, container: str, place: Path) -> Path:
+def _sub_path(volume: Path, mount: Mount, container: str, mount_point: Path) -> Path:
     """Return a safe path for a subPath mount.
 
     The cause of a failure is not in the message, since it could reveal host files to the pod.
     """
     try:
-        opened = sub_paths.opened(volume, mount.sub_path)
+        descriptor = sub_paths.open_inside(volume, mount.sub_path)
         try:
             if not is_root():  # mounting is not possible
-                return Path(os.readlink(f"/proc/self/fd/{opened}"))
-            return sub_paths.held(opened, place)
+                return Path(os.readlink(f"/proc/self/fd/{descriptor}"))
+            return sub_paths.bind_descriptor(descriptor, mount_point)
         finally:
-            os.close(opened)
+            os.close(descriptor)
     except (OSError, ConfigError) as error:
-        what = f'volumeMount "{mount.volume}" of container "{container}"'
-        raise ConfigError(f"failed to prepare subPath for {what}") from error
+        subject = f'volumeMount "{mount.volume}" of container "{container}"'
+        raise ConfigError(f"failed to prepare subPath for {subject}") from error
 
 
-def _all_read_only(source: Path, mount: Mount, place: Path) -> Path:
+def _recursive_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     """Return a recursively read-only bind mount of a path."""
-    if source != place:
-        opened = os.open(source, os.O_PATH | os.O_CLOEXEC)
+    if source != mount_point:
+        descriptor = os.open(source, os.O_PATH | os.O_CLOEXEC)
         try:
-            sub_paths.held(opened, place)
+            sub_paths.bind_descriptor(descriptor, mount_point)
         finally:
-            os.close(opened)
+            os.close(descriptor)
     try:
-        mounting.make_read_only(place)
+        mounting.make_read_only(mount_point)
     except OSError as error:
         if error.errno not in NOT_SUPPORTED:
             raise
         if not mount.if_possible:
             text = "requested recursive read-only mode, but it is not supported by the runtime"
             raise ConfigError(f'volume "{mount.volume}" {text}') from error
-    return place
+    return mount_point
 
 
 def _share(source: Path, *, within: Path) -> None:
     """Make a volume a shared mount, for mount propagation. Raises ConfigError."""
-    holder = mounting.holder_of(source)
+    holder = mounting.mount_of(source)
     if holder.is_shared:
         return
     if not (source.is_relative_to(within) and is_root()):

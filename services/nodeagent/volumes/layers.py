@@ -16,12 +16,12 @@ def mount(layers: Sequence[Path], target: Path) -> Path:
     if len(layers) > 1:
         _overlay(layers, target)
         return target
-    opened = os.open(layers[0], os.O_PATH | os.O_CLOEXEC)
+    descriptor = os.open(layers[0], os.O_PATH | os.O_CLOEXEC)
     try:
-        sub_paths.held(opened, target)
+        sub_paths.bind_descriptor(descriptor, target)
         mounting.make_read_only(target)
     finally:
-        os.close(opened)
+        os.close(descriptor)
     return target
 
 
@@ -30,12 +30,12 @@ def _overlay(layers: Sequence[Path], target: Path) -> None:
 
     A dedicated thread changes into their common directory.
     """
-    together = os.path.commonpath([each.parent for each in layers])
-    names = [_escaped(os.path.relpath(each, together)) for each in layers]
+    common_dir = os.path.commonpath([each.parent for each in layers])
+    names = [_escaped(os.path.relpath(each, common_dir)) for each in layers]
 
     def work() -> None:
-        mounting.leave_directory()
-        os.chdir(together)
+        mounting.unshare_cwd()
+        os.chdir(common_dir)
         options = f"lowerdir={':'.join(names)}"
         mounting.mount("overlay", target, "overlay", mounting.MS_RDONLY, options)
 
@@ -43,4 +43,4 @@ def _overlay(layers: Sequence[Path], target: Path) -> None:
 
 
 def _escaped(path: str) -> str:
-    return "".join(f"\\{letter}" if letter in "\\:," else letter for letter in path)
+    return "".join(f"\\{char}" if char in "\\:," else char for char in path)

@@ -62,35 +62,39 @@ class LocalVolumes:
             self._queue.drop_timers()
 
     def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and is_over(new):
+        if new is not None and awaits_cleanup(new):
             self._queue.add(new.metadata.name)
 
     async def _remove(self, name: str) -> None:
         volume = self._volumes.get("", name)
-        if volume is None or not is_over(volume):
+        if volume is None or not awaits_cleanup(volume):
             return
         source = volume.spec.local
         path = self._root / name
-        is_here = source is not None and Path(source.path) == path
-        if is_here and volume.spec.persistent_volume_reclaim_policy == "Delete" and path.exists():
+        is_managed = source is not None and Path(source.path) == path
+        if (
+            is_managed
+            and volume.spec.persistent_volume_reclaim_policy == "Delete"
+            and path.exists()
+        ):
             await asyncio.to_thread(shutil.rmtree, path)
             log.info("directory removed", volume=name)
-        await give_up(self._client, volume)
+        await remove_finalizer(self._client, volume)
 
 
-async def give_up(client: ObjectsClient, volume: PersistentVolume) -> None:
+async def remove_finalizer(client: ObjectsClient, volume: PersistentVolume) -> None:
     """Remove the finalizer of a PV whose directory is gone. Raises ApiError."""
     meta = volume.metadata
-    kept = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
-    guard = {"uid": meta.uid, "resourceVersion": meta.resource_version}
-    change = {"metadata": {**guard, "finalizers": kept or None}}
+    remaining = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
+    preconditions = {"uid": meta.uid, "resourceVersion": meta.resource_version}
+    patch = {"metadata": {**preconditions, "finalizers": remaining or None}}
     try:
-        await client.patch(PersistentVolume, meta.name, change)
+        await client.patch(PersistentVolume, meta.name, patch)
     except errors.NotFound:
         log.debug("volume already removed", volume=meta.name)
 
 
-def is_over(volume: PersistentVolume) -> bool:
+def awaits_cleanup(volume: PersistentVolume) -> bool:
     """Return whether a PV is being deleted and waits only for this agent's cleanup."""
     meta = volume.metadata
     return (

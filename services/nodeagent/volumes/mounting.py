@@ -10,7 +10,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 MS_RDONLY: Final = 1
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
-QUIET: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
+NOSUID_NODEV_NOEXEC: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
 """For file systems that hold no executables."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
@@ -46,14 +46,14 @@ class Mounted:
 
 def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
     """Wrap the mount system call. Raises OSError."""
-    done = _libc.mount(
+    result = _libc.mount(
         os.fsencode(source),
         os.fsencode(target),
         kind.encode() or None,
         ctypes.c_ulong(flags),
         options.encode() or None,
     )
-    if done != 0:
+    if result != 0:
         raise _error(target)
 
 
@@ -76,7 +76,7 @@ def make_read_only(target: Path) -> None:
         raise _error(target)
 
 
-def leave_directory() -> None:
+def unshare_cwd() -> None:
     """Give this thread its own working directory. Raises OSError."""
     if _libc.unshare(CLONE_FS) != 0:
         raise _error(Path("."))
@@ -94,7 +94,7 @@ def below(directory: Path) -> list[Mounted]:
     return [each for each in _mounts(os.fsencode(real)) if each.path.is_relative_to(real)]
 
 
-def holder_of(path: Path) -> Mounted:
+def mount_of(path: Path) -> Mounted:
     """Return the mount that contains a path."""
     real = Path(os.path.realpath(path))
     found = [each for each in _mounts(b"") if real.is_relative_to(each.path)]

@@ -10,50 +10,50 @@ from pathlib import Path
 
 from ..privileges import is_root
 
-READS, WRITES = 0o440, 0o660
+READ_BITS, WRITE_BITS = 0o440, 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
-OF_DIRECTORY = stat.S_ISGID | 0o110
+DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
 
 
-def give(path: Path, group: int | None, *, read_only: bool = False) -> None:
+def set_group(path: Path, group: int | None, *, read_only: bool = False) -> None:
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
     if group is None or not is_root():
         return
-    mode = READS if read_only else WRITES
+    mode = READ_BITS if read_only else WRITE_BITS
     if path.is_dir():
         for _, names, files, directory in os.fwalk(path, topdown=False):
             for name in (*files, *names):
-                _give(name, directory, group, mode)
-    _give(str(path), None, group, mode)
+                _set_entry_group(name, directory, group, mode)
+    _set_entry_group(str(path), None, group, mode)
 
 
 def ensure(path: Path, group: int | None, *, policy: str) -> None:
     """Set the group of a volume; OnRootMismatch skips one whose root already matches."""
-    if group is not None and not (policy == ON_ROOT_MISMATCH and _has(path, group)):
-        give(path, group)
+    if group is not None and not (policy == ON_ROOT_MISMATCH and _root_matches(path, group)):
+        set_group(path, group)
 
 
-def _has(path: Path, group: int) -> bool:
+def _root_matches(path: Path, group: int) -> bool:
     """Return whether a volume's root directory already has the group and mode."""
-    seen = path.stat()
-    wanted = WRITES | OF_DIRECTORY
-    return seen.st_gid == group and seen.st_mode & wanted == wanted and path.is_dir()
+    info = path.stat()
+    required = WRITE_BITS | DIRECTORY_BITS
+    return info.st_gid == group and info.st_mode & required == required and path.is_dir()
 
 
-def _give(name: str, directory: int | None, group: int, mode: int) -> None:
+def _set_entry_group(name: str, directory: int | None, group: int, mode: int) -> None:
     try:
-        opened = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=directory)
+        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=directory)
     except FileNotFoundError:  # a running container has removed it
         return
     try:
-        found = os.fstat(opened)
-        here = f"/proc/self/fd/{opened}"
+        found = os.fstat(descriptor)
+        fd_path = f"/proc/self/fd/{descriptor}"
         if stat.S_ISLNK(found.st_mode):
             os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
             return
-        os.chown(here, -1, group)
-        more = mode | OF_DIRECTORY if stat.S_ISDIR(found.st_mode) else mode
-        os.chmod(here, stat.S_IMODE(found.st_mode) | more)
+        os.chown(fd_path, -1, group)
+        added = mode | DIRECTORY_BITS if stat.S_ISDIR(found.st_mode) else mode
+        os.chmod(fd_path, stat.S_IMODE(found.st_mode) | added)
     finally:
-        os.close(opened)
+        os.close(descriptor)

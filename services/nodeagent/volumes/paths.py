@@ -26,12 +26,12 @@ def host(content: Host, data_dir: Path) -> Path:
     path = Path(content.path)
     if ".." in path.parts:
         raise ConfigError(f"invalid HostPath `{path}`: must not contain '..'")
-    path = _of_node(path, data_dir)
+    path = _redirect(path, data_dir)
     if content.type in ("", "DirectoryOrCreate") and not path.exists():
         path.mkdir(parents=True, exist_ok=True, mode=DIRECTORY_MODE)
     elif content.type == "FileOrCreate" and not path.exists():
         os.close(os.open(path, os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
-    wanted = {
+    checks = {
         "": (path.exists, "path"),
         "Directory": (path.is_dir, "directory"),
         "DirectoryOrCreate": (path.is_dir, "directory"),
@@ -41,15 +41,15 @@ def host(content: Host, data_dir: Path) -> Path:
         "CharDevice": (path.is_char_device, "character device"),
         "BlockDevice": (path.is_block_device, "block device"),
     }
-    if content.type not in wanted:
+    if content.type not in checks:
         raise ConfigError(f"{content.type} is an invalid volume type")
-    check, what = wanted[content.type]
+    check, description = checks[content.type]
     if not check():
-        raise ConfigError(f"hostPath type check failed: {content.path} is not a {what}")
+        raise ConfigError(f"hostPath type check failed: {content.path} is not a {description}")
     return path
 
 
-def _of_node(path: Path, data_dir: Path) -> Path:
+def _redirect(path: Path, data_dir: Path) -> Path:
     """Map a hostPath to its location.
 
     Differs: nodes share a host, so some paths are redirected to the data directory.
@@ -63,10 +63,10 @@ def _of_node(path: Path, data_dir: Path) -> Path:
     return path
 
 
-def host_logs(own: Path) -> Iterator[Path]:
+def host_logs(node_logs: Path) -> Iterator[Path]:
     """Yield the host's /var/log entries, creating a mount point for each in `node_logs`."""
     for entry in sorted(LOGS.iterdir()) if os.access(LOGS, os.R_OK) else ():
-        point = own / entry.name
+        point = node_logs / entry.name
         if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
             continue
         if not point.exists():

@@ -28,7 +28,7 @@ from .metrics import VolumeMetrics
 
 
 @dataclass(frozen=True, slots=True)
-class Bound:
+class ContainerVolumes:
     """The mounts and block devices of one container."""
 
     mounts: list[BoundMount] = field(default_factory=list)
@@ -55,12 +55,12 @@ class PodVolumes:
         """Called with the UID of a pod whose volumes have become available or need an update."""
         self._waiting: dict[str, set[str]] = {}
         """The UIDs of pods that wait for a CSI driver, by driver name."""
-        self.drivers.on_driver = self._driver_came
+        self.drivers.on_driver = self._on_driver_registered
         self._written: dict[str, list[Written]] = {}
         """The files last written, by pod UID."""
-        self._kept: dict[str, set[str]] = {}
+        self._pinned: dict[str, set[str]] = {}
         """The image volumes that the runtime has pinned, by pod UID."""
-        self._given: set[str] = set()
+        self._fs_group_applied: set[str] = set()
         """Pods whose `fsGroup` has been applied once; later syncs use OnRootMismatch."""
 
     def driver(self, name: str) -> Driver | None:
@@ -74,35 +74,37 @@ class PodVolumes:
         variables: Mapping[str, str],
         references: References,
         ip: str,
-    ) -> Bound:
+    ) -> ContainerVolumes:
         """Set up a pod's volumes and return a container's mounts. Raises ConfigError."""
-        uid, held = pod.metadata.uid, self._contents(pod, references, ip)
-        places = await self._prepare(pod, held)
-        for volume in held:
+        uid, resolved = pod.metadata.uid, self._contents(pod, references, ip)
+        volume_paths = await self._prepare(pod, resolved)
+        for volume in resolved:
             if isinstance(volume, Csi | Remote):
                 with self.metrics.mounting(uid, volume.name):
-                    places[volume.name] = await self._mounted(pod, volume)
+                    volume_paths[volume.name] = await self._mounted(pod, volume)
             elif isinstance(volume, Image):
                 with self.metrics.mounting(uid, volume.name):
-                    places[volume.name] = await self._image(pod, volume, references)
+                    volume_paths[volume.name] = await self._image(pod, volume, references)
         self.metrics.in_use(uid)
         if self._config.runtime == "fake":
-            return Bound()
-        wanted = mounts(container, variables, held)
-        bound = await in_thread(files.bind, self._root(pod), container.name, wanted, places)
-        return Bound(bound, devices(container, places))
+            return ContainerVolumes()
+        container_mounts = mounts(container, variables, resolved)
+        bound = await in_thread(
+            files.bind, self._root(pod), container.name, container_mounts, volume_paths
+        )
+        return ContainerVolumes(bound, devices(container, volume_paths))
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
-        uid, held = pod.metadata.uid, self._contents(pod, references, ip)
+        uid, resolved = pod.metadata.uid, self._contents(pod, references, ip)
         self.metrics.in_use(uid)  # its containers are running
-        files_of = [each for each in held if isinstance(each, Written)]
-        if self._written.get(uid) != files_of:
-            await self._prepare(pod, files_of)
-        for volume in held:
+        written = [each for each in resolved if isinstance(each, Written)]
+        if self._written.get(uid) != written:
+            await self._prepare(pod, written)
+        for volume in resolved:
             if isinstance(volume, Csi):
                 await self._mounted(pod, volume, again=True)
-            elif isinstance(volume, Image) and volume.name not in self._kept.get(uid, ()):
+            elif isinstance(volume, Image) and volume.name not in self._pinned.get(uid, ()):
                 await self._image(pod, volume, references)
 
     def pods(self) -> set[str]:
@@ -122,35 +124,39 @@ class PodVolumes:
         await self._csi.unmount_all(root)
         await in_thread(files.remove, root)
         self.metrics.forget(uid)
-        self._given.discard(uid)
+        self._fs_group_applied.discard(uid)
         self._written.pop(uid, None)
-        self._kept.pop(uid, None)
+        self._pinned.pop(uid, None)
 
     def _contents(self, pod: Pod, references: References, ip: str) -> list[Content]:
         """Resolve each volume of a pod. Raises NotMounted."""
-        held: list[Content] = []
+        resolved: list[Content] = []
         try:
             for content in contents(pod, references, self._config.node_ip, ip):
-                held.append(content)
+                resolved.append(content)
         except NotMounted:
-            self.metrics.unresolved(pod, len(held))
+            self.metrics.unresolved(pod, len(resolved))
             raise
         finally:
-            self.metrics.resolved(pod, held)
-        return held
+            self.metrics.resolved(pod, resolved)
+        return resolved
 
-    async def _prepare(self, pod: Pod, held: Sequence[Content]) -> dict[str, Path]:
+    async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
         uid, group = pod.metadata.uid, fs_group(pod)
-        policy = ownership.ON_ROOT_MISMATCH if uid in self._given else fs_group_policy(pod)
-        written = [each for each in held if isinstance(each, Written)]
+        policy = (
+            ownership.ON_ROOT_MISMATCH if uid in self._fs_group_applied else fs_group_policy(pod)
+        )
+        written = [each for each in resolved if isinstance(each, Written)]
         if self._config.runtime == "fake":  # fake containers read no files
-            held = [each for each in held if each not in written]
+            resolved = [each for each in resolved if each not in written]
         root, counted = self._root(pod), partial(self.metrics.mounting, uid)
-        places = await in_thread(files.prepare, root, held, group, policy=policy, counted=counted)
+        volume_paths = await in_thread(
+            files.prepare, root, resolved, group, policy=policy, counted=counted
+        )
         self._written[uid] = written
         if group is not None:
-            self._given.add(uid)
-        return places
+            self._fs_group_applied.add(uid)
+        return volume_paths
 
     async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
@@ -166,12 +172,12 @@ class PodVolumes:
             logins=logins,
         )
 
-        def tell(reason: str, message: str) -> None:
+        def emit(reason: str, message: str) -> None:
             type_ = "Normal" if reason in ("Pulling", "Pulled") else "Warning"
             self._recorder.event(pod, type_, reason, message)
 
-        found = await self._runtime.image_layers(uid, config, tell if is_new else discard_event)
-        self._kept.setdefault(uid, set()).add(volume.name)
+        found = await self._runtime.image_layers(uid, config, emit if is_new else discard_event)
+        self._pinned.setdefault(uid, set()).add(volume.name)
         try:
             return await in_thread(layers.mount, found, target)
         except OSError as error:
@@ -185,18 +191,18 @@ class PodVolumes:
                 return await remote.mount(volume, root / volume.name)
             if self.driver(volume.driver) is None:
                 self._waiting.setdefault(volume.driver, set()).add(pod.metadata.uid)
-            place = await self._csi.mount(pod, volume, root, again=again)
+            path = await self._csi.mount(pod, volume, root, again=again)
             if await self._csi.grow(pod, volume, root):
-                what = f'MountVolume.NodeExpandVolume succeeded for volume "{volume.volume}"'
-                text = f"{what} {self._config.node_name}"
+                prefix = f'MountVolume.NodeExpandVolume succeeded for volume "{volume.volume}"'
+                text = f"{prefix} {self._config.node_name}"
                 self._recorder.event(pod, "Normal", "FileSystemResizeSuccessful", text)
-            return place
+            return path
         except NotMounted:
             raise
         except (ConfigError, OSError) as error:
             raise failed(label(volume), error) from error
 
-    def _driver_came(self, name: str) -> None:
+    def _on_driver_registered(self, name: str) -> None:
         for uid in sorted(self._waiting.pop(name, ())):
             self.on_change(uid)
 

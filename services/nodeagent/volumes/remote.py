@@ -28,22 +28,22 @@ def _is_mounted(target: Path) -> bool:
 
 async def _mount(volume: Remote, target: Path) -> None:
     options = [*volume.options, *(["ro"] if volume.read_only else [])]
-    words = ["-t", volume.type, *(["-o", ",".join(options)] if options else [])]
-    words += [volume.source, str(target)]
+    arguments = ["-t", volume.type, *(["-o", ",".join(options)] if options else [])]
+    arguments += [volume.source, str(target)]
     process = await asyncio.create_subprocess_exec(
-        *("mount", *words),
+        *("mount", *arguments),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            said, _ = await process.communicate()
+            stdout, _ = await process.communicate()
     except TimeoutError as error:
         process.kill()
         await process.wait()
         raise ConfigError(f"mount failed: no response from {volume.source}") from error
     if process.returncode:
         text = f"mount failed: exit status {process.returncode}\nMounting command: mount\n"
-        output = said.decode(errors="replace")
-        raise ConfigError(f"{text}Mounting arguments: {' '.join(words)}\nOutput: {output}")
+        output = stdout.decode(errors="replace")
+        raise ConfigError(f"{text}Mounting arguments: {' '.join(arguments)}\nOutput: {output}")

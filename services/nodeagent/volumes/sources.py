@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.machinery.dataclass import dataclass
 
-Followed = TypeVar("Followed", ConfigMap, Secret)
+Source = TypeVar("Source", ConfigMap, Secret)
 Key = tuple[type[ConfigMap] | type[Secret], str, str]
 """Kind, namespace and name."""
 
@@ -35,32 +35,32 @@ class Sources:
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Called with the UID of each pod that references a changed object."""
         self._informers = informers
-        self._followed: dict[Key, _Watch] = {}
+        self._watches: dict[Key, _Watch] = {}
 
-    def follow(self, uid: str, wanted: Iterable[Key]) -> None:
+    def follow(self, uid: str, keys: Iterable[Key]) -> None:
         """Watch the objects that a pod references, until `forget` is called."""
-        for key in wanted:
-            found = self._followed.get(key)
+        for key in keys:
+            found = self._watches.get(key)
             if found is None or (found.constant is not None and uid not in found.pods):
                 found = self._follow(key, found.pods if found else set())
             found.pods.add(uid)
 
-    def get(self, kind: type[Followed], namespace: str, name: str) -> tuple[bool, Followed | None]:
+    def get(self, kind: type[Source], namespace: str, name: str) -> tuple[bool, Source | None]:
         """Return whether an object's watch has synced, and the object if it exists."""
-        followed = self._followed.get((kind, namespace, name))
-        if followed is None or not followed.informer.synced.is_set():
+        watch = self._watches.get((kind, namespace, name))
+        if watch is None or not watch.informer.synced.is_set():
             return False, None
-        constant = followed.constant
-        found = constant if isinstance(constant, kind) else followed.informer.get(namespace, name)
+        constant = watch.constant
+        found = constant if isinstance(constant, kind) else watch.informer.get(namespace, name)
         return True, found
 
     def forget(self, uid: str) -> None:
         """Stop the watches that only this pod used."""
-        for key, followed in [*self._followed.items()]:
-            followed.pods.discard(uid)
-            if not followed.pods:
-                del self._followed[key]
-                self._informers.drop(followed.informer)
+        for key, watch in [*self._watches.items()]:
+            watch.pods.discard(uid)
+            if not watch.pods:
+                del self._watches[key]
+                self._informers.drop(watch.informer)
 
     def _follow(self, key: Key, pods: set[str]) -> _Watch:
         """Start a watch; an immutable object may have been deleted and recreated."""
@@ -69,16 +69,16 @@ class Sources:
         informer: Informer[Any] = self._informers.of(
             kind, namespace=namespace, field_selector=selector
         )
-        found = self._followed[key] = _Watch(informer, pods)
+        found = self._watches[key] = _Watch(informer, pods)
         informer.add_handler(partial(self._changed, key))
         return found
 
     def _changed(self, key: Key, _old: object, new: ConfigMap | Secret | None) -> None:
-        followed = self._followed.get(key)
-        if followed is None:
+        watch = self._watches.get(key)
+        if watch is None:
             return
-        if new is not None and new.immutable and followed.constant is None:
-            followed.constant = new
-            self._informers.drop(followed.informer)
-        for uid in sorted(followed.pods):
+        if new is not None and new.immutable and watch.constant is None:
+            watch.constant = new
+            self._informers.drop(watch.informer)
+        for uid in sorted(watch.pods):
             self.on_change(uid)

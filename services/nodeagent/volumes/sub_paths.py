@@ -12,10 +12,10 @@ from pathlib import Path
 from ..core.pods.environment import ConfigError
 from . import mounting
 
-STEP = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+OPEN_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-def opened(volume: Path, relative: str, *, make: bool = True) -> int:
+def open_inside(volume: Path, relative: str, *, make: bool = True) -> int:
     """Open a path inside a volume; the caller must close the descriptor.
 
     With `make`, missing directories are created with the volume's mode. Raises OSError, or
@@ -25,42 +25,42 @@ def opened(volume: Path, relative: str, *, make: bool = True) -> int:
     path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
     if not path.is_relative_to(root):
         raise ConfigError("the path points outside its volume")
-    here = os.open(root, STEP)
-    mode = stat.S_IMODE(os.fstat(here).st_mode)
+    current = os.open(root, OPEN_FLAGS)
+    mode = stat.S_IMODE(os.fstat(current).st_mode)
     for name in path.relative_to(root).parts:
         try:
-            below = _step(here, name, mode if make else None)
+            child = _open_component(current, name, mode if make else None)
         finally:
-            os.close(here)
-        here = below
-    return here
+            os.close(current)
+        current = child
+    return current
 
 
-def held(opened: int, place: Path) -> Path:
+def bind_descriptor(descriptor: int, target: Path) -> Path:
     """Bind-mount an open descriptor at `target`, replacing any mount there. Raises OSError."""
-    place.parent.mkdir(parents=True, exist_ok=True)
-    mounting.unmount_below(place)
-    if stat.S_ISDIR(os.fstat(opened).st_mode):
-        if not place.is_dir():
-            place.unlink(missing_ok=True)
-            place.mkdir()
+    target.parent.mkdir(parents=True, exist_ok=True)
+    mounting.unmount_below(target)
+    if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+        if not target.is_dir():
+            target.unlink(missing_ok=True)
+            target.mkdir()
     else:
-        if place.is_dir():
-            place.rmdir()
-        place.touch()
-    source = f"/proc/self/fd/{opened}"
-    mounting.mount(source, place, flags=mounting.MS_BIND | mounting.MS_REC)
-    return place
+        if target.is_dir():
+            target.rmdir()
+        target.touch()
+    source = f"/proc/self/fd/{descriptor}"
+    mounting.mount(source, target, flags=mounting.MS_BIND | mounting.MS_REC)
+    return target
 
 
-def _step(directory: int, name: str, mode: int | None) -> int:
+def _open_component(directory: int, name: str, mode: int | None) -> int:
     try:
-        found = os.open(name, STEP, dir_fd=directory)
+        found = os.open(name, OPEN_FLAGS, dir_fd=directory)
     except FileNotFoundError:
         if mode is None:
             raise
         os.mkdir(name, dir_fd=directory)
-        found = os.open(name, STEP, dir_fd=directory)
+        found = os.open(name, OPEN_FLAGS, dir_fd=directory)
         if stat.S_ISDIR(os.fstat(found).st_mode):
             os.chmod(f"/proc/self/fd/{found}", mode)
     if stat.S_ISLNK(os.fstat(found).st_mode):  # replaced by a symlink since it was resolved

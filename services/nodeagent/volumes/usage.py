@@ -36,19 +36,19 @@ def of_directory(directory: Path) -> Usage:
         if found.f_blocks:
             return Usage(used, found.f_files - found.f_ffree)
     top = directory.stat()
-    taken, seen = top.st_blocks, {top.st_ino}
-    left = [os.fspath(directory)]
-    while left:
+    blocks, seen = top.st_blocks, {top.st_ino}
+    stack = [os.fspath(directory)]
+    while stack:
         try:
-            with os.scandir(left.pop()) as entries:
+            with os.scandir(stack.pop()) as entries:
                 for entry in entries:
-                    about = entry.stat(follow_symlinks=False)
-                    if about.st_dev != top.st_dev or about.st_ino in seen:
+                    info = entry.stat(follow_symlinks=False)
+                    if info.st_dev != top.st_dev or info.st_ino in seen:
                         continue
-                    seen.add(about.st_ino)
-                    taken += about.st_blocks
+                    seen.add(info.st_ino)
+                    blocks += info.st_blocks
                     if entry.is_dir(follow_symlinks=False):
-                        left.append(entry.path)
+                        stack.append(entry.path)
         except (FileNotFoundError, NotADirectoryError):  # a container has just removed it
             continue
-    return Usage(taken * BLOCK_BYTES, len(seen))
+    return Usage(blocks * BLOCK_BYTES, len(seen))

@@ -27,7 +27,7 @@ def create_shared(files: PodFiles) -> None:
     if not files.ipcns.exists():
         unshare_to(files.ipcns, CLONE_NEWIPC, "ipc")
     files.shm.mkdir()
-    mounting.mount("shm", files.shm, "tmpfs", mounting.QUIET, SHM_OPTIONS)
+    mounting.mount("shm", files.shm, "tmpfs", mounting.NOSUID_NODEV_NOEXEC, SHM_OPTIONS)
 
 
 def remove_shared(files: PodFiles) -> None:

@@ -40,7 +40,7 @@ class Registry:
         self.on_driver: Callable[[str], None] = lambda _name: None
         """Called with the name of each newly registered driver."""
         self._drivers: Sequence[Driver] = ()
-        self._about: dict[Driver, NodeGetInfoResponse] = {}
+        self._node_info: dict[Driver, NodeGetInfoResponse] = {}
         self._changed = asyncio.Event()
 
     async def run(self, informers: Informers) -> None:
@@ -49,19 +49,19 @@ class Registry:
         objects = informers.of(CSIDriver)
         objects.add_handler(lambda _old, _new: self._changed.set())
         loop = asyncio.get_running_loop()
-        asked_s: dict[Driver, float] = {}
+        refreshed_s: dict[Driver, float] = {}
         while True:
             self._changed.clear()
-            asked_s = {each: asked_s.get(each, loop.time()) for each in self._drivers}
-            periods_s = {each: update_period_s(objects.get("", each.name)) for each in asked_s}
-            due_s = {each: asked_s[each] + s for each, s in periods_s.items() if s}
+            refreshed_s = {each: refreshed_s.get(each, loop.time()) for each in self._drivers}
+            periods_s = {each: update_period_s(objects.get("", each.name)) for each in refreshed_s}
+            due_s = {each: refreshed_s[each] + s for each, s in periods_s.items() if s}
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min(due_s.values(), default=None)):
                     await self._changed.wait()
             for driver, at_s in due_s.items():
                 if at_s <= loop.time():
                     await self.refresh(driver.name)
-                    asked_s[driver] = loop.time()
+                    refreshed_s[driver] = loop.time()
 
     async def refresh(self, name: str) -> None:
         """Query a driver's volume limit again, and publish any change."""
@@ -70,9 +70,9 @@ class Registry:
             return
         try:
             count = (await driver.info()).max_volumes_per_node
-            if driver in self._about:  # its node ID and topology must not change
-                self._about[driver].max_volumes_per_node = count
-                await self._tell()
+            if driver in self._node_info:  # its node ID and topology must not change
+                self._node_info[driver].max_volumes_per_node = count
+                await self._publish()
         except (ConfigError, errors.ApiError) as error:
             log.warning("cannot update the allocatable volume count", driver=name, why=str(error))
 
@@ -80,15 +80,15 @@ class Registry:
         """Return a driver by name; None if it is not registered."""
         return next((each for each in self._drivers if each.name == name), None)
 
-    async def connect(self, about: pb.PluginInfo, endpoint: str) -> Driver:
+    async def connect(self, info: pb.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver and call NodeGetInfo. Raises ConfigError."""
-        versions = [each.lstrip("v").split(".")[0] for each in about.supported_versions]
+        versions = [each.lstrip("v").split(".")[0] for each in info.supported_versions]
         if "1" not in versions:
-            text = f"none of the versions {list(about.supported_versions)} is supported"
+            text = f"none of the versions {list(info.supported_versions)} is supported"
             raise ConfigError(text)
-        driver = Driver(about.name, endpoint)
+        driver = Driver(info.name, endpoint)
         try:
-            self._about[driver] = await driver.info()
+            self._node_info[driver] = await driver.info()
         except ConfigError:
             await driver.close()
             raise
@@ -98,23 +98,25 @@ class Registry:
         """Replace the set of registered drivers. Raises ApiError."""
         new = [each for each in plugins if each not in self._drivers]
         self._drivers = plugins
-        self._about = {each: self._about[each] for each in plugins}
+        self._node_info = {each: self._node_info[each] for each in plugins}
         for driver in new:
             self.on_driver(driver.name)
             self._changed.set()
-        await self._tell()
+        await self._publish()
 
-    async def _tell(self) -> None:
+    async def _publish(self) -> None:
         """Update the CSINode, and the Node's topology labels and node IDs. Raises ApiError."""
         name = self._config.node_name
         node = await self._client.get(Node, name)
-        if self._about:
-            ids = json.dumps({driver.name: info.node_id for driver, info in self._about.items()})
+        if self._node_info:
+            ids = json.dumps(
+                {driver.name: info.node_id for driver, info in self._node_info.items()}
+            )
             labels: dict[str, str] = {}
-            for info in self._about.values():
+            for info in self._node_info.values():
                 labels |= info.accessible_topology.segments
-            about = {"metadata": {"labels": labels, "annotations": {NODE_IDS: ids}}}
-            await self._client.patch(Node, name, about)
+            patch = {"metadata": {"labels": labels, "annotations": {NODE_IDS: ids}}}
+            await self._client.patch(Node, name, patch)
         drivers = tuple(
             csi_node_driver(
                 driver.name,
@@ -122,7 +124,7 @@ class Registry:
                 info.accessible_topology.segments,
                 info.max_volumes_per_node,
             )
-            for driver, info in sorted(self._about.items(), key=lambda each: each[0].name)
+            for driver, info in sorted(self._node_info.items(), key=lambda each: each[0].name)
         )
         spec = {"drivers": msgspec.to_builtins(drivers)}
         try:

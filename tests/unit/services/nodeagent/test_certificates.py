@@ -18,28 +18,28 @@ from pybernetes.services.nodeagent.node.key_files import KeyFiles
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def test_a_request_names_the_node_and_who_asks_again_asks_for_the_same() -> None:
+def test_csr_names_the_node_and_has_a_deterministic_name() -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     client = request_tree(CLIENT, "node-9", (), key)
-    asked = x509.load_pem_x509_csr(base64.b64decode(client["spec"]["request"]))
-    assert asked.subject.rfc4514_string() == "CN=system:node:node-9,O=system:nodes"
+    csr = x509.load_pem_x509_csr(base64.b64decode(client["spec"]["request"]))
+    assert csr.subject.rfc4514_string() == "CN=system:node:node-9,O=system:nodes"
     assert client["spec"]["usages"] == ["digital signature", "client auth"]
     hosts = ("node-9", "10.244.9.1")
-    served = request_tree(SERVING, "node-9", hosts, key)
-    asked = x509.load_pem_x509_csr(base64.b64decode(served["spec"]["request"]))
-    names = asked.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    serving = request_tree(SERVING, "node-9", hosts, key)
+    csr = x509.load_pem_x509_csr(base64.b64decode(serving["spec"]["request"]))
+    names = csr.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert [str(each.value) for each in names] == list(hosts)
     assert request_tree(CLIENT, "node-9", (), key)["metadata"] == client["metadata"]
-    assert served["metadata"] != client["metadata"]
+    assert serving["metadata"] != client["metadata"]
 
 
-def test_certificates_are_renewed_in_the_last_third_of_their_life() -> None:
-    ends = NOW + timedelta(days=100)
-    assert rotation_deadline(NOW, ends, 0.0) == NOW + timedelta(days=70)
-    assert rotation_deadline(NOW, ends, 1.0) == NOW + timedelta(days=90)
+def test_certificate_is_rotated_at_70_to_90_percent_of_its_lifetime() -> None:
+    not_after = NOW + timedelta(days=100)
+    assert rotation_deadline(NOW, not_after, 0.0) == NOW + timedelta(days=70)
+    assert rotation_deadline(NOW, not_after, 1.0) == NOW + timedelta(days=90)
 
 
-def test_a_certificate_and_its_key_are_replaced_together(tmp_path: Path) -> None:
+def test_certificate_and_key_are_replaced_atomically(tmp_path: Path) -> None:
     files = KeyFiles(tmp_path / "pki", SERVING)
     assert files.validity() is None
     assert files.is_provisional

@@ -18,13 +18,13 @@ from pybernetes.services.nodeagent.core.volumes.mounts import mounts
 from pybernetes.services.nodeagent.volumes import files as volumes
 from tests.support import builders
 
-OURS = {words.PROVISIONED_BY: local_volumes.PROVISIONER}
+PROVISIONER_ANNOTATIONS = {words.PROVISIONED_BY: local_volumes.PROVISIONER}
 
 
-def pod(**more: Any) -> Pod:
+def pod(**overrides: Any) -> Pod:
     """Return a pod on node-1 that mounts the PVC `data`."""
     container = {"name": "main", "volumeMounts": [{"name": "v", "mountPath": "/data"}]}
-    volume = {"name": "v", "persistentVolumeClaim": {"claimName": "data"} | more}
+    volume = {"name": "v", "persistentVolumeClaim": {"claimName": "data"} | overrides}
     return builders.pod(node="node-1", containers=[container], volumes=[volume])
 
 
@@ -35,19 +35,23 @@ def references(
     meta = {"name": "data", "namespace": "default", "uid": "c1"}
     tree = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": phase}}
     claim = msgspec.convert(tree, PersistentVolumeClaim)
-    meta = {"name": "pv", "labels": {local_volumes.NODE: node}, "annotations": OURS}
+    meta = {
+        "name": "pv",
+        "labels": {local_volumes.NODE: node},
+        "annotations": PROVISIONER_ANNOTATIONS,
+    }
     spec = {"local": {"path": str(path)}} | spec
     spec["claimRef"] = {"namespace": "default", "name": "data", "uid": "c1"}
     volume = msgspec.convert({"metadata": meta, "spec": spec}, PersistentVolume)
     return References(claims={"data": claim}, persistent_volumes={"pv": volume})
 
 
-def test_the_directory_of_a_volume_is_made_once_and_keeps_its_data(tmp_path: Path) -> None:
+def test_local_pv_directory_is_created_once_and_keeps_its_data(tmp_path: Path) -> None:
     path = tmp_path / "kept" / "pv"
     for text in ("first", "second"):
-        held = list(contents(pod(), references(path), "", ""))
-        places = volumes.prepare(tmp_path / "pod", held, group=os.getgid())
-        assert places == {"v": path}
+        resolved = list(contents(pod(), references(path), "", ""))
+        volume_paths = volumes.prepare(tmp_path / "pod", resolved, group=os.getgid())
+        assert volume_paths == {"v": path}
         with (path / "log").open("a") as log:
             log.write(text)
         volumes.remove(tmp_path / "pod")
@@ -55,10 +59,10 @@ def test_the_directory_of_a_volume_is_made_once_and_keeps_its_data(tmp_path: Pat
     assert path.stat().st_mode & 0o777 == 0o777
 
 
-def test_a_claim_may_be_mounted_to_be_read_only(tmp_path: Path) -> None:
-    it = pod(readOnly=True)
-    held = list(contents(it, references(tmp_path / "pv"), "", ""))
-    (mount,) = mounts(it.spec.containers[0], {}, held)
+def test_read_only_pvc_is_mounted_read_only(tmp_path: Path) -> None:
+    subject = pod(readOnly=True)
+    resolved = list(contents(subject, references(tmp_path / "pv"), "", ""))
+    (mount,) = mounts(subject.spec.containers[0], {}, resolved)
     assert mount.read_only
 
 
@@ -72,27 +76,27 @@ def test_a_claim_may_be_mounted_to_be_read_only(tmp_path: Path) -> None:
         (references(local=None), 'SetUp failed for volume "pv" : no volume plugin matched'),
     ],
 )
-def test_a_pod_waits_for_what_cannot_be_mounted_and_says_why(found: References, why: str) -> None:
+def test_unmountable_pvc_raises_not_mounted_with_the_reason(found: References, why: str) -> None:
     with pytest.raises(NotMounted) as caught:
         list(contents(pod(), found, "", ""))
     assert why in str(caught.value)
 
 
-def test_what_is_behind_a_claim_is_a_path_a_device_a_share_or_for_a_driver() -> None:
-    def behind(found: References) -> object:
+def test_pvc_resolves_to_a_local_nfs_or_csi_volume() -> None:
+    def resolve(found: References) -> object:
         [content] = contents(pod(readOnly=True), found, "", "")
         return content
 
-    assert behind(references(local={"path": "/d"}, volumeMode="Filesystem")) == Local(
+    assert resolve(references(local={"path": "/d"}, volumeMode="Filesystem")) == Local(
         "v", "/d", read_only=True, may_create=True, volume="pv"
     )
     nfs = {"server": "files", "path": "/a"}
-    assert behind(references(local=None, nfs=nfs, mountOptions=["soft"])) == Remote(
+    assert resolve(references(local=None, nfs=nfs, mountOptions=["soft"])) == Remote(
         "v", "nfs", "files:/a", ("soft",), read_only=True, volume="pv"
     )
     secret = {"namespace": "kube-system", "name": "key"}
     disk = {"driver": "disk.example.com", "volumeHandle": "1", "nodeStageSecretRef": secret}
-    assert behind(references(local=None, csi=disk, accessModes=["ReadWriteOncePod"])) == Csi(
+    assert resolve(references(local=None, csi=disk, accessModes=["ReadWriteOncePod"])) == Csi(
         name="v",
         driver="disk.example.com",
         handle="1",
@@ -104,7 +108,7 @@ def test_what_is_behind_a_claim_is_a_path_a_device_a_share_or_for_a_driver() -> 
     )
 
 
-def test_a_path_of_the_node_is_made_if_it_may_be_and_is_what_it_should_be(tmp_path: Path) -> None:
+def test_host_path_is_created_or_checked_according_to_its_type(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
 
     def prepare(name: str, type_: str) -> Path:
@@ -114,13 +118,13 @@ def test_a_path_of_the_node_is_made_if_it_may_be_and_is_what_it_should_be(tmp_pa
     assert prepare("any/new", "").is_dir()
     assert prepare("made", "DirectoryOrCreate").is_dir()
     assert prepare("text", "FileOrCreate").is_file()
-    for name, type_, what in (
+    for name, type_, description in (
         ("file", "Directory", "directory"),
         ("gone", "File", "file"),
         ("file", "Socket", "socket file"),
         ("file", "BlockDevice", "block device"),
     ):
-        text = f"hostPath type check failed: {tmp_path / name} is not a {what}"
+        text = f"hostPath type check failed: {tmp_path / name} is not a {description}"
         with pytest.raises(NotMounted, match=text):
             prepare(name, type_)
     with pytest.raises(NotMounted, match="No such file or directory"):

@@ -33,23 +33,25 @@ from tests.support.builders import pod_tree
         (Security(privileged=True, drop=("ALL",)), set(NAMES)),
     ],
 )
-def test_what_is_dropped_goes_before_what_is_added(security: Security, left: set[str]) -> None:
+def test_dropped_capabilities_take_precedence_over_added_ones(
+    security: Security, left: set[str]
+) -> None:
     assert capabilities(security) == left
 
 
-def test_a_capability_that_nobody_knows_is_named() -> None:
+def test_unknown_capability_is_named_in_the_error() -> None:
     with pytest.raises(ValueError, match=r'capabilities\.add: unknown capability "FLY"'):
         capabilities(Security(add=("FLY",)))
 
 
-def test_numbers_are_the_kernels() -> None:
+def test_capability_numbers_match_the_kernel() -> None:
     assert numbers(["CHECKPOINT_RESTORE", "CHOWN", "SYS_ADMIN"]) == [0, 21, 40]
 
 
-def test_a_profile_becomes_a_program_that_lets_more_pass_who_may_more() -> None:
-    def size(*left: str) -> int:
-        text = json.dumps(runtime_default(left))
-        return len(base64.b64decode(compiled(text, frozenset(left))))
+def test_default_seccomp_filter_is_smaller_with_more_capabilities() -> None:
+    def size(*granted: str) -> int:
+        text = json.dumps(runtime_default(granted))
+        return len(base64.b64decode(compiled(text, frozenset(granted))))
 
     assert size() > size("SYS_ADMIN") > 0
     assert size() % 8 == 0, "instructions have eight bytes"
@@ -63,12 +65,12 @@ def test_a_profile_becomes_a_program_that_lets_more_pass_who_may_more() -> None:
         ('{"defaultAction": "SCMP_ACT_NOTIFY"}', "action SCMP_ACT_NOTIFY is not supported"),
     ],
 )
-def test_what_is_no_profile_is_an_explained_error(text: str, why: str) -> None:
+def test_invalid_seccomp_profile_raises_a_descriptive_error(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         compiled(text, frozenset())
 
 
-def test_pods_with_users_of_their_own_share_none() -> None:
+def test_user_namespace_uid_ranges_do_not_overlap() -> None:
     firsts = [first_user(ip) for ip in ("10.0.1.1", "10.0.1.2", "10.0.255.253")]
     assert all(first >= USERS and first + USERS <= 1 << 32 for first in firsts)
     assert len({first // USERS for first in firsts}) == len(firsts)
@@ -77,7 +79,7 @@ def test_pods_with_users_of_their_own_share_none() -> None:
 @pytest.mark.parametrize(
     ("name", "number"), [("", 15), ("SIGINT", 2), ("quit", 3), ("9", 9), ("SIGRTMIN+3", 37)]
 )
-def test_signals_have_the_names_that_images_use(name: str, number: int) -> None:
+def test_stop_signal_is_parsed_by_name_or_number(name: str, number: int) -> None:
     assert number_of(name) == number
 
 
@@ -112,7 +114,7 @@ os._exit(0)
 
 @pytest.mark.needs("libseccomp")
 @pytest.mark.skipif(os.uname().machine != "x86_64", reason="uses the numbers of x86-64")
-def test_a_profile_means_what_it_means_to_runc() -> None:
+def test_seccomp_profile_semantics_match_runc() -> None:
     either = [{"index": 0, "op": "SCMP_CMP_EQ", "value": each} for each in (1, 2)]
     rules = [
         {"names": ["write", "brk", "mmap", "munmap", "exit_group"], "action": "SCMP_ACT_ALLOW"},

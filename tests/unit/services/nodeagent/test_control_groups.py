@@ -40,48 +40,48 @@ def pod(*resources: dict[str, Any], **spec: Any) -> Pod:
     return msgspec.convert(pod_tree(uid="u", containers=containers, **spec), Pod)
 
 
-def same(cpu: str, memory: str) -> dict[str, Any]:
+def guaranteed_resources(cpu: str, memory: str) -> dict[str, Any]:
     amounts = {"cpu": cpu, "memory": memory}
     return {"requests": amounts, "limits": amounts}
 
 
-def test_pods_are_laid_out_by_class() -> None:
-    assert pod_path(pod(same("1", "1Gi"))) == "kubepods/podu"
+def test_pod_cgroup_path_depends_on_the_qos_class() -> None:
+    assert pod_path(pod(guaranteed_resources("1", "1Gi"))) == "kubepods/podu"
     assert pod_path(pod({"requests": {"cpu": "1"}})) == "kubepods/burstable/podu"
     assert pod_path(pod({})) == "kubepods/besteffort/podu"
 
 
-def test_pod_level_resources_decide_the_class_unless_the_status_has_one() -> None:
-    guaranteed = pod({}, resources=same("1", "1Gi"))
+def test_pod_level_resources_decide_the_qos_class_unless_the_status_has_one() -> None:
+    guaranteed = pod({}, resources=guaranteed_resources("1", "1Gi"))
     assert pod_path(guaranteed) == f"kubepods/pod{guaranteed.metadata.uid}"
     running = msgspec.structs.replace(guaranteed, status=PodStatus(qos_class="BestEffort"))
     assert pod_path(running) == f"kubepods/besteffort/pod{guaranteed.metadata.uid}"
 
 
-def test_a_pod_has_the_sum_of_its_containers() -> None:
-    assert pod_values(pod(same("500m", "64Mi"), same("1", "32Mi")), pids=9) == Values(
-        shares=1536, quota_us=150_000, memory_bytes=96 * MIB, pids=9
-    )
+def test_pod_cgroup_has_the_sum_of_its_containers_resources() -> None:
+    assert pod_values(
+        pod(guaranteed_resources("500m", "64Mi"), guaranteed_resources("1", "32Mi")), pids=9
+    ) == Values(shares=1536, quota_us=150_000, memory_bytes=96 * MIB, pids=9)
 
 
-def test_a_pod_is_not_limited_where_a_container_is_not() -> None:
-    found = pod_values(pod(same("500m", "64Mi"), {"limits": {"cpu": "1"}}))
+def test_pod_cgroup_is_unlimited_if_any_container_is() -> None:
+    found = pod_values(pod(guaranteed_resources("500m", "64Mi"), {"limits": {"cpu": "1"}}))
     assert (found.quota_us, found.memory_bytes) == (150_000, 0)
 
 
-def test_a_pod_may_have_limits_of_its_own_and_overhead() -> None:
+def test_pod_cgroup_includes_pod_level_resources_and_overhead() -> None:
     limits = {"limits": {"memory": "100Mi"}, "requests": {"cpu": "2"}}
     found = pod_values(pod({}, resources=limits, overhead={"memory": "10Mi", "cpu": "1"}))
     assert (found.shares, found.quota_us, found.memory_bytes) == (3072, 0, 110 * MIB)
 
 
 def test_huge_pages_are_limited_by_size() -> None:
-    asked = {"hugepages-2Mi": "4Mi", "memory": "1Mi"}
-    found = pod_values(pod({"requests": asked, "limits": asked}))
+    amounts = {"hugepages-2Mi": "4Mi", "memory": "1Mi"}
+    found = pod_values(pod({"requests": amounts, "limits": amounts}))
     assert found.huge_bytes == {"2MB": 4 * MIB}
 
 
-def test_classes_share_by_what_their_pods_request() -> None:
+def test_qos_class_cpu_shares_are_the_sum_of_their_pods_requests() -> None:
     pods = [pod({"requests": {"cpu": "1"}}), pod({"requests": {"cpu": "1"}}), pod({})]
     assert class_values(pods) == {
         "kubepods/burstable": Values(shares=2048),
@@ -89,7 +89,7 @@ def test_classes_share_by_what_their_pods_request() -> None:
     }
 
 
-def test_limits_are_spelled_as_each_version_has_them() -> None:
+def test_limits_are_formatted_for_cgroup_v1_and_v2() -> None:
     values = container_values(Limits(64_000, 32 * MIB, 100))
     assert [(each.file, each.text) for each in settings_v1(values)] == [
         ("cpu.shares", "102"),
@@ -104,18 +104,18 @@ def test_limits_are_spelled_as_each_version_has_them() -> None:
         ("memory.swap.max", "0"),
         ("memory.oom.group", "1"),
     ]
-    none = container_values(Limits())
-    assert "-1" in {each.text for each in settings_v1(none)}
-    assert "max 100000" in {each.text for each in settings_v2(none)}
+    unlimited = container_values(Limits())
+    assert "-1" in {each.text for each in settings_v1(unlimited)}
+    assert "max 100000" in {each.text for each in settings_v2(unlimited)}
 
 
 @pytest.mark.parametrize(("shares", "weight"), [(2, 1), (1024, 100), (1 << 18, 10_000)])
-def test_weights_keep_their_ends_and_their_middle(shares: int, weight: int) -> None:
+def test_cpu_shares_convert_to_v2_weights(shares: int, weight: int) -> None:
     assert weight_of(shares) == weight
 
 
-def test_usage_reads_alike_in_both_versions() -> None:
-    first = usage_v1(
+def test_usage_parses_the_same_from_cgroup_v1_and_v2() -> None:
+    v1 = usage_v1(
         {
             "cpuacct.usage": "3000000000\n",
             "cpuacct.stat": "user 200\nsystem 100\n",
@@ -127,7 +127,7 @@ def test_usage_reads_alike_in_both_versions() -> None:
         },
         100,
     )
-    second = usage_v2(
+    v2 = usage_v2(
         {
             "cpu.stat": "usage_usec 3000000\nuser_usec 2000000\nsystem_usec 1000000\n",
             "memory.stat": "anon 50\ninactive_file 30\npgfault 7\n",
@@ -137,8 +137,8 @@ def test_usage_reads_alike_in_both_versions() -> None:
             "pids.current": "4\n",
         }
     )
-    assert first == second
-    assert first == Usage(
+    assert v1 == v2
+    assert v1 == Usage(
         cpu_ns=3 * 10**9,
         user_ns=2 * 10**9,
         system_ns=10**9,
@@ -151,16 +151,16 @@ def test_usage_reads_alike_in_both_versions() -> None:
     )
 
 
-def test_the_version_is_what_is_mounted() -> None:
-    second = "30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw"
-    first = "33 32 0:29 /in /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct"
-    assert isinstance(find(second), V2)
-    assert isinstance(find(f"{second}\n{first}"), V1)
+def test_cgroup_version_is_detected_from_mountinfo() -> None:
+    v2 = "30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw"
+    v1 = "33 32 0:29 /in /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct"
+    assert isinstance(find(v2), V2)
+    assert isinstance(find(f"{v2}\n{v1}"), V1)
     with pytest.raises(Unavailable):
         find("22 1 8:1 / / rw - ext4 /dev/sda1 rw")
 
 
-def test_version_2_hands_on_controllers_and_writes_what_the_kernel_has(tmp_path: Path) -> None:
+def test_v2_enables_and_configures_only_available_controllers(tmp_path: Path) -> None:
     """Regular files stand in for cgroupfs, with two controllers available at the root."""
     (tmp_path / "cgroup.controllers").write_text("cpu memory rdma\n")
     (tmp_path / "cgroup.subtree_control").write_text("cpu\n")
@@ -178,18 +178,18 @@ def test_version_2_hands_on_controllers_and_writes_what_the_kernel_has(tmp_path:
     assert hierarchy.children("/") == {"kubepods"}
 
 
-def test_both_versions_report_disk_io_by_device() -> None:
-    first = {
+def test_cgroup_v1_and_v2_report_disk_io_by_device() -> None:
+    v1 = {
         IO_BYTES_V1: "8:0 Read 4096\n8:0 Write 8192\n8:0 Total 12288\nTotal 12288\n",
         IO_OPERATIONS_V1: "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n",
     }
-    second = {"io.stat": "7:0 \n8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 cost.vrate=99.5\n"}
+    v2 = {"io.stat": "7:0 \n8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 cost.vrate=99.5\n"}
     expected = (DiskIo("8:0", read_bytes=4096, written_bytes=8192, reads=1, writes=2),)
-    assert usage_v1(first, 100).disks == usage_v2(second).disks == expected
+    assert usage_v1(v1, 100).disks == usage_v2(v2).disks == expected
     assert usage_v1({IO_BYTES_V1: "Total 0\n"}, 100).disks == ()
 
 
-def test_version_1_limits_a_group_that_cannot_join_blkio(tmp_path: Path) -> None:
+def test_v1_applies_limits_if_the_blkio_cgroup_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "blkio").touch()  # mkdir below a file fails, even for root
     hierarchy = V1({name: Mount(tmp_path / name) for name in ("blkio", "pids")})
     hierarchy.make("/pod", Values(pids=7))
@@ -197,7 +197,7 @@ def test_version_1_limits_a_group_that_cannot_join_blkio(tmp_path: Path) -> None
     assert hierarchy.procs_files("/pod") == [str(tmp_path / "pids/pod/cgroup.procs")]
 
 
-def test_version_2_makes_a_group_where_io_cannot_be_enabled(tmp_path: Path) -> None:
+def test_v2_creates_the_cgroup_if_the_io_controller_cannot_be_enabled(tmp_path: Path) -> None:
     (tmp_path / "cgroup.controllers").write_text("io")
     (tmp_path / "cgroup.subtree_control").symlink_to("/proc/version")  # not writable, even by root
     V2(Mount(tmp_path)).make("/pod", Values())

@@ -75,16 +75,16 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
     async with FakeObjects() as fake:
         fake.put(Node, {"metadata": {"name": "n", "uid": "1"}})
         channel = dial(fake.target, None)
-        made = Bench(fake, channel, tmp_path)
+        bench = Bench(fake, channel, tmp_path)
         try:
             async with asyncio.TaskGroup() as tasks:
-                plugins = Plugins(made.config, {TYPE: made.volumes.drivers})
+                plugins = Plugins(bench.config, {TYPE: bench.volumes.drivers})
                 tasks.create_task(plugins.run())
-                informers = Informers(made.client, tasks)
+                informers = Informers(bench.client, tasks)
                 informers.start()
-                tasks.create_task(made.volumes.drivers.run(informers))
-                await eventually(made.socket.parent.is_dir)
-                yield made
+                tasks.create_task(bench.volumes.drivers.run(informers))
+                await eventually(bench.socket.parent.is_dir)
+                yield bench
                 raise _End
         except* _End:
             await channel.close()
@@ -95,11 +95,11 @@ def pod(name: str, source: dict[str, Any]) -> Pod:
     return builders.pod(name, node="n", containers=[container], volumes=[{"name": "v", **source}])
 
 
-def claimed(**more: Any) -> References:
+def bound_pvc(**overrides: Any) -> References:
     """Return a PVC that is bound to a PV of the driver."""
     meta = {"name": "data", "namespace": "default", "uid": "c"}
     claim = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
-    source = {"driver": NAME, "volumeHandle": "disk", **more}
+    source = {"driver": NAME, "volumeHandle": "disk", **overrides}
     ref = {"namespace": "default", "name": "data", "uid": "c"}
     spec = {"csi": source, "claimRef": ref, "accessModes": ["ReadWriteOncePod"]}
     volume = {"metadata": {"name": "pv"}, "spec": spec}
@@ -112,60 +112,64 @@ def claimed(**more: Any) -> References:
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
 
 
-async def test_a_driver_is_known_for_as_long_as_its_socket_is_there(bench: Bench) -> None:
+async def test_driver_is_registered_while_its_socket_exists(bench: Bench) -> None:
     async with csi_driver.running(bench.driver, bench.socket):
         await eventually(lambda: bench.driver.registered)
         assert bench.driver.registered[0].plugin_registered
         await eventually(lambda: bench.drivers())
-        [known] = bench.drivers()
-        assert (known.name, known.node_id, known.topology_keys) == (NAME, "here", (f"{NAME}/node",))
+        [entry] = bench.drivers()
+        assert (entry.name, entry.node_id, entry.topology_keys) == (NAME, "here", (f"{NAME}/node",))
         assert bench.fake.get(Node, "n").metadata.labels == {f"{NAME}/node": "here"}
     await eventually(lambda: not bench.drivers())
     with pytest.raises(NotMounted, match=f"driver name {NAME} not found in the list of registered"):
-        await bench.bind(pod("a", CLAIM), claimed())
+        await bench.bind(pod("a", CLAIM), bound_pvc())
     async with csi_driver.running(bench.driver, bench.socket):
         assert await bench.woken.get() == "a"
 
 
-async def test_the_allocatable_count_follows_a_driver_that_asks_for_it(bench: Bench) -> None:
+async def test_volume_limit_is_refreshed_at_the_csi_drivers_update_period(bench: Bench) -> None:
     def counts() -> list[int | None]:
         return [each.allocatable.count for each in bench.drivers() if each.allocatable]
 
-    about = {"attacher": NAME, "nodeName": "n", "source": {"persistentVolumeName": "pv"}}
+    attachment_spec = {"attacher": NAME, "nodeName": "n", "source": {"persistentVolumeName": "pv"}}
     status = {"attached": False, "attachError": {"message": "full", "errorCode": 8}}
-    attachment = {"metadata": {"name": ATTACHMENT}, "spec": about, "status": status}
+    attachment = {"metadata": {"name": ATTACHMENT}, "spec": attachment_spec, "status": status}
     bench.fake.put(VolumeAttachment, attachment)
     async with csi_driver.running(bench.driver, bench.socket):
         await eventually(lambda: counts() == [9])
         with pytest.raises(NotMounted, match="full"):
-            await bench.bind(pod("a", CLAIM), claimed())
+            await bench.bind(pod("a", CLAIM), bound_pvc())
         bench.driver.volumes_max = 3
         spec = {"nodeAllocatableUpdatePeriodSeconds": 1}
         bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
         await eventually(lambda: counts() == [3])
         with pytest.raises(Rejected, match="volume attachment limit: full") as caught:
-            await bench.bind(pod("a", CLAIM), claimed())
+            await bench.bind(pod("a", CLAIM), bound_pvc())
         assert caught.value.reason == "VolumeAttachmentLimitExceeded"
 
 
 async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) -> None:
     (bench.disks / "disk").mkdir()
     bench.fake.put(Secret, {"metadata": {"name": "key"}, "data": {"a": "YQ=="}})
-    references = claimed(nodePublishSecretRef={"namespace": "default", "name": "key"})
+    references = bound_pvc(nodePublishSecretRef={"namespace": "default", "name": "key"})
     async with csi_driver.running(bench.driver, bench.socket):
         await eventually(lambda: bench.driver.registered)
         with pytest.raises(NotMounted, match='for volume "pv" : volume disk has GET error'):
             await bench.bind(pod("a", CLAIM), references)
-        about = {"attacher": NAME, "nodeName": "n", "source": {"persistentVolumeName": "pv"}}
+        attachment_spec = {
+            "attacher": NAME,
+            "nodeName": "n",
+            "source": {"persistentVolumeName": "pv"},
+        }
         status = {"attached": True, "attachmentMetadata": {"port": "7"}}
-        attachment = {"metadata": {"name": ATTACHMENT}, "spec": about, "status": status}
+        attachment = {"metadata": {"name": ATTACHMENT}, "spec": attachment_spec, "status": status}
         bench.fake.put(VolumeAttachment, attachment)
         first = await bench.bind(pod("a", CLAIM), references)
         second = await bench.bind(pod("b", CLAIM), references)
         (first / "file").write_text("text")
         assert (second / "file").read_text() == "text"
-        asked = bench.driver.published[0]
-        assert (asked.publish_context, asked.secrets) == ({"port": "7"}, {"a": "a"})
+        request = bench.driver.published[0]
+        assert (request.publish_context, request.secrets) == ({"port": "7"}, {"a": "a"})
         await bench.volumes.remove("a")
         assert bench.driver.staged == {"disk"}
         assert in_use(bench.config.data_dir) == [f"kubernetes.io/csi/{NAME}^disk"]
@@ -176,7 +180,7 @@ async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) 
     assert bench.volumes.pods() == set()
 
 
-async def test_an_inline_volume_knows_its_pod_and_goes_with_it(bench: Bench) -> None:
+async def test_inline_volume_gets_pod_info_and_is_removed_with_the_pod(bench: Bench) -> None:
     source = {"csi": {"driver": NAME, "volumeAttributes": {"size": "1"}}}
     async with csi_driver.running(bench.driver, bench.socket):
         await eventually(lambda: bench.driver.registered)
@@ -184,8 +188,8 @@ async def test_an_inline_volume_knows_its_pod_and_goes_with_it(bench: Bench) -> 
             await bench.bind(pod("a", source), References())
         spec = {"podInfoOnMount": True, "volumeLifecycleModes": ["Ephemeral"]}
         bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
-        it = pod("a", source)
-        await bench.bind(it, References())
+        subject = pod("a", source)
+        await bench.bind(subject, References())
         context = bench.driver.published[0].volume_context
         assert context["size"] == "1"
         assert context["csi.storage.k8s.io/pod.name"] == "a"
@@ -194,13 +198,13 @@ async def test_an_inline_volume_knows_its_pod_and_goes_with_it(bench: Bench) -> 
     assert bench.volumes.pods() == set()
 
 
-async def test_a_pods_volume_stays_until_its_driver_has_taken_it_away(bench: Bench) -> None:
+async def test_volume_is_kept_until_its_driver_has_unpublished_it(bench: Bench) -> None:
     spec = {"attachRequired": False}
     bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
     (bench.disks / "disk").mkdir()
     async with csi_driver.running(bench.driver, bench.socket):
         await eventually(lambda: bench.driver.registered)
-        await bench.bind(pod("a", CLAIM), claimed())
+        await bench.bind(pod("a", CLAIM), bound_pvc())
     await eventually(lambda: bench.volumes.driver(NAME) is None)
     with pytest.raises(OSError, match='UnmountVolume.TearDown failed for volume "v"'):
         await bench.volumes.remove("a")
@@ -210,10 +214,10 @@ async def test_a_pods_volume_stays_until_its_driver_has_taken_it_away(bench: Ben
     assert bench.volumes.pods() == set()
 
 
-async def test_a_volume_that_has_grown_is_used_whole_by_pods_that_run(bench: Bench) -> None:
+async def test_mounted_volume_is_expanded_online(bench: Bench) -> None:
     bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": {"attachRequired": False}})
     (bench.disks / "disk").mkdir()
-    before = claimed()
+    before = bound_pvc()
     [claim], [volume] = before.claims.values(), before.persistent_volumes.values()
     assert claim is not None
     assert volume is not None

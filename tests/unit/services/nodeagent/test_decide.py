@@ -58,38 +58,40 @@ def run(
     )
 
 
-def seen(it: Pod, *runs: ContainerRun, sandbox: Sandbox | bool = SANDBOX, **more: Any) -> Inputs:
+def inputs_of(
+    subject: Pod, *runs: ContainerRun, sandbox: Sandbox | bool = SANDBOX, **fields: Any
+) -> Inputs:
     found = Observed(sandbox or None, {each.name: (each,) for each in runs})
-    return Inputs(it, found, **({"health": {}, "backoffs": {}, "now": NOW} | more))
+    return Inputs(subject, found, **({"health": {}, "backoffs": {}, "now": NOW} | fields))
 
 
 def test_a_new_pod_gets_its_sandbox_before_its_containers() -> None:
-    assert decide(seen(pod(), sandbox=False)).steps == (CreateSandbox(),)
-    assert decide(seen(pod())).steps == (StartContainer("main", 0),)
+    assert decide(inputs_of(pod(), sandbox=False)).steps == (CreateSandbox(),)
+    assert decide(inputs_of(pod())).steps == (StartContainer("main", 0),)
 
 
-def test_a_running_pod_is_left_alone() -> None:
-    assert decide(seen(pod(), run())).steps == ()
+def test_running_pod_needs_no_steps() -> None:
+    assert decide(inputs_of(pod(), run())).steps == ()
 
 
 def test_init_containers_run_in_order_and_first() -> None:
-    it = pod(initContainers=[{"name": "a", "image": "i"}, {"name": "b", "image": "i"}])
-    assert decide(seen(it)).steps == (StartContainer("a", 0),)
-    assert decide(seen(it, run("a"))).steps == ()
-    assert decide(seen(it, run("a", code=0))).steps == (StartContainer("b", 0),)
-    assert decide(seen(it, run("a", code=0), run("b", code=0))).steps == (
+    subject = pod(initContainers=[{"name": "a", "image": "i"}, {"name": "b", "image": "i"}])
+    assert decide(inputs_of(subject)).steps == (StartContainer("a", 0),)
+    assert decide(inputs_of(subject, run("a"))).steps == ()
+    assert decide(inputs_of(subject, run("a", code=0))).steps == (StartContainer("b", 0),)
+    assert decide(inputs_of(subject, run("a", code=0), run("b", code=0))).steps == (
         StartContainer("main", 0),
     )
 
 
-def test_a_failed_init_container_ends_a_pod_that_never_restarts() -> None:
-    it = pod(initContainers=[{"name": "a", "image": "i"}], restartPolicy="Never")
-    assert decide(seen(it, run("a", code=1))).terminal == "Failed"
+def test_failed_init_container_fails_a_pod_with_restart_policy_never() -> None:
+    subject = pod(initContainers=[{"name": "a", "image": "i"}], restartPolicy="Never")
+    assert decide(inputs_of(subject, run("a", code=1))).terminal == "Failed"
 
 
-def test_the_first_restart_is_immediate_and_the_second_waits() -> None:
-    assert decide(seen(pod(), run(code=1))).steps == (StartContainer("main", 1),)
-    again = decide(seen(pod(), run(code=1, attempt=1), backoffs={"main": Backoff(10)}))
+def test_first_restart_is_immediate_and_the_second_backs_off() -> None:
+    assert decide(inputs_of(pod(), run(code=1))).steps == (StartContainer("main", 1),)
+    again = decide(inputs_of(pod(), run(code=1, attempt=1), backoffs={"main": Backoff(10)}))
     assert again.steps == ()
     assert again.recheck_at == NOW + timedelta(seconds=10)
     reason, message = again.waiting["main"]
@@ -101,14 +103,16 @@ def test_the_first_restart_is_immediate_and_the_second_waits() -> None:
     ("policy", "code", "terminal"),
     [("Never", 0, "Succeeded"), ("Never", 3, "Failed"), ("OnFailure", 0, "Succeeded")],
 )
-def test_a_pod_that_is_done_ends(policy: str, code: int, terminal: str) -> None:
-    assert decide(seen(pod(restartPolicy=policy), run(code=code))).terminal == terminal
+def test_pod_with_exited_containers_reaches_a_terminal_phase(
+    policy: str, code: int, terminal: str
+) -> None:
+    assert decide(inputs_of(pod(restartPolicy=policy), run(code=code))).terminal == terminal
 
 
-def test_a_pod_that_is_done_gives_its_address_back_once() -> None:
-    it = pod(restartPolicy="Never", phase="Succeeded")
-    assert decide(seen(it, run(code=0))).steps == (ReleaseNetwork(),)
-    assert decide(seen(it, run(code=0), sandbox=False)).steps == ()
+def test_terminal_pod_releases_its_network_once() -> None:
+    subject = pod(restartPolicy="Never", phase="Succeeded")
+    assert decide(inputs_of(subject, run(code=0))).steps == (ReleaseNetwork(),)
+    assert decide(inputs_of(subject, run(code=0), sandbox=False)).steps == ()
 
 
 @pytest.mark.parametrize(
@@ -124,156 +128,168 @@ def test_a_container_that_fails_its_liveness_probe_is_stopped(
     policy: str, own: Any, probe: Any, grace_s: int, more: str
 ) -> None:
     main = {"name": "main", "image": "i", "livenessProbe": probe} | own
-    it = pod(terminationGracePeriodSeconds=4, containers=[main], restartPolicy=policy)
+    subject = pod(terminationGracePeriodSeconds=4, containers=[main], restartPolicy=policy)
     health = {"main": Health(started=True, ready=False, failed=Kind.LIVENESS)}
-    why = f"Container main failed liveness probe{more}"
-    assert decide(seen(it, run(), health=health)).steps == (StopContainer("main", grace_s, why),)
+    message = f"Container main failed liveness probe{more}"
+    assert decide(inputs_of(subject, run(), health=health)).steps == (
+        StopContainer("main", grace_s, message),
+    )
 
 
-def test_a_container_whose_image_is_changed_is_started_anew_whatever_its_policy() -> None:
-    it = pod(restartPolicy="Never", containers=[{"name": "main", "image": "new"}])
-    why = "Container main definition changed, will be restarted"
-    steps = (StopContainer("main", 30, why), StartContainer("main", 1))
-    assert decide(seen(it, replace(run(), spec_image="old"))).steps == steps
-    assert decide(seen(it, replace(run(), spec_image="new"))).steps == ()
+def test_image_change_restarts_the_container_regardless_of_restart_policy() -> None:
+    subject = pod(restartPolicy="Never", containers=[{"name": "main", "image": "new"}])
+    message = "Container main definition changed, will be restarted"
+    steps = (StopContainer("main", 30, message), StartContainer("main", 1))
+    assert decide(inputs_of(subject, replace(run(), spec_image="old"))).steps == steps
+    assert decide(inputs_of(subject, replace(run(), spec_image="new"))).steps == ()
 
 
-def test_another_image_need_not_wait_for_the_failures_of_the_one_before() -> None:
-    it = pod(containers=[{"name": "main", "image": "new"}])
+def test_image_change_resets_the_crash_loop_backoff() -> None:
+    subject = pod(containers=[{"name": "main", "image": "new"}])
     crashed = replace(run(code=1), spec_image="old")
-    held = {"main": Backoff(160)}
-    assert decide(seen(it, crashed, backoffs=held)).steps == (StartContainer("main", 1),)
+    backoffs = {"main": Backoff(160)}
+    assert decide(inputs_of(subject, crashed, backoffs=backoffs)).steps == (
+        StartContainer("main", 1),
+    )
     assert Backoff(160).after(crashed, "new") == Backoff(10)
 
 
 def test_a_deleted_pod_is_stopped_then_removed_then_finished() -> None:
-    it = pod(deleted=True)
+    subject = pod(deleted=True)
     stop = StopContainer("main", 7, "Stopping container main")
-    assert decide(seen(it, run())).steps == (stop,)
-    assert decide(seen(it, run(code=143))).steps == (RemoveSandbox(),)
-    assert decide(seen(it, sandbox=False)).finished
+    assert decide(inputs_of(subject, run())).steps == (stop,)
+    assert decide(inputs_of(subject, run(code=143))).steps == (RemoveSandbox(),)
+    assert decide(inputs_of(subject, sandbox=False)).finished
 
 
-def test_sidecars_end_after_the_containers_they_serve_the_last_one_first() -> None:
+def test_sidecars_stop_after_regular_containers_in_reverse_order() -> None:
     sidecars = [{"name": name, "image": "i", "restartPolicy": "Always"} for name in ("a", "b")]
-    it = pod(deleted=True, initContainers=sidecars)
-    order = [(step.name, step.after) for step in stops(seen(it, run("a"), run("b"), run()))]
+    subject = pod(deleted=True, initContainers=sidecars)
+    order = [
+        (step.name, step.after) for step in stops(inputs_of(subject, run("a"), run("b"), run()))
+    ]
     assert order == [("main", ()), ("b", ("main",)), ("a", ("main", "b"))]
 
 
-def test_sidecars_end_when_the_work_is_done() -> None:
+def test_sidecars_stop_when_the_regular_containers_complete() -> None:
     sidecars = [{"name": name, "image": "i", "restartPolicy": "Always"} for name in ("a", "b")]
-    it = pod(restartPolicy="Never", initContainers=sidecars)
+    subject = pod(restartPolicy="Never", initContainers=sidecars)
     done = run(code=0)
-    assert [step.name for step in stops(seen(it, run("a"), run("b"), done))] == ["b", "a"]
-    over = decide(seen(it, run("a", code=143), run("b", code=143), done))
-    assert (over.steps, over.terminal) == ((), "Succeeded")
+    assert [step.name for step in stops(inputs_of(subject, run("a"), run("b"), done))] == ["b", "a"]
+    final = decide(inputs_of(subject, run("a", code=143), run("b", code=143), done))
+    assert (final.steps, final.terminal) == ((), "Succeeded")
 
 
-def test_a_pod_fails_only_when_its_sidecars_have_ended_too() -> None:
+def test_pod_fails_only_after_its_sidecars_have_stopped() -> None:
     inits = [{"name": "side", "image": "i", "restartPolicy": "Always"}, {"name": "a", "image": "i"}]
-    it = pod(restartPolicy="Never", initContainers=inits)
+    subject = pod(restartPolicy="Never", initContainers=inits)
     failed = run("a", code=1)
-    assert [step.name for step in stops(seen(it, run("side"), failed))] == ["side"]
-    assert decide(seen(it, run("side", code=143), failed)).terminal == "Failed"
+    assert [step.name for step in stops(inputs_of(subject, run("side"), failed))] == ["side"]
+    assert decide(inputs_of(subject, run("side", code=143), failed)).terminal == "Failed"
 
 
-def test_a_pod_goes_on_as_long_as_one_of_its_containers_does() -> None:
+def test_container_restart_policy_overrides_the_pods() -> None:
     mains = [{"name": "main", "image": "i", "restartPolicy": "OnFailure"}]
-    it = pod(restartPolicy="Never", containers=mains)
-    assert decide(seen(it, run(code=1))).steps == (StartContainer("main", 1),)
-    assert decide(seen(it, run(code=0))).terminal == "Succeeded"
+    subject = pod(restartPolicy="Never", containers=mains)
+    assert decide(inputs_of(subject, run(code=1))).steps == (StartContainer("main", 1),)
+    assert decide(inputs_of(subject, run(code=0))).terminal == "Succeeded"
 
 
-def test_a_sidecar_that_fails_does_not_keep_the_next_ones_waiting() -> None:
+def test_crashed_sidecar_does_not_block_later_containers() -> None:
     inits = [{"name": "side", "image": "i", "restartPolicy": "Always"}, {"name": "a", "image": "i"}]
-    it = pod(initContainers=inits)
+    subject = pod(initContainers=inits)
     backoffs = {"side": Backoff(10)}
-    plan = decide(seen(it, run("side", code=1), run("a", code=0), backoffs=backoffs))
+    plan = decide(inputs_of(subject, run("side", code=1), run("a", code=0), backoffs=backoffs))
     assert (plan.steps, list(plan.waiting)) == ((StartContainer("main", 0),), ["side"])
 
 
-def test_a_sidecar_that_does_not_get_ready_is_stopped_and_nothing_begins_after_it() -> None:
+def test_sidecar_failing_its_startup_probe_is_stopped_and_blocks_later_ones() -> None:
     side = {"name": "side", "image": "i", "restartPolicy": "Always", "startupProbe": {}}
-    it = pod(initContainers=[side, {"name": "a", "image": "i"}])
+    subject = pod(initContainers=[side, {"name": "a", "image": "i"}])
     health = {"side": Health(started=False, ready=False, failed=Kind.STARTUP)}
-    [stop] = decide(seen(it, run("side"), health=health)).steps
-    why = "Init container side failed startup probe, will be restarted"
-    assert stop == StopContainer("side", 30, why)
+    [stop] = decide(inputs_of(subject, run("side"), health=health)).steps
+    message = "Init container side failed startup probe, will be restarted"
+    assert stop == StopContainer("side", 30, message)
 
 
-def test_what_just_failed_to_start_is_not_tried_again_at_once_and_holds_up_nobody() -> None:
+def test_start_failure_backs_off_without_blocking_other_containers() -> None:
     mains = [{"name": name, "image": "i"} for name in ("main", "other")]
     failure = next_failure(None, "ErrImagePull", "no such image", NOW, "i")
-    plan = decide(seen(pod(containers=mains), failures={"main": failure}))
+    plan = decide(inputs_of(pod(containers=mains), failures={"main": failure}))
     assert plan.steps == (StartContainer("other", 0),)
     assert (plan.waiting, plan.recheck_at) == (
         {"main": ("ErrImagePull", "no such image")},
         NOW + timedelta(seconds=1),
     )
     again = next_failure(failure, "ErrImagePull", "no such image", NOW, "i")
-    why = 'Back-off pulling image "i": ErrImagePull: no such image'
+    message = 'Back-off pulling image "i": ErrImagePull: no such image'
     assert (again.waiting_status, again.retry_at) == (
-        ("ImagePullBackOff", why),
+        ("ImagePullBackOff", message),
         NOW + timedelta(seconds=2),
     )
 
 
-def test_a_container_may_want_its_whole_pod_to_begin_anew() -> None:
+def test_restart_all_containers_rule_restarts_the_whole_pod() -> None:
     codes = {"operator": "In", "values": [42]}
     rule = {"action": "RestartAllContainers", "exitCodes": codes}
     main = {"name": "main", "image": "i", "restartPolicy": "Never", "restartPolicyRules": [rule]}
     mains = [main, {"name": "other", "image": "i"}]
-    it = pod(restartPolicy="Never", containers=mains, initContainers=[{"name": "a", "image": "i"}])
+    subject = pod(
+        restartPolicy="Never", containers=mains, initContainers=[{"name": "a", "image": "i"}]
+    )
     before = (run("a", code=0), run(code=42))
-    assert decide(seen(it, *before, run("other"))).steps == (StopContainer("other", 0, "killing"),)
+    assert decide(inputs_of(subject, *before, run("other"))).steps == (
+        StopContainer("other", 0, "killing"),
+    )
     ended = (*before, run("other", code=137))
-    assert decide(seen(it, *ended)).steps == (StartContainer("a", 1),)
-    anew = run("a", code=0, attempt=1, started_at=NOW + timedelta(seconds=1))
+    assert decide(inputs_of(subject, *ended)).steps == (StartContainer("a", 1),)
+    rerun = run("a", code=0, attempt=1, started_at=NOW + timedelta(seconds=1))
     steps = (StartContainer("main", 1), StartContainer("other", 1))
-    assert decide(seen(it, *ended[1:], anew)).steps == steps
+    assert decide(inputs_of(subject, *ended[1:], rerun)).steps == steps
 
 
-def test_who_was_just_being_started_begins_anew_with_the_others() -> None:
+def test_restart_all_containers_includes_a_container_that_was_starting() -> None:
     codes = {"operator": "In", "values": [42]}
     rule = {"action": "RestartAllContainers", "exitCodes": codes}
     main = {"name": "main", "image": "i", "restartPolicy": "Never", "restartPolicyRules": [rule]}
     mains = [main, {"name": "other", "image": "i"}]
-    it = pod(restartPolicy="Never", containers=mains, initContainers=[{"name": "a", "image": "i"}])
+    subject = pod(
+        restartPolicy="Never", containers=mains, initContainers=[{"name": "a", "image": "i"}]
+    )
     late = run("other", started_at=NOW + timedelta(seconds=1))
     runs = (run("a", code=0), run(code=42))
-    assert decide(seen(it, *runs, late)).steps == (StopContainer("other", 0, "killing"),)
+    assert decide(inputs_of(subject, *runs, late)).steps == (StopContainer("other", 0, "killing"),)
     ended = run("other", code=137, started_at=NOW + timedelta(seconds=1))
-    assert decide(seen(it, *runs, ended)).steps == (StartContainer("a", 1),)
+    assert decide(inputs_of(subject, *runs, ended)).steps == (StartContainer("a", 1),)
 
 
-def test_a_pod_whose_sandbox_the_machine_lost_is_initialised_again() -> None:
-    it = pod(initContainers=[{"name": "a", "image": "i"}])
+def test_pod_is_initialized_again_after_its_sandbox_is_lost() -> None:
+    subject = pod(initContainers=[{"name": "a", "image": "i"}])
     runs = (run("a", code=0), run(code=137))
-    assert decide(seen(it, *runs, sandbox=False)).steps == (CreateSandbox(),)
+    assert decide(inputs_of(subject, *runs, sandbox=False)).steps == (CreateSandbox(),)
     new = Sandbox("10.0.0.3", created_at=NOW)
-    assert decide(seen(it, *runs, sandbox=new)).steps == (StartContainer("a", 1),)
-    over = pod(restartPolicy="Never")
-    assert decide(seen(over, run(code=137), sandbox=False)).terminal == "Failed"
+    assert decide(inputs_of(subject, *runs, sandbox=new)).steps == (StartContainer("a", 1),)
+    final = pod(restartPolicy="Never")
+    assert decide(inputs_of(final, run(code=137), sandbox=False)).terminal == "Failed"
 
 
-def test_a_pod_that_may_not_run_so_long_fails() -> None:
-    it = pod(activeDeadlineSeconds=60)
-    status = msgspec.structs.replace(it.status, start_time=NOW - timedelta(seconds=59))
-    it = msgspec.structs.replace(it, status=status)
-    assert decide(seen(it, run())).recheck_at == NOW + timedelta(seconds=1)
-    over = decide(seen(it, run(), now=NOW + timedelta(seconds=1)))
-    assert (over.terminal, over.ending) == ("Failed", DEADLINE_EXCEEDED)
+def test_pod_fails_after_active_deadline_seconds() -> None:
+    subject = pod(activeDeadlineSeconds=60)
+    status = msgspec.structs.replace(subject.status, start_time=NOW - timedelta(seconds=59))
+    subject = msgspec.structs.replace(subject, status=status)
+    assert decide(inputs_of(subject, run())).recheck_at == NOW + timedelta(seconds=1)
+    final = decide(inputs_of(subject, run(), now=NOW + timedelta(seconds=1)))
+    assert (final.terminal, final.ending) == ("Failed", DEADLINE_EXCEEDED)
 
 
 @pytest.mark.parametrize(
     ("runs", "phase"),
     [((), "Failed"), ((run(code=0),), "Succeeded"), ((run(code=143),), "Failed")],
 )
-def test_a_deleted_pod_says_what_it_came_to(runs: tuple[ContainerRun, ...], phase: str) -> None:
-    assert decide(seen(pod(deleted=True), *runs)).terminal == phase
-    assert decide(seen(pod(deleted=True), *runs, sandbox=False)).terminal == phase
+def test_deleted_pod_gets_a_terminal_phase(runs: tuple[ContainerRun, ...], phase: str) -> None:
+    assert decide(inputs_of(pod(deleted=True), *runs)).terminal == phase
+    assert decide(inputs_of(pod(deleted=True), *runs, sandbox=False)).terminal == phase
 
 
-def stops(it: Inputs) -> list[StopContainer]:
-    return [step for step in decide(it).steps if isinstance(step, StopContainer)]
+def stops(subject: Inputs) -> list[StopContainer]:
+    return [step for step in decide(subject).steps if isinstance(step, StopContainer)]

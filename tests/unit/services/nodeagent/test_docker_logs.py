@@ -13,16 +13,16 @@ def frame(stream: int, text: bytes) -> bytes:
     return bytes([stream, 0, 0, 0]) + len(message).to_bytes(4, "big") + message
 
 
-def parse(data: bytes, cut: int, *, tty: bool) -> list[LogLine]:
+def parse(data: bytes, chunk_size: int, *, tty: bool) -> list[LogLine]:
     parser = LogParser(tty=tty)
     found: list[LogLine] = []
-    for at in range(0, len(data), cut):
-        found += parser.feed(data[at : at + cut])
+    for offset in range(0, len(data), chunk_size):
+        found += parser.feed(data[offset : offset + chunk_size])
     return found + list(parser.end())
 
 
 @pytest.mark.parametrize("cut", [1, 7, 1000])
-def test_frames_keep_their_stream_and_lines_in_parts_stay_in_parts(cut: int) -> None:
+def test_frames_keep_their_stream_and_partial_lines(cut: int) -> None:
     data = frame(1, b"a b\n") + frame(2, b"\xff\n") + frame(1, b"begun ") + frame(1, b"ended\n")
     assert parse(data, cut, tty=False) == [
         LogLine(STAMP, "stdout", b"a b\n"),
@@ -33,7 +33,7 @@ def test_frames_keep_their_stream_and_lines_in_parts_stay_in_parts(cut: int) -> 
 
 
 @pytest.mark.parametrize("cut", [1, 7, 1000])
-def test_a_terminals_output_is_lines_and_what_was_said_last(cut: int) -> None:
+def test_tty_output_is_split_into_lines_and_a_final_partial_line(cut: int) -> None:
     data = b"".join(STAMP.encode() + b" " + text for text in (b"a\r\n", b"\r\n", b"$ "))
     texts = [line.text for line in parse(data, cut, tty=True)]
     assert texts == [b"a\r\n", b"\r\n", b"$ "]
@@ -41,9 +41,9 @@ def test_a_terminals_output_is_lines_and_what_was_said_last(cut: int) -> None:
 
 @pytest.mark.parametrize("cut", [1000, 100_000])
 @pytest.mark.parametrize("size", [16384, 16385, 40_000])
-def test_a_terminals_long_line_comes_in_parts_too(cut: int, size: int) -> None:
+def test_long_tty_line_is_split_into_parts(cut: int, size: int) -> None:
     text = b"x" * size + b"\r\n"
-    parts = [text[at : at + 16384] for at in range(0, len(text), 16384)]
+    parts = [text[offset : offset + 16384] for offset in range(0, len(text), 16384)]
     data = b"".join(STAMP.encode() + b" " + part for part in (*parts, b"y\r\n"))
     found = parse(data, cut, tty=True)
     assert [line.text for line in found] == [*parts, b"y\r\n"]

@@ -109,9 +109,9 @@ def test_secrets_are_in_memory_unless_an_earlier_agent_has_put_them_elsewhere(ro
     files.remove(root)
     place = files.prepare(root, held(it))["keys"]
     assert (place / "key").read_text() == "secret"
-    assert mounting.holder_of(place).type == "tmpfs"
+    assert mounting.mount_of(place).type == "tmpfs"
     other = root.with_name("v")
-    assert mounting.holder_of(files.prepare(other, held(it))["keys"]).type == "tmpfs"
+    assert mounting.mount_of(files.prepare(other, held(it))["keys"]).type == "tmpfs"
     data_dir = root.parents[1]
     assert files.pods(data_dir) == {"u", "v"}
     files.remove(other)
@@ -339,7 +339,7 @@ def test_what_is_mounted_in_a_shared_volume_is_seen_by_all_who_want_to(root: Pat
     it = pod({"volumeMounts": mounted}, volumes=[WORK])
     [bound] = bind(root, it)
     assert bound.propagation == "Bidirectional"
-    assert mounting.holder_of(Path(bound.source)).is_shared
+    assert mounting.mount_of(Path(bound.source)).is_shared
     bind(root, it)
     assert len(mounting.below(root)) == 1
 
