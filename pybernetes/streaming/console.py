@@ -11,12 +11,12 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.transport.http.opening import Socket
 
 PROTOCOL_HEADER = "X-Stream-Protocol-Version"
-"""Where both sides say which protocols over SPDY they speak."""
+"""The header in which client and server negotiate the SPDY subprotocol."""
 
 
 @dataclass(frozen=True, slots=True)
 class Input:
-    """What a client sent."""
+    """One input message from the client."""
 
     channel: int
     """STDIN, RESIZE, or CLOSE: standard input has ended."""
@@ -24,10 +24,10 @@ class Input:
 
 
 class Console(Protocol):
-    """The client's side of a session, whatever it is carried by."""
+    """The client side of an exec or attach session, independent of the transport."""
 
     def inputs(self) -> AsyncGenerator[Input, None]:
-        """Yield what the client sends, until it is gone."""
+        """Yield the client's input until it disconnects."""
         ...
 
     async def send(self, channel: int, data: bytes) -> None:
@@ -35,12 +35,12 @@ class Console(Protocol):
         ...
 
     async def finish(self, status: Json) -> None:
-        """Say how it ended. Raises Disconnected."""
+        """Send the exit status. Raises Disconnected."""
         ...
 
 
 class WebSocketConsole:
-    """A websocket that speaks one of the channel protocols."""
+    """A `Console` over a websocket with one of the channel subprotocols."""
 
     def __init__(self, socket: Socket, start: pb.ExecStart) -> None:
         self._socket = socket
@@ -48,7 +48,6 @@ class WebSocketConsole:
         self._framing = channels.framing(socket.protocol)
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
-        """Yield what the client sends, until it is gone."""
         while (message := await self._socket.receive()) is not None:
             found = self._framing.decode(message)
             if found is None:
@@ -66,12 +65,10 @@ class WebSocketConsole:
         await self.send(first, b"")
 
     async def send(self, channel: int, data: bytes) -> None:
-        """Send output. Raises Disconnected."""
         for message in self._framing.messages(channel, data):
             await self._socket.send(message)
 
     async def finish(self, status: Json) -> None:
-        """Say how it ended. Raises Disconnected."""
         said = self._framing.outcome(status)
         if said:
             await self._socket.send(self._framing.encode(OUTCOME, said))

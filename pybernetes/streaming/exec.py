@@ -21,20 +21,23 @@ from .refusals import translated
 from .spdy_console import SpdyConsole
 
 BEGIN_S = 30.0
-"""How long a node agent may take to start a command."""
+"""Timeout for the node agent to start a command."""
 
 
 class Session:
-    """One session: to a new command, or (without one) to the container's own program."""
+    """An exec session, or an attach session if there is no command."""
 
     def __init__(self, start: pb.ExecStart, protocols: Sequence[str]) -> None:
-        """`protocols` are those of SPDY that the client speaks."""
+        """`protocols` are the SPDY subprotocols that the client offers."""
         self._start = start
         self._protocols = protocols
         self._idle = Idle()
 
     async def run(self, agent: "pb_grpc.NodeAgentAsyncStub", opening: Opening) -> None:
-        """Begin at the agent, then let the client in. Raises ApiError if there is no beginning."""
+        """Start the session at the agent, then upgrade the client.
+
+        Raises ApiError if it cannot start.
+        """
         try:
             async with self._idle.limited():
                 call = await begin(agent, self._start)
@@ -46,7 +49,7 @@ class Session:
             raise _meant(group) from None
 
     async def _meet(self, call: Any, opening: Opening) -> None:
-        """Let the client in, and carry bytes both ways."""
+        """Upgrade the client's connection and relay both ways."""
         if opening.upgrade == "websocket":
             console = WebSocketConsole(opening.websocket(channels.WEBSOCKET_PROTOCOLS), self._start)
             await console.greet()
@@ -60,7 +63,7 @@ class Session:
             receiving.cancel()
 
     async def _converse(self, call: Any, console: Console) -> None:
-        """Carry bytes both ways until the program ends or the client goes."""
+        """Relay both ways until the process exits or the client disconnects."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 inputs = tasks.create_task(self._carry_input(call, console), name="exec-input")
@@ -73,7 +76,7 @@ class Session:
             await console.finish(translated(why).to_status())
 
     async def _carry_input(self, call: Any, console: Console) -> None:
-        """Hand on what the client sends. Raises Disconnected when it has gone."""
+        """Forward the client's input. Raises Disconnected when the client disconnects."""
         start = self._start
         async with aclosing(console.inputs()) as inputs:
             async for each in inputs:
@@ -132,13 +135,13 @@ async def begin(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any
 
 
 async def tell(call: Any, message: pb.ExecInput) -> None:
-    """Hand on a message, or drop it: a program that has ended takes no more."""
+    """Send a message to the agent; drop it if the call has already finished."""
     with suppress(asyncio.InvalidStateError):
         await call.write(message)
 
 
 def _meant(group: ExceptionGroup) -> Exception:
-    """Return the one error of a session that has an answer."""
+    """Return the first RPC or disconnect error in a group, or else the group."""
     for each in group.exceptions:
         if isinstance(each, grpc.aio.AioRpcError | Disconnected):
             return each

@@ -7,13 +7,13 @@ from contextlib import asynccontextmanager
 from pybernetes.transport.http.reply import Disconnected
 
 IDLE_S = 4 * 3600.0
-"""How long nothing may move. As the kubelet."""
+"""The idle timeout; the same as the kubelet's."""
 CALL_S = 365 * 24 * 3600.0
-"""Deadline of the calls behind a session, which ends them itself."""
+"""The gRPC deadline of a session's calls; effectively none, as the session cancels them."""
 
 
 class Idle:
-    """The time limit of one session."""
+    """The idle timeout of one session."""
 
     def __init__(self, limit_s: float = IDLE_S) -> None:
         self._limit_s = limit_s
@@ -21,7 +21,7 @@ class Idle:
 
     @asynccontextmanager
     async def limited(self) -> AsyncGenerator[None, None]:
-        """End what is done here once nothing has moved for too long. Raises Disconnected then."""
+        """Cancel the block and raise Disconnected if the session stays idle for too long."""
         timeout = asyncio.timeout(self._limit_s)
         try:
             async with timeout as self._timeout:
@@ -34,6 +34,6 @@ class Idle:
             self._timeout = None
 
     def moved(self) -> None:
-        """Say that something has moved."""
+        """Record activity, which restarts the timeout."""
         if self._timeout is not None and not self._timeout.expired():
             self._timeout.reschedule(asyncio.get_running_loop().time() + self._limit_s)

@@ -1,9 +1,9 @@
 """kubectl port-forward: many connections to a pod's ports, multiplexed over one.
 
-kubectl speaks SPDY, today inside a websocket and formerly by itself: each connection is a pair of
-streams, one for data and one for what went wrong. Other clients use a websocket with two channels
-for each port, which carry one connection a port.
-Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
+kubectl uses SPDY, tunnelled in a websocket or, in older versions, directly. Each connection is a
+pair of streams, one for data and one for errors. Other clients use a websocket with two channels
+per port, which carry one connection per port. Source: Kubernetes
+staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
 """
 
 import asyncio
@@ -35,9 +35,9 @@ TUNNELLED = f"SPDY/3.1+{PROTOCOL}"
 WEBSOCKET_PROTOCOLS = (TUNNELLED, channels.V4, channels.V4_BASE64)
 
 STREAMS_MAX = 2_000
-"""Two for each connection that is open at once."""
+"""Two streams per open connection."""
 PAIR_S = 30.0
-"""How long after the first stream of a pair its second one may come."""
+"""Timeout for the second stream of a pair to arrive."""
 PORTS_MAX = 100
 QUEUED_MESSAGES_MAX = 64
 
@@ -48,22 +48,22 @@ if TYPE_CHECKING:
 
 
 class Wire(Protocol):
-    """The client's end of one connection."""
+    """The client side of one forwarded connection."""
 
     async def read(self) -> bytes:
-        """Return what came next; b"" when the client sends no more."""
+        """Return the next received bytes, or b"" at EOF."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
+        """Send bytes. Raises Disconnected."""
         ...
 
     async def end(self) -> None:
-        """Send no more. Raises Disconnected."""
+        """Half-close the connection. Raises Disconnected."""
         ...
 
     async def until_broken(self) -> None:
-        """Return when the client has broken off."""
+        """Wait until the client aborts the connection."""
         ...
 
 
@@ -71,14 +71,14 @@ class PortForward:
     """One session to one pod."""
 
     def __init__(self, pod: pb.ForwardStart, ports: Sequence[int], protocols: Sequence[str]):
-        """`ports` and `protocols` are the client's wishes."""
+        """`ports` and `protocols` are those that the client requested."""
         self._pod = pod
         self._ports = ports
         self._protocols = protocols
         self._idle = Idle()
 
     async def run(self, agent: "Agent", opening: Opening) -> None:
-        """Serve until the client goes. Raises ApiError if it cannot begin."""
+        """Serve until the client disconnects. Raises ApiError if the session cannot start."""
         async with self._idle.limited():
             if opening.upgrade != "websocket":
                 await self._run_spdy(agent, self._raw(opening))
@@ -120,7 +120,7 @@ class PortForward:
             log.debug("session aborted", why=str(group.exceptions[0]))
 
     async def _serve(self, agent: "Agent", pair: "_Pair") -> None:
-        """Carry one connection, once both of its streams are there."""
+        """Forward one connection, once both of its streams are open."""
         try:
             try:
                 async with asyncio.timeout(PAIR_S):
@@ -138,7 +138,7 @@ class PortForward:
             log.debug("connection aborted", why=str(error_))
 
     async def _forward(self, agent: "Agent", port: int, wire: Wire) -> str:
-        """Carry one connection to its end; return what went wrong."""
+        """Forward one connection until it ends; return an error message, or ""."""
         start = pb.ForwardStart()
         start.CopyFrom(self._pod)
         start.port = port
@@ -152,7 +152,7 @@ class PortForward:
         return ""
 
     async def _run_channels(self, agent: "Agent", socket: Socket) -> None:
-        """Serve one connection for each port that was named, until the last of them ends."""
+        """Serve one connection per requested port, until the last one ends."""
         framing = channels.framing(socket.protocol)
         wires = [_ChannelWire(socket, framing, 2 * at) for at in range(len(self._ports))]
         serving = []
@@ -177,7 +177,7 @@ class PortForward:
 
 @dataclass(slots=True)
 class _Pair:
-    """The streams of one connection, which come one after the other."""
+    """The data and error streams of one connection, which are opened separately."""
 
     port: int
     streams: dict[str, SpdyStream] = field(default_factory=dict)
@@ -185,12 +185,12 @@ class _Pair:
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, kind: str, stream: SpdyStream) -> None:
-        """Take one of the two."""
+        """Add the data or error stream."""
         self.streams[kind] = stream
         self._changed.set()
 
     async def complete(self) -> tuple[SpdyStream, SpdyStream]:
-        """Return data and error, once both are there."""
+        """Wait for both streams and return (data, error)."""
         while len(self.streams) < 2:
             self._changed.clear()
             await self._changed.wait()
@@ -200,7 +200,7 @@ class _Pair:
 async def _read_channels(
     socket: Socket, framing: channels.Framing, wires: Sequence["_ChannelWire"]
 ) -> None:
-    """Hand what the client sends to the connections; break them off when it goes."""
+    """Dispatch the client's messages to the connections; abort them when it disconnects."""
     while (message := await socket.receive()) is not None:
         found = framing.decode(message)
         if found is not None and found[0] % 2 == 0 and found[0] // 2 < len(wires):
@@ -214,7 +214,7 @@ def _forget(pairs: dict[str, _Pair], key: str, _: object) -> None:
 
 
 class _StreamWire:
-    """A stream of SPDY."""
+    """A `Wire` over a SPDY stream."""
 
     def __init__(self, stream: SpdyStream) -> None:
         self._stream = stream
@@ -227,7 +227,7 @@ class _StreamWire:
 
 
 class _ChannelWire:
-    """A pair of channels of a websocket: nobody can end one half there."""
+    """A `Wire` over a pair of websocket channels, which cannot be half-closed."""
 
     def __init__(self, socket: Socket, framing: channels.Framing, channel: int) -> None:
         self.channel = channel
@@ -249,7 +249,7 @@ class _ChannelWire:
         await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))
 
     async def end(self) -> None:
-        """Break off: the client sees no other end than that of the websocket."""
+        """Abort the connection: the client can only see EOF when the websocket closes."""
         self.broken.set()
 
     async def until_broken(self) -> None:
@@ -257,7 +257,7 @@ class _ChannelWire:
 
 
 async def _carry(wire: Wire, there: Tunnel, idle: Idle) -> None:
-    """Carry bytes both ways until both sides have ended or either has broken off."""
+    """Relay both ways until both sides reach EOF or either aborts."""
     try:
         async with asyncio.TaskGroup() as tasks:
             watch = tasks.create_task(_broken(wire), name="port-forward-watch")
@@ -285,7 +285,7 @@ async def _broken(wire: Wire) -> None:
 
 
 def ports_of(texts: Sequence[str]) -> list[int]:
-    """Return the ports that a query names, commas between them. Raises BadRequest."""
+    """Parse the comma-separated ports of a query. Raises BadRequest."""
     found = []
     for text in ",".join(texts).split(",") if texts else ():
         port = _port(text)
@@ -303,9 +303,9 @@ def _port(text: str) -> int | None:
 
 
 def _request_of(stream: SpdyStream, kind: str) -> str:
-    """Return what both streams of a pair have in common."""
+    """Return the request ID that both streams of a pair share."""
     given = stream.headers.get("requestid")
     if given:
         return given
-    # The eldest clients number nothing: their data stream comes right after the error stream.
+    # Old clients send no request ID: their data stream directly follows the error stream.
     return str(stream.number if kind == "error" else stream.number - 2)

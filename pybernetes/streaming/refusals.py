@@ -19,7 +19,7 @@ _BY_CODE: dict[grpc.StatusCode, type[ApiError]] = {
 
 
 def translated(error: grpc.aio.AioRpcError, node_name: str = "", address: str = "") -> ApiError:
-    """Return what an agent's refusal means to our caller."""
+    """Convert a node agent's gRPC error into an ApiError."""
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_METADATA_KEY:
             return errors.from_status(orjson.loads(value))

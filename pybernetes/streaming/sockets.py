@@ -1,4 +1,4 @@
-"""WebSockets as browsers open them, and send-only WebSockets.
+"""Websocket subprotocols and bearer tokens as browsers send them, and send-only websockets.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/websocket/protocol.go.
 """
@@ -17,22 +17,22 @@ PROTOCOLS: Final = "sec-websocket-protocol"
 
 
 class Request(Protocol):
-    """What is looked at of a request."""
+    """The parts of a request that this module reads."""
 
     upgrade: str
 
     def header(self, name: str) -> str:
-        """Return a header, "" without it."""
+        """Return a header's value, or "" if it is absent."""
         ...
 
 
 def is_wanted(request: Request) -> bool:
-    """Return whether the client wants to speak by websocket."""
+    """Return whether the request is a websocket upgrade."""
     return request.upgrade == "websocket"
 
 
 def bearer(request: Request) -> str:
-    """Return the token among the subprotocols, "" without. Raises Unauthorized."""
+    """Return the bearer token in the subprotocols, or "". Raises Unauthorized."""
     offered = _offered(request)
     found = [each.removeprefix(BEARER) for each in offered if each.startswith(BEARER)]
     if not found:
@@ -48,14 +48,14 @@ def bearer(request: Request) -> str:
 
 
 def protocols(request: Request) -> list[str]:
-    """Return the subprotocols that a client speaks, in its order."""
+    """Return the subprotocols that the client offers, in its order, without the token."""
     return [each for each in _offered(request) if not each.startswith(BEARER)]
 
 
 async def speak(socket: Socket, speech: Coroutine[Any, Any, None]) -> None:
-    """Say something until it is said, or the client has left; what it says means nothing.
+    """Run `sender` until it finishes or the client disconnects, discarding the client's messages.
 
-    Raises Disconnected, and what the speech does.
+    Raises Disconnected, and any error of `sender`.
     """
     try:
         async with asyncio.TaskGroup() as tasks:

@@ -17,62 +17,60 @@ from pybernetes.transport.spdy.connection import (
 from pybernetes.transport.spdy.frames import SpdyError
 
 UNREAD_BYTES_MAX = 1 << 20
-"""Of one stream, before the whole connection waits for whoever should read it."""
+"""Unread bytes of one stream at which the whole connection stops reading."""
 CHUNK_BYTES = 64 << 10
-"""Frames are no larger, so that streams take turns."""
+"""Maximum data frame size, so that streams interleave."""
 
 
 class Pipe(Protocol):
-    """What carries the bytes."""
+    """The underlying byte stream."""
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end."""
+        """Return the next received bytes, or b"" at EOF."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
+        """Send bytes. Raises Disconnected."""
         ...
 
 
 class SocketPipe:
-    """Bytes in the messages of a websocket; where one ends means nothing."""
+    """A `Pipe` over websocket messages; message boundaries are ignored."""
 
     def __init__(self, socket: Socket) -> None:
         self._socket = socket
 
     async def read(self) -> bytes:
-        """Return what came next; b"" at the end."""
         while (message := await self._socket.receive()) is not None:
             if message:
                 return message
         return b""
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
         await self._socket.send(data)
 
 
 class SpdyStream:
-    """One stream that the client has begun."""
+    """A stream that the client opened."""
 
     def __init__(self, owner: "SpdySession", number: int, headers: Mapping[str, str]) -> None:
         self.number = number
         self.headers = headers
         self.is_over = False
-        """The client has sent its last, or has broken off."""
+        """The client has half-closed or reset the stream."""
         self.broken = asyncio.Event()
-        """Set when the client has broken off, or has gone."""
+        """Set when the client resets the stream or disconnects."""
         self._owner = owner
         self._unread = bytearray()
         self._changed = asyncio.Event()
 
     @property
     def is_full(self) -> bool:
-        """Whether so much waits here that nothing more should come."""
+        """Whether the unread data exceeds the limit."""
         return len(self._unread) > UNREAD_BYTES_MAX
 
     async def read(self) -> bytes:
-        """Return what came next; b"" when the client sends no more."""
+        """Return the next received bytes, or b"" at EOF."""
         while not self._unread and not self.is_over:
             self._changed.clear()
             await self._changed.wait()
@@ -82,7 +80,7 @@ class SpdyStream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Send. Raises Disconnected."""
+        """Send bytes. Raises Disconnected."""
         if self.broken.is_set():
             raise Disconnected("the client reset the stream")
         for at in range(0, len(data), CHUNK_BYTES):
@@ -90,32 +88,32 @@ class SpdyStream:
             await self._owner.flush()
 
     async def end(self) -> None:
-        """Send no more. Raises Disconnected."""
+        """Half-close the stream. Raises Disconnected."""
         self._owner.connection.send(self.number, b"", ends=True)
         self._owner.forget_if_over(self.number)
         await self._owner.flush()
 
     async def reset(self, status: int = frames.CANCEL) -> None:
-        """Break off. Raises Disconnected."""
+        """Reset the stream. Raises Disconnected."""
         self._owner.connection.reset(self.number, status)
         self._owner.forget_if_over(self.number)
         self.tear()
         await self._owner.flush()
 
     def feed(self, data: bytes, *, ends: bool) -> None:
-        """Take what came."""
+        """Buffer received data."""
         self._unread += data
         self.is_over = self.is_over or ends
         self._changed.set()
 
     def tear(self) -> None:
-        """Know that nothing more will come or go."""
+        """Mark the stream as aborted and wake its reader."""
         self.broken.set()
         self.feed(b"", ends=True)
 
 
 class SpdySession:
-    """The server's end of a connection."""
+    """The server side of a SPDY connection."""
 
     def __init__(self, pipe: Pipe, *, streams_max: int) -> None:
         self.connection = Connection(is_server=True, streams_max=streams_max)
@@ -124,7 +122,10 @@ class SpdySession:
         self._taken = asyncio.Event()
 
     async def opened(self) -> AsyncGenerator[SpdyStream, None]:
-        """Yield each stream that the client begins, until it is gone. Streams live by this."""
+        """Yield each stream that the client opens, until it disconnects.
+
+        Streams receive data only while this generator is being iterated.
+        """
         try:
             while data := await self._pipe.read():
                 for event in self.connection.receive(data):
@@ -151,19 +152,19 @@ class SpdySession:
                 stream.tear()
 
     async def flush(self) -> None:
-        """Send what is to be sent. Raises Disconnected."""
+        """Write the pending frames. Raises Disconnected."""
         sent = self.connection.take()
         if sent:
             await self._pipe.write(sent)
 
     def forget_if_over(self, number: int) -> None:
-        """Let go of a stream on which nobody sends any more."""
+        """Remove a stream that is closed in both directions."""
         if not self.connection.is_open(number):
             self._streams.pop(number, None)
             self._taken.set()
 
     def taken(self) -> None:
-        """Know that somebody has read."""
+        """Wake the read loop after a stream's data was consumed."""
         self._taken.set()
 
     def _pass_on(self, event: object) -> None:
@@ -179,7 +180,7 @@ class SpdySession:
                     stream.tear()
 
     async def _until_read(self) -> None:
-        """Wait while some stream has too much to read."""
+        """Apply backpressure: wait while any stream has too much unread data."""
         while any(stream.is_full for stream in self._streams.values()):
             self._taken.clear()
             await self._taken.wait()

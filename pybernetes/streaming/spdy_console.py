@@ -29,9 +29,9 @@ from .spdy import SpdySession, SpdyStream
 PROTOCOLS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
 STREAMS_MAX = 8
 STREAMS_S = 30.0
-"""How long the client may take to begin all its streams."""
+"""Timeout for the client to open all of its streams."""
 GOODBYE_S = 5.0
-"""How long the client may take to leave once everything is said."""
+"""How long to wait for the client to disconnect after the exit status."""
 QUEUED_INPUTS_MAX = 16
 
 _CHANNELS = {
@@ -44,10 +44,10 @@ _CHANNELS = {
 
 
 class SpdyConsole:
-    """The client's side of a session over SPDY; `run` has to run meanwhile."""
+    """A `Console` over SPDY; `run` must be running concurrently."""
 
     def __init__(self, opening: Opening, start: pb.ExecStart, wanted: Sequence[str]) -> None:
-        """Grant the upgrade. Raises Forbidden when no protocol is common."""
+        """Accept the upgrade. Raises Forbidden if there is no common protocol."""
         protocol = next((each for each in PROTOCOLS if each in wanted), "")
         if wanted and not protocol:
             raise Forbidden(
@@ -72,7 +72,7 @@ class SpdyConsole:
         self._is_gone = asyncio.Event()
 
     async def run(self) -> None:
-        """Receive until the client goes."""
+        """Accept streams and read input until the client disconnects."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 readers = []
@@ -94,7 +94,7 @@ class SpdyConsole:
                 self._inputs.put_nowait(None)
 
     async def complete(self) -> None:
-        """Return once the client has begun all streams that it needs. Raises Disconnected."""
+        """Wait until the client has opened all required streams. Raises Disconnected."""
         try:
             async with asyncio.timeout(STREAMS_S):
                 while not self._expected <= self._streams.keys():
@@ -106,18 +106,16 @@ class SpdyConsole:
             raise Disconnected("timed out waiting for client streams") from None
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
-        """Yield what the client sends, until it is gone."""
         while (found := await self._inputs.get()) is not None:
             yield found
 
     async def send(self, channel: int, data: bytes) -> None:
-        """Send output. Raises Disconnected."""
         stream = self._streams.get(channel)
         if stream is not None:
             await stream.write(data)
 
     async def finish(self, status: Json) -> None:
-        """Say how it ended, and wait for the client to have heard it. Raises Disconnected."""
+        """Send the exit status, then wait for the client to disconnect. Raises Disconnected."""
         said = outcome_bytes(status, has_status=self._has_status)
         for channel in (STDOUT, STDERR, OUTCOME):
             stream = self._streams.get(channel)

@@ -15,18 +15,18 @@ from pybernetes.transport.http.reply import Disconnected
 from .idle import CALL_S
 
 MESSAGE_BYTES_MAX = 1 << 20
-"""Clients may send much at once; no message to an agent is larger."""
+"""Maximum size of a message to the agent; larger writes are split."""
 CONNECT_S = 30.0
 
 
 class Tunnel:
-    """One connection, its two halves ending each by itself."""
+    """One TCP connection; each direction can be closed independently."""
 
     def __init__(self, call: Any) -> None:
         self._call = call
 
     async def read(self) -> bytes:
-        """Return what came next; b"" when the other side sends no more. Raises Disconnected."""
+        """Return the next received bytes, or b"" at EOF. Raises Disconnected."""
         try:
             while (output := await self._call.read()) is not grpc.aio.EOF:
                 if output.data:
@@ -38,18 +38,19 @@ class Tunnel:
         return b""
 
     async def write(self, data: bytes) -> None:
-        """Send; return once the other side is not far behind. Raises Disconnected."""
+        """Send bytes, with backpressure. Raises Disconnected."""
         for start in range(0, len(data), MESSAGE_BYTES_MAX):
             await self._tell(pb.ForwardInput(data=data[start : start + MESSAGE_BYTES_MAX]))
 
     async def end(self) -> None:
-        """Send no more. Raises Disconnected."""
+        """Half-close the connection. Raises Disconnected."""
         await self._tell(pb.ForwardInput(closed=True))
 
     async def _tell(self, message: pb.ForwardInput) -> None:
         try:
             await self._call.write(message)
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):  # it may have ended before
+        # the call may have finished already
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
             raise await self._broken() from None
 
     async def _broken(self) -> Disconnected:
@@ -60,7 +61,7 @@ class Tunnel:
 async def tunnel(
     agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ForwardStart
 ) -> AsyncGenerator[Tunnel, None]:
-    """Connect for a while. Raises AioRpcError when the agent cannot, ApiError."""
+    """Open a tunnel for the block. Raises AioRpcError or ApiError if the agent cannot connect."""
     call: Any = agent.Forward(timeout=CALL_S)
     try:
         async with asyncio.timeout(CONNECT_S):

@@ -1,4 +1,4 @@
-"""Streams of SPDY over a pipe: one end is ours, the other one a client that the test plays."""
+"""`SpdySession` over an in-memory pipe, with a client that the test drives."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -14,7 +14,7 @@ WAIT_S = 5.0
 
 
 class Played:
-    """A client; what it says is read when the session reads."""
+    """A fake client whose output is queued for the session to read."""
 
     def __init__(self) -> None:
         self.connection = Connection(is_server=False)
@@ -37,7 +37,7 @@ class Played:
 
 
 class Served:
-    """A session that runs, and the streams that came."""
+    """A running session and the streams that it has accepted."""
 
     def __init__(self, client: Played) -> None:
         self.session = SpdySession(client, streams_max=10)

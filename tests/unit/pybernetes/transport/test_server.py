@@ -24,7 +24,7 @@ HEADERS = {
 
 
 class Service:
-    """What the tests call."""
+    """The gRPC service under test."""
 
     def __init__(self) -> None:
         self.cancelled = asyncio.Event()
@@ -81,7 +81,7 @@ class Service:
 
 
 class Client:
-    """Speaks HTTP/2 by hand."""
+    """A frame-level HTTP/2 client."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
@@ -110,7 +110,7 @@ class Client:
         self.writer.write(self.engine.data_to_send())
 
     async def until(self, kind: type, stream_id: int | None = None) -> Any:
-        """Return the first event of a kind that comes."""
+        """Wait for the first event of a type."""
         while True:
             for event in self.events:
                 of = getattr(event, "stream_id", None)
@@ -125,7 +125,7 @@ class Client:
             self.events += self.engine.events()
 
     async def call(self, body: bytes | None, **headers: bytes | None) -> dict[bytes, bytes]:
-        """Send a request; return all headers and trailers of the answer, and the body."""
+        """Send a request; return the response's headers, trailers and body in one dict."""
         stream_id = self.request(body, **headers)
         answer: dict[bytes, bytes] = {b"body": b""}
         while True:

@@ -1,4 +1,4 @@
-"""Names read from certificates are those that `cryptography` finds there."""
+"""The certificate parser agrees with the `cryptography` library."""
 
 import ipaddress
 import subprocess
