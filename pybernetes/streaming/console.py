@@ -49,16 +49,16 @@ class WebSocketConsole:
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
         while (message := await self._socket.receive()) is not None:
-            found = self._framing.decode(message)
-            if found is None:
+            decoded = self._framing.decode(message)
+            if decoded is None:
                 continue
-            channel, data = found
+            channel, data = decoded
             if channel in (STDIN, RESIZE) and data:
                 yield Input(channel, data)
             elif channel == CLOSE and data[:1] == bytes((STDIN,)):
                 yield Input(CLOSE)
 
-    async def greet(self) -> None:
+    async def send_initial_message(self) -> None:
         """Send an empty message on the first channel that the client listens to."""
         start = self._start
         first = STDOUT if start.stdout else STDERR if start.stderr else OUTCOME
@@ -69,6 +69,6 @@ class WebSocketConsole:
             await self._socket.send(message)
 
     async def finish(self, status: Json) -> None:
-        said = self._framing.outcome(status)
-        if said:
-            await self._socket.send(self._framing.encode(OUTCOME, said))
+        payload = self._framing.outcome(status)
+        if payload:
+            await self._socket.send(self._framing.encode(OUTCOME, payload))

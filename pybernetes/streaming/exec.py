@@ -20,7 +20,7 @@ from .idle import CALL_S, Idle
 from .refusals import translated
 from .spdy_console import SpdyConsole
 
-BEGIN_S = 30.0
+START_TIMEOUT_S = 30.0
 """Timeout for the node agent to start a command."""
 
 
@@ -40,42 +40,42 @@ class Session:
         """
         try:
             async with self._idle.limited():
-                call = await begin(agent, self._start)
+                call = await start_session(agent, self._start)
                 try:
-                    await self._meet(call, opening)
+                    await self._upgrade_and_relay(call, opening)
                 finally:
                     call.cancel()
         except ExceptionGroup as group:
-            raise _meant(group) from None
+            raise _primary_error(group) from None
 
-    async def _meet(self, call: Any, opening: Opening) -> None:
+    async def _upgrade_and_relay(self, call: Any, opening: Opening) -> None:
         """Upgrade the client's connection and relay both ways."""
         if opening.upgrade == "websocket":
             console = WebSocketConsole(opening.websocket(channels.WEBSOCKET_PROTOCOLS), self._start)
-            await console.greet()
-            await self._converse(call, console)
+            await console.send_initial_message()
+            await self._relay(call, console)
             return
-        elder = SpdyConsole(opening, self._start, self._protocols)
+        spdy_console = SpdyConsole(opening, self._start, self._protocols)
         async with asyncio.TaskGroup() as tasks:
-            receiving = tasks.create_task(elder.run(), name="exec-receive")
-            await elder.complete()
-            await self._converse(call, elder)
+            receiving = tasks.create_task(spdy_console.run(), name="exec-receive")
+            await spdy_console.complete()
+            await self._relay(call, spdy_console)
             receiving.cancel()
 
-    async def _converse(self, call: Any, console: Console) -> None:
+    async def _relay(self, call: Any, console: Console) -> None:
         """Relay both ways until the process exits or the client disconnects."""
         try:
             async with asyncio.TaskGroup() as tasks:
-                inputs = tasks.create_task(self._carry_input(call, console), name="exec-input")
-                await self._carry_output(call, console)
+                inputs = tasks.create_task(self._relay_input(call, console), name="exec-input")
+                await self._relay_output(call, console)
                 inputs.cancel()
         except ExceptionGroup as group:
-            why = _meant(group)
-            if not isinstance(why, grpc.aio.AioRpcError):
-                raise why from None
-            await console.finish(translated(why).to_status())
+            error = _primary_error(group)
+            if not isinstance(error, grpc.aio.AioRpcError):
+                raise error from None
+            await console.finish(translated(error).to_status())
 
-    async def _carry_input(self, call: Any, console: Console) -> None:
+    async def _relay_input(self, call: Any, console: Console) -> None:
         """Forward the client's input. Raises Disconnected when the client disconnects."""
         start = self._start
         async with aclosing(console.inputs()) as inputs:
@@ -85,17 +85,17 @@ class Session:
                     size = channels.terminal_size(each.data)
                     if size is not None and start.tty:
                         width, height = size
-                        found = pb.TerminalSize(width=width, height=height)
-                        await tell(call, pb.ExecInput(resize=found))
+                        terminal_size = pb.TerminalSize(width=width, height=height)
+                        await send_input(call, pb.ExecInput(resize=terminal_size))
                 elif not start.stdin:
                     continue
                 elif each.channel == STDIN:
-                    await tell(call, pb.ExecInput(stdin=each.data))
+                    await send_input(call, pb.ExecInput(stdin=each.data))
                 else:
-                    await tell(call, pb.ExecInput(stdin_closed=True))
+                    await send_input(call, pb.ExecInput(stdin_closed=True))
         raise Disconnected("the client disconnected")
 
-    async def _carry_output(self, call: Any, console: Console) -> None:
+    async def _relay_output(self, call: Any, console: Console) -> None:
         start = self._start
         while (output := await call.read()) is not grpc.aio.EOF:
             self._idle.moved()
@@ -112,35 +112,35 @@ class Session:
                     return
 
 
-async def begin(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
+async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
     """Start a session at a node agent and return its call. Raises ApiError, AioRpcError."""
     is_exec = bool(start.command)
     call: Any = (agent.Exec if is_exec else agent.Attach)(timeout=CALL_S)
-    is_begun = False
+    has_started = False
     try:
         await call.write(pb.ExecInput(start=start))
-        async with asyncio.timeout(BEGIN_S):
+        async with asyncio.timeout(START_TIMEOUT_S):
             first = await call.read()
         if first is grpc.aio.EOF:
             raise Internal("the node agent closed the session before it started")
         if first.exit.error:
             raise Internal(f"unable to upgrade connection: {first.exit.error}")
-        is_begun = True
+        has_started = True
     except TimeoutError:
         raise Timeout("timed out waiting for the node agent to start the session") from None
     finally:
-        if not is_begun:
+        if not has_started:
             call.cancel()
     return call
 
 
-async def tell(call: Any, message: pb.ExecInput) -> None:
+async def send_input(call: Any, message: pb.ExecInput) -> None:
     """Send a message to the agent; drop it if the call has already finished."""
     with suppress(asyncio.InvalidStateError):
         await call.write(message)
 
 
-def _meant(group: ExceptionGroup) -> Exception:
+def _primary_error(group: ExceptionGroup) -> Exception:
     """Return the first RPC or disconnect error in a group, or else the group."""
     for each in group.exceptions:
         if isinstance(each, grpc.aio.AioRpcError | Disconnected):

@@ -33,7 +33,7 @@ class Idle:
         finally:
             self._timeout = None
 
-    def moved(self) -> None:
+    def touch(self) -> None:
         """Record activity, which restarts the timeout."""
         if self._timeout is not None and not self._timeout.expired():
             self._timeout.reschedule(asyncio.get_running_loop().time() + self._limit_s)

@@ -36,7 +36,7 @@ WEBSOCKET_PROTOCOLS = (TUNNELLED, channels.V4, channels.V4_BASE64)
 
 STREAMS_MAX = 2_000
 """Two streams per open connection."""
-PAIR_S = 30.0
+PAIR_TIMEOUT_S = 30.0
 """Timeout for the second stream of a pair to arrive."""
 PORTS_MAX = 100
 QUEUED_MESSAGES_MAX = 64
@@ -105,13 +105,13 @@ class PortForward:
                     if kind not in ("data", "error") or port is None:
                         await stream.reset(frames.PROTOCOL_ERROR)
                         continue
-                    key = _request_of(stream, kind)
+                    key = _request_id(stream, kind)
                     pair = pairs.get(key)
                     if pair is None:
                         pair = pairs[key] = _Pair(port)
                         serving = self._serve(agent, pair)
                         pair.task = tasks.create_task(serving, name="port-forward")
-                        pair.task.add_done_callback(partial(_forget, pairs, key))
+                        pair.task.add_done_callback(partial(_remove_pair, pairs, key))
                     pair.add(kind, stream)
                 for pair in pairs.values():
                     if pair.task is not None:
@@ -123,15 +123,15 @@ class PortForward:
         """Forward one connection, once both of its streams are open."""
         try:
             try:
-                async with asyncio.timeout(PAIR_S):
+                async with asyncio.timeout(PAIR_TIMEOUT_S):
                     data, error = await pair.complete()
             except TimeoutError:
                 for stream in pair.streams.values():
                     await stream.reset(frames.PROTOCOL_ERROR)
                 return
-            why = await self._forward(agent, pair.port, _StreamWire(data))
-            if why:
-                await error.write(why.encode())
+            message = await self._forward(agent, pair.port, _StreamWire(data))
+            if message:
+                await error.write(message.encode())
             await data.end()
             await error.end()
         except Disconnected as error_:
@@ -143,8 +143,8 @@ class PortForward:
         start.CopyFrom(self._pod)
         start.port = port
         try:
-            async with tunnel(agent, start) as there:
-                await _carry(wire, there, self._idle)
+            async with tunnel(agent, start) as upstream:
+                await _relay(wire, upstream, self._idle)
         except (ApiError, grpc.aio.AioRpcError) as error:
             text = error.message if isinstance(error, ApiError) else error.details()
             log.info("port-forward failed", pod=start.pod, port=port, why=text)
@@ -167,10 +167,10 @@ class PortForward:
             reading.cancel()
 
     async def _serve_channel(self, agent: "Agent", wire: "_ChannelWire", port: int) -> None:
-        why = await self._forward(agent, port, wire)
-        if why:
+        message = await self._forward(agent, port, wire)
+        if message:
             try:
-                await wire.tell_error(why)
+                await wire.send_error(message)
             except Disconnected:
                 return
 
@@ -209,7 +209,7 @@ async def _read_channels(
         wire.broken.set()
 
 
-def _forget(pairs: dict[str, _Pair], key: str, _: object) -> None:
+def _remove_pair(pairs: dict[str, _Pair], key: str, _: object) -> None:
     pairs.pop(key, None)
 
 
@@ -245,7 +245,7 @@ class _ChannelWire:
         for message in self._framing.messages(self.channel, data):
             await self._socket.send(message)
 
-    async def tell_error(self, text: str) -> None:
+    async def send_error(self, text: str) -> None:
         await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))
 
     async def end(self) -> None:
@@ -256,13 +256,13 @@ class _ChannelWire:
         await self.broken.wait()
 
 
-async def _carry(wire: Wire, there: Tunnel, idle: Idle) -> None:
+async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
     """Relay both ways until both sides reach EOF or either aborts."""
     try:
         async with asyncio.TaskGroup() as tasks:
-            watch = tasks.create_task(_broken(wire), name="port-forward-watch")
-            sending = tasks.create_task(_send(wire, there, idle), name="port-forward-send")
-            while data := await there.read():
+            watch = tasks.create_task(_raise_on_abort(wire), name="port-forward-watch")
+            sending = tasks.create_task(_send(wire, upstream, idle), name="port-forward-send")
+            while data := await upstream.read():
                 idle.moved()
                 await wire.write(data)
             await wire.end()
@@ -272,14 +272,14 @@ async def _carry(wire: Wire, there: Tunnel, idle: Idle) -> None:
         log.debug("connection aborted", why=str(group.exceptions[0]))
 
 
-async def _send(wire: Wire, there: Tunnel, idle: Idle) -> None:
+async def _send(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
     while data := await wire.read():
         idle.moved()
-        await there.write(data)
-    await there.end()
+        await upstream.write(data)
+    await upstream.end()
 
 
-async def _broken(wire: Wire) -> None:
+async def _raise_on_abort(wire: Wire) -> None:
     await wire.until_broken()
     raise Disconnected("the client aborted the connection")
 
@@ -302,10 +302,10 @@ def _port(text: str) -> int | None:
     return port if 0 < port < 1 << 16 else None
 
 
-def _request_of(stream: SpdyStream, kind: str) -> str:
+def _request_id(stream: SpdyStream, kind: str) -> str:
     """Return the request ID that both streams of a pair share."""
-    given = stream.headers.get("requestid")
-    if given:
-        return given
+    request_id = stream.headers.get("requestid")
+    if request_id:
+        return request_id
     # Old clients send no request ID: their data stream directly follows the error stream.
     return str(stream.number if kind == "error" else stream.number - 2)

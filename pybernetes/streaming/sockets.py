@@ -26,7 +26,7 @@ class Request(Protocol):
         ...
 
 
-def is_wanted(request: Request) -> bool:
+def is_websocket_request(request: Request) -> bool:
     """Return whether the request is a websocket upgrade."""
     return request.upgrade == "websocket"
 
@@ -52,26 +52,26 @@ def protocols(request: Request) -> list[str]:
     return [each for each in _offered(request) if not each.startswith(BEARER)]
 
 
-async def speak(socket: Socket, speech: Coroutine[Any, Any, None]) -> None:
+async def run_send_only(socket: Socket, sender: Coroutine[Any, Any, None]) -> None:
     """Run `sender` until it finishes or the client disconnects, discarding the client's messages.
 
     Raises Disconnected, and any error of `sender`.
     """
     try:
         async with asyncio.TaskGroup() as tasks:
-            ends = {tasks.create_task(speech), tasks.create_task(_until_gone(socket))}
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-            for end in ends:
-                end.cancel()
+            running = {tasks.create_task(sender), tasks.create_task(_discard_until_closed(socket))}
+            await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            for task in running:
+                task.cancel()
     except ExceptionGroup as group:
         raise group.exceptions[0] from None
 
 
-async def _until_gone(socket: Socket) -> None:
+async def _discard_until_closed(socket: Socket) -> None:
     while await socket.receive() is not None:
         continue
 
 
 def _offered(request: Request) -> list[str]:
-    wanted = request.header(PROTOCOLS).split(",")
-    return [each.strip() for each in wanted if each.strip()]
+    names = request.header(PROTOCOLS).split(",")
+    return [each.strip() for each in names if each.strip()]

@@ -56,7 +56,7 @@ class SpdyStream:
     def __init__(self, owner: "SpdySession", number: int, headers: Mapping[str, str]) -> None:
         self.number = number
         self.headers = headers
-        self.is_over = False
+        self.is_eof = False
         """The client has half-closed or reset the stream."""
         self.broken = asyncio.Event()
         """Set when the client resets the stream or disconnects."""
@@ -71,12 +71,12 @@ class SpdyStream:
 
     async def read(self) -> bytes:
         """Return the next received bytes, or b"" at EOF."""
-        while not self._unread and not self.is_over:
+        while not self._unread and not self.is_eof:
             self._changed.clear()
             await self._changed.wait()
         data = bytes(self._unread)
         self._unread.clear()
-        self._owner.taken()
+        self._owner.on_consumed()
         return data
 
     async def write(self, data: bytes) -> None:
@@ -90,23 +90,23 @@ class SpdyStream:
     async def end(self) -> None:
         """Half-close the stream. Raises Disconnected."""
         self._owner.connection.send(self.number, b"", ends=True)
-        self._owner.forget_if_over(self.number)
+        self._owner.remove_if_closed(self.number)
         await self._owner.flush()
 
     async def reset(self, status: int = frames.CANCEL) -> None:
         """Reset the stream. Raises Disconnected."""
         self._owner.connection.reset(self.number, status)
-        self._owner.forget_if_over(self.number)
-        self.tear()
+        self._owner.remove_if_closed(self.number)
+        self.abort()
         await self._owner.flush()
 
     def feed(self, data: bytes, *, ends: bool) -> None:
         """Buffer received data."""
         self._unread += data
-        self.is_over = self.is_over or ends
+        self.is_eof = self.is_eof or ends
         self._changed.set()
 
-    def tear(self) -> None:
+    def abort(self) -> None:
         """Mark the stream as aborted and wake its reader."""
         self.broken.set()
         self.feed(b"", ends=True)
@@ -119,7 +119,7 @@ class SpdySession:
         self.connection = Connection(is_server=True, streams_max=streams_max)
         self._pipe = pipe
         self._streams: dict[int, SpdyStream] = {}
-        self._taken = asyncio.Event()
+        self._consumed = asyncio.Event()
 
     async def opened(self) -> AsyncGenerator[SpdyStream, None]:
         """Yield each stream that the client opens, until it disconnects.
@@ -132,7 +132,7 @@ class SpdySession:
                     match event:
                         case StreamOpened():
                             stream = SpdyStream(self, event.stream, event.headers)
-                            stream.is_over = event.ends
+                            stream.is_eof = event.ends
                             self._streams[event.stream] = stream
                             self.connection.reply(event.stream)
                             await self.flush()
@@ -140,16 +140,16 @@ class SpdySession:
                         case GoAwayReceived():
                             continue
                         case _:
-                            self._pass_on(event)
+                            self._dispatch(event)
                 await self.flush()
-                await self._until_read()
+                await self._wait_for_readers()
         except SpdyError as error:
             self.connection.go_away(frames.PROTOCOL_ERROR)
             await self.flush()
             raise Disconnected(str(error)) from None
         finally:
             for stream in self._streams.values():
-                stream.tear()
+                stream.abort()
 
     async def flush(self) -> None:
         """Write the pending frames. Raises Disconnected."""
@@ -157,30 +157,30 @@ class SpdySession:
         if sent:
             await self._pipe.write(sent)
 
-    def forget_if_over(self, number: int) -> None:
+    def remove_if_closed(self, number: int) -> None:
         """Remove a stream that is closed in both directions."""
         if not self.connection.is_open(number):
             self._streams.pop(number, None)
-            self._taken.set()
+            self._consumed.set()
 
-    def taken(self) -> None:
+    def on_consumed(self) -> None:
         """Wake the read loop after a stream's data was consumed."""
-        self._taken.set()
+        self._consumed.set()
 
-    def _pass_on(self, event: object) -> None:
+    def _dispatch(self, event: object) -> None:
         match event:
             case DataReceived():
                 stream = self._streams.get(event.stream)
                 if stream is not None:
                     stream.feed(event.data, ends=event.ends)
-                    self.forget_if_over(event.stream)
+                    self.remove_if_closed(event.stream)
             case StreamReset():
                 stream = self._streams.pop(event.stream, None)
                 if stream is not None:
-                    stream.tear()
+                    stream.abort()
 
-    async def _until_read(self) -> None:
+    async def _wait_for_readers(self) -> None:
         """Apply backpressure: wait while any stream has too much unread data."""
         while any(stream.is_full for stream in self._streams.values()):
-            self._taken.clear()
-            await self._taken.wait()
+            self._consumed.clear()
+            await self._consumed.wait()

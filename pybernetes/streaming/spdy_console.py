@@ -28,9 +28,9 @@ from .spdy import SpdySession, SpdyStream
 
 PROTOCOLS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
 STREAMS_MAX = 8
-STREAMS_S = 30.0
+STREAM_CREATION_TIMEOUT_S = 30.0
 """Timeout for the client to open all of its streams."""
-GOODBYE_S = 5.0
+CLOSE_TIMEOUT_S = 5.0
 """How long to wait for the client to disconnect after the exit status."""
 QUEUED_INPUTS_MAX = 16
 
@@ -46,30 +46,30 @@ _CHANNELS = {
 class SpdyConsole:
     """A `Console` over SPDY; `run` must be running concurrently."""
 
-    def __init__(self, opening: Opening, start: pb.ExecStart, wanted: Sequence[str]) -> None:
+    def __init__(self, opening: Opening, start: pb.ExecStart, offered: Sequence[str]) -> None:
         """Accept the upgrade. Raises Forbidden if there is no common protocol."""
-        protocol = next((each for each in PROTOCOLS if each in wanted), "")
-        if wanted and not protocol:
+        protocol = next((each for each in PROTOCOLS if each in offered), "")
+        if offered and not protocol:
             raise Forbidden(
                 f"unable to upgrade: unable to negotiate protocol: client supports "
-                f"[{' '.join(wanted)}], server accepts [{' '.join(PROTOCOLS)}]"
+                f"[{' '.join(offered)}], server accepts [{' '.join(PROTOCOLS)}]"
             )
         self._has_status = protocol == PROTOCOLS[0]
         self._expected = {OUTCOME}
-        for channel, is_wanted in (
+        for channel, is_requested in (
             (STDIN, start.stdin),
             (STDOUT, start.stdout),
             (STDERR, start.stderr),
             (RESIZE, start.tty and protocol in PROTOCOLS[:2]),
         ):
-            if is_wanted:
+            if is_requested:
                 self._expected.add(channel)
         headers = [(PROTOCOL_HEADER, protocol)] if protocol else []
         self._session = SpdySession(opening.raw(headers), streams_max=STREAMS_MAX)
         self._streams: dict[int, SpdyStream] = {}
         self._inputs: asyncio.Queue[Input | None] = asyncio.Queue(QUEUED_INPUTS_MAX)
         self._changed = asyncio.Event()
-        self._is_gone = asyncio.Event()
+        self._disconnected = asyncio.Event()
 
     async def run(self) -> None:
         """Accept streams and read input until the client disconnects."""
@@ -88,7 +88,7 @@ class SpdyConsole:
                 for reader in readers:
                     reader.cancel()
         finally:
-            self._is_gone.set()
+            self._disconnected.set()
             self._changed.set()
             with suppress(asyncio.QueueFull):
                 self._inputs.put_nowait(None)
@@ -96,9 +96,9 @@ class SpdyConsole:
     async def complete(self) -> None:
         """Wait until the client has opened all required streams. Raises Disconnected."""
         try:
-            async with asyncio.timeout(STREAMS_S):
+            async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):
                 while not self._expected <= self._streams.keys():
-                    if self._is_gone.is_set():
+                    if self._disconnected.is_set():
                         raise Disconnected("the client disconnected")
                     self._changed.clear()
                     await self._changed.wait()
@@ -106,8 +106,8 @@ class SpdyConsole:
             raise Disconnected("timed out waiting for client streams") from None
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
-        while (found := await self._inputs.get()) is not None:
-            yield found
+        while (item := await self._inputs.get()) is not None:
+            yield item
 
     async def send(self, channel: int, data: bytes) -> None:
         stream = self._streams.get(channel)
@@ -116,16 +116,16 @@ class SpdyConsole:
 
     async def finish(self, status: Json) -> None:
         """Send the exit status, then wait for the client to disconnect. Raises Disconnected."""
-        said = outcome_bytes(status, has_status=self._has_status)
+        payload = outcome_bytes(status, has_status=self._has_status)
         for channel in (STDOUT, STDERR, OUTCOME):
             stream = self._streams.get(channel)
             if stream is not None:
-                if channel == OUTCOME and said:
-                    await stream.write(said)
+                if channel == OUTCOME and payload:
+                    await stream.write(payload)
                 await stream.end()
         with suppress(TimeoutError):
-            async with asyncio.timeout(GOODBYE_S):
-                await self._is_gone.wait()
+            async with asyncio.timeout(CLOSE_TIMEOUT_S):
+                await self._disconnected.wait()
 
     async def _read(self, channel: int, stream: SpdyStream) -> None:
         while data := await stream.read():

@@ -34,26 +34,26 @@ class Tunnel:
                 if output.closed:
                     return b""
         except grpc.aio.AioRpcError:
-            raise await self._broken() from None
+            raise await self._disconnect_error() from None
         return b""
 
     async def write(self, data: bytes) -> None:
         """Send bytes, with backpressure. Raises Disconnected."""
         for start in range(0, len(data), MESSAGE_BYTES_MAX):
-            await self._tell(pb.ForwardInput(data=data[start : start + MESSAGE_BYTES_MAX]))
+            await self._send(pb.ForwardInput(data=data[start : start + MESSAGE_BYTES_MAX]))
 
     async def end(self) -> None:
         """Half-close the connection. Raises Disconnected."""
-        await self._tell(pb.ForwardInput(closed=True))
+        await self._send(pb.ForwardInput(closed=True))
 
-    async def _tell(self, message: pb.ForwardInput) -> None:
+    async def _send(self, message: pb.ForwardInput) -> None:
         try:
             await self._call.write(message)
         # the call may have finished already
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            raise await self._broken() from None
+            raise await self._disconnect_error() from None
 
-    async def _broken(self) -> Disconnected:
+    async def _disconnect_error(self) -> Disconnected:
         return Disconnected(await self._call.details() or (await self._call.code()).name)
 
 

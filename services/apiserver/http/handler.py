@@ -219,7 +219,7 @@ class Handler:
         """Return the authenticated or impersonated user. Raises Unauthorized or Forbidden."""
         headers = request.headers
         peer, token = request.peer, ""
-        if sockets.is_wanted(request) and peer.certificate is None:
+        if sockets.is_websocket_request(request) and peer.certificate is None:
             token = sockets.bearer(request)
         try:
             user = await self._callers.identify(peer, headers, request.path, token)
@@ -309,7 +309,7 @@ class Handler:
             send_initial_events=query.optional_flag("sendInitialEvents"),
             timeout_s=query.number("timeoutSeconds") or 0,
         )
-        is_websocket = sockets.is_wanted(request)
+        is_websocket = sockets.is_websocket_request(request)
         try:
             watch = await self._operations.watch(target, request_options.selectors(query), options)
         except (Gone, Timeout) as error:

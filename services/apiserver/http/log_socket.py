@@ -30,7 +30,7 @@ def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
     async def run(opening: Opening) -> None:
         async with aclosing(log):
             socket = opening.websocket(offered or PROTOCOLS)
-            await sockets.speak(socket, _send_log(socket, log))
+            await sockets.run_send_only(socket, _send_log(socket, log))
 
     return Upgrade(run)
 

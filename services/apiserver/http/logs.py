@@ -36,7 +36,9 @@ async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
     if log is None:
         return Response(204, b"", TEXT_TYPE)
     return (
-        log_socket.upgrade(request, log) if sockets.is_wanted(request) else Stream(log, TEXT_TYPE)
+        log_socket.upgrade(request, log)
+        if sockets.is_websocket_request(request)
+        else Stream(log, TEXT_TYPE)
     )
 
 

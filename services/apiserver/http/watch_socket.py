@@ -21,7 +21,7 @@ def upgrade(request: Request, watch: Watch, encoder: WatchEncoder, content_type:
         try:
             socket = opening.websocket(protocols)
             sending = _send_events(socket, watch, encoder, is_text=content_type == JSON_TYPE)
-            await sockets.speak(socket, sending)
+            await sockets.run_send_only(socket, sending)
         finally:
             watch.close()
 

@@ -106,7 +106,7 @@ class PodStreams:
             node, start = console_start(pod, query, is_exec=is_exec)
             idle = Idle()
             async with self._nodes.agent(node) as agent, idle.limited():
-                session = await sessions.begin(agent, start)
+                session = await sessions.start_session(agent, start)
                 try:
                     await call.start_stream(SWITCHING_PROTOCOLS)
                     await _relay(
@@ -126,13 +126,13 @@ class PodStreams:
                 size = node_pb.TerminalSize(
                     width=request.resize.width, height=request.resize.height
                 )
-                await sessions.tell(session, node_pb.ExecInput(resize=size))
+                await sessions.send_input(session, node_pb.ExecInput(resize=size))
             elif not start.stdin:
                 raise BadRequest("stdin requires start.stdin")
             else:
-                await sessions.tell(session, node_pb.ExecInput(stdin=request.stdin))
+                await sessions.send_input(session, node_pb.ExecInput(stdin=request.stdin))
         if start.stdin:
-            await sessions.tell(session, node_pb.ExecInput(stdin_closed=True))
+            await sessions.send_input(session, node_pb.ExecInput(stdin_closed=True))
 
     async def _forward(self, _: Any, context: Context) -> None:
         given = await self._start(context)

@@ -96,4 +96,4 @@ async def serve(
 
 
 def _token_of_socket(request: Request) -> str:
-    return sockets.bearer(request) if sockets.is_wanted(request) else ""
+    return sockets.bearer(request) if sockets.is_websocket_request(request) else ""

@@ -13,33 +13,33 @@ from pybernetes.transport.spdy.connection import Connection, DataReceived, GoAwa
 WAIT_S = 5.0
 
 
-class Played:
+class FakeClient:
     """A fake client whose output is queued for the session to read."""
 
     def __init__(self) -> None:
         self.connection = Connection(is_server=False)
-        self.heard: list[object] = []
+        self.events: list[object] = []
         self.reads = 0
-        self._said: asyncio.Queue[bytes] = asyncio.Queue()
+        self._outgoing: asyncio.Queue[bytes] = asyncio.Queue()
 
     async def read(self) -> bytes:
         self.reads += 1
-        return await self._said.get()
+        return await self._outgoing.get()
 
     async def write(self, data: bytes) -> None:
-        self.heard += self.connection.receive(data)
+        self.events += self.connection.receive(data)
 
-    def say(self) -> None:
-        self._said.put_nowait(self.connection.take())
+    def flush(self) -> None:
+        self._outgoing.put_nowait(self.connection.take())
 
-    def say_raw(self, data: bytes) -> None:
-        self._said.put_nowait(data)
+    def send_raw(self, data: bytes) -> None:
+        self._outgoing.put_nowait(data)
 
 
-class Served:
+class RunningSession:
     """A running session and the streams that it has accepted."""
 
-    def __init__(self, client: Played) -> None:
+    def __init__(self, client: FakeClient) -> None:
         self.session = SpdySession(client, streams_max=10)
         self.streams: asyncio.Queue[SpdyStream] = asyncio.Queue()
         self.failures: list[Exception] = []
@@ -53,83 +53,87 @@ class Served:
 
 
 @pytest.fixture
-async def both() -> AsyncIterator[tuple[Played, Served]]:
-    client = Played()
-    served = Served(client)
+async def client_and_session() -> AsyncIterator[tuple[FakeClient, RunningSession]]:
+    client = FakeClient()
+    served = RunningSession(client)
     async with asyncio.timeout(WAIT_S), asyncio.TaskGroup() as tasks:
         running = tasks.create_task(served.run())
         yield client, served
         running.cancel()
 
 
-async def settled() -> None:
+async def run_pending_tasks() -> None:
     for _ in range(10):
         await asyncio.sleep(0)
 
 
-async def test_a_stream_carries_bytes_both_ways(both: tuple[Played, Served]) -> None:
-    client, served = both
+async def test_a_stream_carries_bytes_both_ways(
+    client_and_session: tuple[FakeClient, RunningSession],
+) -> None:
+    client, served = client_and_session
     number = client.connection.open({"streamtype": "data"})
     client.connection.send(number, b"ping", ends=True)
-    client.say()
+    client.flush()
     stream = await served.streams.get()
     assert await stream.read() == b"ping"
     assert await stream.read() == b""
     await stream.write(b"pong")
     await stream.end()
-    assert client.heard[1:] == [
+    assert client.events[1:] == [
         DataReceived(number, b"pong", ends=False),
         DataReceived(number, b"", ends=True),
     ]
     assert served.session.connection.streams_open == 0
 
 
-async def test_who_resets_a_stream_wakes_its_reader_and_stops_its_writer(
-    both: tuple[Played, Served],
+async def test_stream_reset_wakes_the_reader_and_fails_the_writer(
+    client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = both
+    client, served = client_and_session
     number = client.connection.open({})
-    client.say()
+    client.flush()
     stream = await served.streams.get()
     client.connection.reset(number)
-    client.say()
+    client.flush()
     assert await stream.read() == b""
     assert stream.broken.is_set()
     with pytest.raises(Disconnected):
         await stream.write(b"late")
 
 
-async def test_nothing_more_is_read_while_a_stream_has_too_much(
-    both: tuple[Played, Served],
+async def test_full_stream_pauses_reading_from_the_connection(
+    client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = both
+    client, served = client_and_session
     number = client.connection.open({})
     client.connection.send(number, b"x" * (UNREAD_BYTES_MAX + 1))
-    client.say()
+    client.flush()
     stream = await served.streams.get()
     client.connection.send(number, b"rest", ends=True)
-    client.say()
-    await settled()
+    client.flush()
+    await run_pending_tasks()
     assert client.reads == 1
     assert len(await stream.read()) == UNREAD_BYTES_MAX + 1
     assert await stream.read() == b"rest"
 
 
-async def test_streams_end_with_the_client(both: tuple[Played, Served]) -> None:
-    client, served = both
+async def test_client_disconnect_aborts_its_streams(
+    client_and_session: tuple[FakeClient, RunningSession],
+) -> None:
+    client, served = client_and_session
     client.connection.open({})
-    client.say()
+    client.flush()
     stream = await served.streams.get()
-    client.say_raw(b"")
+    client.send_raw(b"")
     assert await stream.read() == b""
     assert stream.broken.is_set()
 
 
-async def test_a_client_that_breaks_the_rules_is_told_and_left(
-    both: tuple[Played, Served],
+async def test_protocol_violation_gets_goaway_and_ends_the_session(
+    client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = both
-    client.say_raw(frames.data(7, b"never opened"))
-    await settled()
-    assert client.heard == [GoAwayReceived(frames.PROTOCOL_ERROR)]
+    client, served = client_and_session
+    client.send_raw(frames.data(7, b"never opened"))
+    await run_pending_tasks()
+    assert client.events == [GoAwayReceived(frames.PROTOCOL_ERROR)]
     assert len(served.failures) == 1

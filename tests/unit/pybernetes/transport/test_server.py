@@ -37,7 +37,7 @@ class Service:
         return request
 
     @light
-    async def pieces(self, request: bytes, context: Any) -> list[bytes]:
+    async def chunks(self, request: bytes, context: Any) -> list[bytes]:
         return [request] * int(request)
 
     async def wait(self, request: bytes, context: Any) -> bytes:
@@ -57,7 +57,7 @@ class Service:
             await context.write(bytes(100_000))
             self.written += 1
 
-    async def tell(self, request: bytes, context: Any) -> Any:
+    async def write_now(self, request: bytes, context: Any) -> Any:
         while context.write_now(bytes(100_000)):
             self.written += 1
         await context.write(b"waited")
@@ -71,11 +71,11 @@ class Service:
     def handlers(self) -> dict[str, Any]:
         return {
             "Echo": grpc.unary_unary_rpc_method_handler(self.echo),
-            "Pieces": grpc.unary_unary_rpc_method_handler(self.pieces),
+            "Chunks": grpc.unary_unary_rpc_method_handler(self.chunks),
             "Wait": grpc.unary_unary_rpc_method_handler(self.wait),
             "WaitLight": grpc.unary_unary_rpc_method_handler(self.wait_light),
             "Flood": grpc.unary_stream_rpc_method_handler(self.flood),
-            "Tell": grpc.unary_stream_rpc_method_handler(self.tell),
+            "WriteNow": grpc.unary_stream_rpc_method_handler(self.write_now),
             "Sink": grpc.stream_unary_rpc_method_handler(self.sink),
         }
 
@@ -113,8 +113,8 @@ class Client:
         """Wait for the first event of a type."""
         while True:
             for event in self.events:
-                of = getattr(event, "stream_id", None)
-                if isinstance(event, kind) and stream_id in (None, of):
+                event_stream_id = getattr(event, "stream_id", None)
+                if isinstance(event, kind) and stream_id in (None, event_stream_id):
                     self.events.remove(event)
                     return event
             self.flush()
@@ -127,16 +127,16 @@ class Client:
     async def call(self, body: bytes | None, **headers: bytes | None) -> dict[bytes, bytes]:
         """Send a request; return the response's headers, trailers and body in one dict."""
         stream_id = self.request(body, **headers)
-        answer: dict[bytes, bytes] = {b"body": b""}
+        response: dict[bytes, bytes] = {b"body": b""}
         while True:
             event = await self.until(ngh2.Event, stream_id)
             if isinstance(event, ngh2.ResponseReceived | ngh2.TrailersReceived):
-                answer |= dict(event.headers)
+                response |= dict(event.headers)
             elif isinstance(event, ngh2.DataReceived):
-                answer[b"body"] += event.data
+                response[b"body"] += event.data
                 self.engine.acknowledge_received_data(len(event.data), stream_id)
             elif isinstance(event, ngh2.StreamClosed):
-                return answer
+                return response
 
 
 @asynccontextmanager
@@ -158,20 +158,20 @@ def framed(message: bytes, flag: int = 0) -> bytes:
     return prefix(flag, len(message)) + message
 
 
-async def test_a_call_is_answered() -> None:
+async def test_unary_call_returns_its_response() -> None:
     async with serving() as (_, _, client):
-        answer = await client.call(framed(b"hello"))
-        assert answer[b":status"] == b"200"
-        assert answer[b"grpc-status"] == b"0"
-        assert answer[b"body"] == framed(b"hello")
+        response = await client.call(framed(b"hello"))
+        assert response[b":status"] == b"200"
+        assert response[b"grpc-status"] == b"0"
+        assert response[b"body"] == framed(b"hello")
 
 
 @pytest.mark.parametrize("count", [b"3", b"20000"])
-async def test_a_response_may_come_in_pieces(count: bytes) -> None:
+async def test_response_may_be_a_list_of_chunks(count: bytes) -> None:
     async with serving() as (_, _, client):
-        answer = await client.call(framed(count), path=b"/t.T/Pieces")
-        assert answer[b"body"] == framed(count * int(count))
-        assert answer[b"grpc-status"] == b"0"
+        response = await client.call(framed(count), path=b"/t.T/Chunks")
+        assert response[b"body"] == framed(count * int(count))
+        assert response[b"grpc-status"] == b"0"
 
 
 @pytest.mark.parametrize(
@@ -202,16 +202,16 @@ async def test_a_response_may_come_in_pieces(count: bytes) -> None:
         (prefix(0, 1 << 30), {}, {b"grpc-status": b"8"}),
     ],
 )
-async def test_a_request_that_breaks_a_rule_gets_its_answer_and_no_other_does(
+async def test_invalid_request_gets_an_error_and_the_connection_survives(
     body: bytes | None, headers: dict[str, Any], expected: dict[bytes, bytes]
 ) -> None:
     async with serving() as (_, _, client):
-        answer = await client.call(body, **headers)
-        assert {key: answer.get(key) for key in expected} == expected
+        response = await client.call(body, **headers)
+        assert {key: response.get(key) for key in expected} == expected
         assert (await client.call(framed(b"next")))[b"grpc-status"] == b"0"
 
 
-async def test_a_message_in_many_pieces_is_put_together() -> None:
+async def test_fragmented_message_is_reassembled() -> None:
     async with serving() as (_, _, client):
         message = bytes(3_000_000)
         stream_id = client.request(b"", end=False)
@@ -239,11 +239,11 @@ async def test_a_reset_cancels_the_handler(method: bytes) -> None:
 
 
 @pytest.mark.parametrize("method", [b"/t.T/Wait", b"/t.T/WaitLight"])
-async def test_a_deadline_cancels_the_handler_and_says_so(method: bytes) -> None:
+async def test_deadline_cancels_the_handler_with_deadline_exceeded(method: bytes) -> None:
     async with serving() as (_, service, client):
-        answer = await client.call(framed(b"x"), path=method, grpc_timeout=b"20m")
-        assert answer[b"grpc-status"] == b"4"
-        assert answer[b"grpc-message"] == b"Deadline Exceeded"
+        response = await client.call(framed(b"x"), path=method, grpc_timeout=b"20m")
+        assert response[b"grpc-status"] == b"4"
+        assert response[b"grpc-message"] == b"Deadline Exceeded"
         await service.cancelled.wait()
 
 
@@ -256,7 +256,7 @@ async def test_a_lost_connection_cancels_its_handlers(method: bytes) -> None:
         await service.cancelled.wait()
 
 
-async def test_a_handler_that_waited_answers_in_the_end() -> None:
+async def test_suspended_light_handler_responds_when_resumed() -> None:
     async with serving() as (_, service, client):
         stream_id = client.request(framed(b"late"), path=b"/t.T/WaitLight")
         await client.call(framed(b"hello"))
@@ -264,7 +264,7 @@ async def test_a_handler_that_waited_answers_in_the_end() -> None:
         assert (await client.until(ngh2.DataReceived, stream_id)).data == framed(b"late")
 
 
-async def test_a_writer_waits_for_a_client_that_does_not_read() -> None:
+async def test_write_blocks_while_the_client_is_not_reading() -> None:
     async with serving() as (_, service, client):
         client.request(framed(b"x"), path=b"/t.T/Flood")
         await client.until(ngh2.DataReceived)
@@ -273,9 +273,9 @@ async def test_a_writer_waits_for_a_client_that_does_not_read() -> None:
             assert service.written <= 4  # 65 KB of window, and the queue's high-water mark
 
 
-async def test_what_is_written_at_once_is_refused_above_the_high_water_mark() -> None:
+async def test_write_now_returns_false_above_the_high_water_mark() -> None:
     async with serving(send_max=200_000) as (_, service, client):
-        stream_id = client.request(framed(b"x"), path=b"/t.T/Tell")
+        stream_id = client.request(framed(b"x"), path=b"/t.T/WriteNow")
         size = 0
         while size < 300_000 + len(framed(b"waited")):
             data = (await client.until(ngh2.DataReceived, stream_id)).data
@@ -283,11 +283,11 @@ async def test_what_is_written_at_once_is_refused_above_the_high_water_mark() ->
             size += len(data)
         assert service.written == 3
     async with serving(send_max=100) as (_, service, client):
-        client.request(framed(b"x"), path=b"/t.T/Tell")
+        client.request(framed(b"x"), path=b"/t.T/WriteNow")
         assert (b"grpc-status", b"8") in (await client.until(ngh2.ResponseReceived)).headers
 
 
-async def test_requests_nobody_reads_stop_their_sender() -> None:
+async def test_unread_requests_apply_backpressure() -> None:
     async with serving(limits=Limits(stream_window_bytes=100_000)) as (_, service, client):
         stream_id = client.request(b"", end=False, path=b"/t.T/Sink")
         client.engine.send_data(stream_id, framed(bytes(995)) * 1_000, end_stream=True)
@@ -298,7 +298,7 @@ async def test_requests_nobody_reads_stop_their_sender() -> None:
         assert (await client.until(ngh2.DataReceived, stream_id)).data == framed(b"1000")
 
 
-async def test_unfinished_messages_of_a_connection_have_a_bound() -> None:
+async def test_incomplete_messages_are_limited_per_connection() -> None:
     limits = Limits(unfinished_bytes_max=1 << 20)
     async with serving(limits=limits) as (_, _, client):
         streams = [client.request(prefix(0, 4 << 20) + bytes(300_000), end=False) for _ in "1234"]
@@ -310,7 +310,7 @@ async def test_unfinished_messages_of_a_connection_have_a_bound() -> None:
         assert (await client.call(framed(bytes(500_000))))[b"grpc-status"] == b"0"
 
 
-async def test_a_stop_lets_calls_finish_and_takes_no_new_connection() -> None:
+async def test_graceful_stop_sends_goaway_and_lets_calls_finish() -> None:
     async with serving() as (server, service, client):
         stream_id = client.request(framed(b"last"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
@@ -322,19 +322,19 @@ async def test_a_stop_lets_calls_finish_and_takes_no_new_connection() -> None:
         await stop
 
 
-async def test_a_stop_without_grace_says_that_calls_are_cancelled() -> None:
+async def test_stop_without_grace_cancels_calls_with_unavailable() -> None:
     async with serving() as (server, service, client):
         stream_id = client.request(framed(b"x"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
         stop = asyncio.ensure_future(server.stop(None))
-        answer = dict((await client.until(ngh2.ResponseReceived, stream_id)).headers)
-        assert answer[b"grpc-status"] == b"14"
+        response = dict((await client.until(ngh2.ResponseReceived, stream_id)).headers)
+        assert response[b"grpc-status"] == b"14"
         assert service.cancelled.is_set()
         client.writer.close()
         await stop
 
 
-async def test_the_context_is_all_that_grpc_aios_is() -> None:
+async def test_context_has_every_member_of_grpc_aio_servicer_context() -> None:
     from pybernetes.transport.context import Context
 
     names = {name for name in dir(grpc.aio.ServicerContext) if not name.startswith("_")}

@@ -7,19 +7,19 @@ from pybernetes.transport import status
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_details_survive_the_wire(details: str) -> None:
+def test_grpc_message_round_trips(details: str) -> None:
     encoded = status.encode_details(details)
     assert all(0x20 <= byte <= 0x7E for byte in encoded)
     assert status.decode_details(encoded) == details
 
 
-def test_details_that_are_no_encoding_are_kept() -> None:
+def test_invalid_percent_escapes_are_kept() -> None:
     assert status.decode_details(b"100% sure") == "100% sure"
     assert status.decode_details(b"%zz\xff") == "%zz\ufffd"
 
 
 @given(st.floats(0, 1e9))
-def test_a_timeout_survives_the_wire_and_is_never_shorter(seconds: float) -> None:
+def test_grpc_timeout_round_trips_and_is_never_shortened(seconds: float) -> None:
     encoded = status.encode_timeout(seconds)
     assert len(encoded) <= 9
     decoded = status.decode_timeout(encoded)
@@ -29,7 +29,7 @@ def test_a_timeout_survives_the_wire_and_is_never_shorter(seconds: float) -> Non
 
 
 @pytest.mark.parametrize("text", [b"", b"5", b"S", b"123456789S", b"-1S", b"1s", b"1.5S", b"1S "])
-def test_what_is_no_timeout_is_none(text: bytes) -> None:
+def test_invalid_grpc_timeout_is_none(text: bytes) -> None:
     assert status.decode_timeout(text) is None
 
 
@@ -43,11 +43,11 @@ def test_what_is_no_timeout_is_none(text: bytes) -> None:
         (b"", grpc.StatusCode.UNKNOWN),
     ],
 )
-def test_a_status_is_a_known_code_or_unknown(text: bytes, code: grpc.StatusCode) -> None:
+def test_invalid_grpc_status_is_unknown(text: bytes, code: grpc.StatusCode) -> None:
     assert status.code_of_text(text) is code
 
 
-def test_http_and_resets_have_statuses() -> None:
+def test_http_statuses_and_reset_codes_map_to_grpc_codes() -> None:
     assert status.code_of_http(503) is grpc.StatusCode.UNAVAILABLE
     assert status.code_of_http(401) is grpc.StatusCode.UNAUTHENTICATED
     assert status.code_of_http(418) is grpc.StatusCode.UNKNOWN

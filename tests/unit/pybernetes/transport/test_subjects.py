@@ -44,7 +44,7 @@ TEXTS = {
 ATTRIBUTES = st.one_of(
     *(st.builds(x509.NameAttribute, KINDS, texts, st.just(type_)) for type_, texts in TEXTS.items())
 )
-RELATIVES = st.lists(
+RDNS = st.lists(
     st.lists(ATTRIBUTES, min_size=1, max_size=3, unique=True).map(x509.RelativeDistinguishedName),
     max_size=4,
 )
@@ -78,24 +78,24 @@ def certificate(
 
 
 def der(subject: x509.Name, *alternatives: x509.GeneralName) -> bytes:
-    made = certificate(subject, list(alternatives))
-    return made.public_bytes(serialization.Encoding.DER)
+    built = certificate(subject, list(alternatives))
+    return built.public_bytes(serialization.Encoding.DER)
 
 
 def named(*pairs: tuple[x509.ObjectIdentifier, str]) -> x509.Name:
     return x509.Name([x509.NameAttribute(kind, value) for kind, value in pairs])
 
 
-@given(RELATIVES, st.lists(ALTERNATIVES, max_size=4))
-def test_names_are_those_that_a_library_reads(
+@given(RDNS, st.lists(ALTERNATIVES, max_size=4))
+def test_parsed_names_match_cryptography(
     relatives: list[x509.RelativeDistinguishedName], alternatives: list[x509.GeneralName]
 ) -> None:
-    made = certificate(x509.Name(relatives), alternatives)
+    built = certificate(x509.Name(relatives), alternatives)
 
     def of(kind: x509.ObjectIdentifier) -> tuple[str, ...]:
-        return tuple(str(each.value) for each in made.subject.get_attributes_for_oid(kind))
+        return tuple(str(each.value) for each in built.subject.get_attributes_for_oid(kind))
 
-    assert names_of(made.public_bytes(serialization.Encoding.DER)) == Names(
+    assert names_of(built.public_bytes(serialization.Encoding.DER)) == Names(
         of(NameOID.COMMON_NAME),
         of(NameOID.ORGANIZATION_NAME),
         tuple(str(each.value) for each in alternatives),
@@ -103,23 +103,23 @@ def test_names_are_those_that_a_library_reads(
 
 
 @given(st.timedeltas(timedelta(days=1), timedelta(days=2_900_000)))
-def test_a_certificate_ends_when_a_library_says(length: timedelta) -> None:
-    made = certificate(x509.Name([]), [], NOW + length)
-    assert end_of(made.public_bytes(serialization.Encoding.DER)) == made.not_valid_after_utc
+def test_parsed_not_after_matches_cryptography(length: timedelta) -> None:
+    built = certificate(x509.Name([]), [], NOW + length)
+    assert end_of(built.public_bytes(serialization.Encoding.DER)) == built.not_valid_after_utc
 
 
-def test_an_end_that_is_no_time_is_refused() -> None:
+def test_malformed_not_after_is_rejected() -> None:
     with pytest.raises(ValueError, match="malformed certificate: it ends at '20260102xx0000Z'"):
-        end_of(WHOLE.replace(b"260102000000Z", b"260102xx0000Z"))
+        end_of(VALID_DER.replace(b"260102000000Z", b"260102xx0000Z"))
 
 
-def test_the_last_common_name_counts() -> None:
+def test_last_common_name_wins() -> None:
     two = named((NameOID.COMMON_NAME, "first"), (NameOID.COMMON_NAME, "last"))
     assert names_of(der(two)).common_name == "last"
     assert names_of(der(x509.Name([]))).common_name == ""
 
 
-def test_names_of_other_kinds_are_left_out() -> None:
+def test_unsupported_san_types_are_omitted() -> None:
     email = x509.RFC822Name("a@b.example")
     directory = x509.DirectoryName(named((NameOID.COMMON_NAME, "x")))
     address = x509.IPAddress(ipaddress.ip_address("::1"))
@@ -127,27 +127,27 @@ def test_names_of_other_kinds_are_left_out() -> None:
     assert found.alternatives == ("a@b.example", "::1")
 
 
-def test_a_teletex_string_is_latin() -> None:
+def test_teletex_string_is_decoded_as_latin_1() -> None:
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Jxrg", _ASN1Type.T61String)])
     assert names_of(der(name).replace(b"Jxrg", b"J\xf6rg")).common_name == "Jörg"
 
 
-WHOLE = der(named((NameOID.COMMON_NAME, "jane")), x509.DNSName("host"))
+VALID_DER = der(named((NameOID.COMMON_NAME, "jane")), x509.DNSName("host"))
 
 
-@given(st.integers(0, len(WHOLE) - 1))
-def test_half_a_certificate_is_refused(length: int) -> None:
+@given(st.integers(0, len(VALID_DER) - 1))
+def test_truncated_certificate_is_rejected(length: int) -> None:
     with pytest.raises(ValueError, match="malformed certificate: "):
-        names_of(WHOLE[:length])
+        names_of(VALID_DER[:length])
 
 
-@given(st.integers(0, len(WHOLE) - 1), st.integers(0, 255))
-def test_a_damaged_certificate_has_names_or_is_refused(at: int, byte: int) -> None:
-    damaged = WHOLE[:at] + bytes((byte,)) + WHOLE[at + 1 :]
-    assert names_or_refusal(damaged).startswith(("Names(", "malformed certificate: "))
+@given(st.integers(0, len(VALID_DER) - 1), st.integers(0, 255))
+def test_corrupt_certificate_parses_or_raises_value_error(at: int, byte: int) -> None:
+    damaged = VALID_DER[:at] + bytes((byte,)) + VALID_DER[at + 1 :]
+    assert names_or_error(damaged).startswith(("Names(", "malformed certificate: "))
 
 
-def names_or_refusal(certificate: bytes) -> str:
+def names_or_error(certificate: bytes) -> str:
     try:
         return repr(names_of(certificate))
     except ValueError as error:
@@ -155,23 +155,26 @@ def names_or_refusal(certificate: bytes) -> str:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "message"),
     [
         (b"", "truncated"),
         (b"\x31\x00", "the certificate has type 0x31, not 0x30"),
         (b"\x30\x80\x00\x00", "invalid length at byte 1"),
         (b"\x30\x05\x00", "the value at byte 0 is longer than the rest"),
         (b"\x30\x00", "no signed part"),
-        (WHOLE.replace(b"\x0c\x04jane", b"\x02\x04jane"), "a name of type 0x02 is not a string"),
-        (WHOLE.replace(b"jane", b"\xffane"), "a name is not utf-8"),
+        (
+            VALID_DER.replace(b"\x0c\x04jane", b"\x02\x04jane"),
+            "a name of type 0x02 is not a string",
+        ),
+        (VALID_DER.replace(b"jane", b"\xffane"), "a name is not utf-8"),
     ],
 )
-def test_a_refusal_says_what_is_wrong(data: bytes, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_parse_error_describes_the_problem(data: bytes, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         names_of(data)
 
 
-def test_callers_are_known_without_a_library_that_takes_long_to_load() -> None:
+def test_client_identity_is_parsed_without_importing_cryptography() -> None:
     jane = named((NameOID.ORGANIZATION_NAME, "dev"), (NameOID.COMMON_NAME, "jane"))
     program = f"""
 import sys
@@ -184,18 +187,18 @@ context = auth_context(Peer("1.2.3.4:5", der))
 print(context["x509_common_name"], _identity_of_certificate(context["x509_pem_cert"][0]))
 print(certificate_identity(der).user.name, "cryptography" in sys.modules)
 """
-    said = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert said.stdout.splitlines() == [
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert result.stdout.splitlines() == [
         "[b'jane'] Identity(user='jane', groups=('dev',))",
         "jane False",
-    ], said.stderr
+    ], result.stderr
 
 
-def test_a_certificate_without_a_common_name_names_nobody() -> None:
+def test_certificate_without_a_common_name_has_no_user() -> None:
     assert authn.certificate_identity(der(named((NameOID.ORGANIZATION_NAME, "dev")))).user is None
 
 
-def test_a_certificate_may_say_the_uid_of_its_user() -> None:
+def test_user_uid_is_read_from_the_certificate() -> None:
     uid = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
     jane = named((NameOID.COMMON_NAME, "jane"), (uid, "u-1"))
     user = authn.certificate_identity(der(jane)).user
