@@ -15,9 +15,9 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 
+from .agent_errors import translated
 from .console import Console, WebSocketConsole
 from .idle import CALL_S, Idle
-from .refusals import translated
 from .spdy_console import SpdyConsole
 
 START_TIMEOUT_S = 30.0

@@ -10,7 +10,7 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.streaming.refusals import translated
+from pybernetes.streaming.agent_errors import translated
 
 from ..core.scrape_targets import agent_address
 from ..reading.reader import Reader

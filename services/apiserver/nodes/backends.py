@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.streaming.refusals import translated
+from pybernetes.streaming.agent_errors import translated
 from pybernetes.streaming.tunnels import tunnel
 
 from ..core import trees

@@ -14,8 +14,8 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.streaming.agent_errors import translated
 from pybernetes.streaming.console import PROTOCOL_HEADER
-from pybernetes.streaming.refusals import translated
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Disconnected, Reply
