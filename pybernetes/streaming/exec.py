@@ -80,7 +80,7 @@ class Session:
         start = self._start
         async with aclosing(console.inputs()) as inputs:
             async for each in inputs:
-                self._idle.moved()
+                self._idle.touch()
                 if each.channel == RESIZE:
                     size = channels.terminal_size(each.data)
                     if size is not None and start.tty:
@@ -98,7 +98,7 @@ class Session:
     async def _relay_output(self, call: Any, console: Console) -> None:
         start = self._start
         while (output := await call.read()) is not grpc.aio.EOF:
-            self._idle.moved()
+            self._idle.touch()
             match output.WhichOneof("output"):
                 case "stdout":
                     if start.stdout:

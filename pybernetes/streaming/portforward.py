@@ -263,7 +263,7 @@ async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
             watch = tasks.create_task(_raise_on_abort(wire), name="port-forward-watch")
             sending = tasks.create_task(_send(wire, upstream, idle), name="port-forward-send")
             while data := await upstream.read():
-                idle.moved()
+                idle.touch()
                 await wire.write(data)
             await wire.end()
             await sending
@@ -274,7 +274,7 @@ async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
 
 async def _send(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
     while data := await wire.read():
-        idle.moved()
+        idle.touch()
         await upstream.write(data)
     await upstream.end()
 

@@ -168,13 +168,13 @@ class PodStreams:
             request = self._parse(raw)
             if request.HasField("start"):
                 raise BadRequest("only the first message may be `start`")
-            idle.moved()
+            idle.touch()
             yield request
 
 
 async def _console_output(context: Context, session: Any, idle: Idle, *, is_exec: bool) -> None:
     while (output := await session.read()) is not grpc.aio.EOF:
-        idle.moved()
+        idle.touch()
         match output.WhichOneof("output"):
             case "stdout" | "stderr" as name:
                 await _write(context, "ExecResponse", **{name: getattr(output, name)})
@@ -189,7 +189,7 @@ async def _console_output(context: Context, session: Any, idle: Idle, *, is_exec
 
 async def _forward_output(context: Context, connection: Tunnel, idle: Idle) -> None:
     while data := await connection.read():
-        idle.moved()
+        idle.touch()
         await _write(context, "PortForwardResponse", data=data)
 
 

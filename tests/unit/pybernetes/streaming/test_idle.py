@@ -16,7 +16,7 @@ async def test_activity_restarts_the_idle_timeout() -> None:
             while active_s - started_s < 0.1:
                 await asyncio.sleep(0)
                 active_s = loop.time()
-                idle.moved()
+                idle.touch()
             await asyncio.Event().wait()
 
     with pytest.raises(Disconnected, match="idle timeout"):
