@@ -18,7 +18,7 @@ log = get_logger("scheduler")
 
 
 class Evictor:
-    """Evicts. Doing it twice is harmless: a pod is deleted by its uid."""
+    """Evicts preemption victims. Retries are safe: deletes have a uid precondition."""
 
     def __init__(self, client: ObjectsClient, recorder: EventRecorder, clock: Clock) -> None:
         self._client = client
@@ -26,7 +26,7 @@ class Evictor:
         self._clock = clock
 
     async def evict(self, preemptor: Pod, chosen: Preemption) -> list[PodInfo]:
-        """Delete the victims, within their grace periods; return those that could not be."""
+        """Delete the victims gracefully; return those whose deletion failed."""
         async with asyncio.TaskGroup() as tasks:
             done = [
                 (each, tasks.create_task(self._evict(preemptor, each.pod, chosen.node)))
@@ -35,7 +35,7 @@ class Evictor:
         return [each for each, task in done if not task.result()]
 
     async def withdraw(self, pods: Iterable[PodInfo]) -> None:
-        """Say on pods that the room they were promised went to a more important one."""
+        """Clear nominatedNodeName on pods that a higher-priority pod displaced."""
         for each in pods:
             await self._patch(each.pod, {"nominatedNodeName": None})
 
@@ -54,7 +54,7 @@ class Evictor:
         try:
             await self._client.delete(Pod, meta.name, meta.namespace, uid=meta.uid)
         except (errors.NotFound, errors.Conflict):
-            return True  # it is gone
+            return True  # already deleted
         except errors.ApiError as error:
             log.warning("victim not deleted", pod=meta.name, message=error.message)
             return False
@@ -64,7 +64,7 @@ class Evictor:
         return True
 
     async def _patch(self, pod: Pod, status: Json) -> bool:
-        """Patch a pod's status; return whether that went well, or the pod is gone."""
+        """Patch a pod's status; return True on success, or if the pod no longer exists."""
         meta = pod.metadata
         try:
             await self._client.patch(

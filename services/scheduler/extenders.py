@@ -1,6 +1,7 @@
 """Calls scheduler extenders, the user's own HTTP services.
 
-One after the other filters what the one before has left; all score at the same time.
+Filters run in sequence, each on the nodes that the previous one passed; scoring is concurrent.
+
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """
 
@@ -34,18 +35,18 @@ log = get_logger("extenders")
 
 
 class ExtenderError(Internal):
-    """An extender that matters gave no good answer."""
+    """A call to an extender failed or returned an invalid response."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Connected:
-    """An extender, and the way to it."""
+    """An extender's settings and HTTP client."""
 
     settings: Extender
     remote: Remote
 
     async def ask(self, verb: str, question: Any, read: Callable[[Any], Any]) -> Any:
-        """Send a question, and return what `read` makes of the answer. Raises ExtenderError."""
+        """Send a request, and return the response as parsed by `parse`. Raises ExtenderError."""
         url = f"{self.settings.url_prefix.rstrip('/')}/{verb}"
         try:
             return read(orjson.loads(await self.remote.send(url, msgspec.json.encode(question))))
@@ -62,7 +63,7 @@ class Extenders:
 
     @property
     def hints(self) -> dict[str, frozenset[Change]]:
-        """What can change the mind of each: nobody knows."""
+        """The queueing hints: any event may change an extender's result."""
         return {each.settings.url_prefix: frozenset(Change) for each in self._all}
 
     async def close(self) -> None:
@@ -71,19 +72,19 @@ class Extenders:
             await each.remote.close()
 
     def judges(self, pod: Pod) -> bool:
-        """Whether nodes for a pod are to be judged by any."""
+        """Whether any extender filters or scores nodes for a pod."""
         return any(
             each.settings.filter_verb or each.settings.prioritize_verb for each in self._of(pod)
         )
 
     def preempts(self, pod: Pod) -> bool:
-        """Whether any has a say in whom a pod drives out."""
+        """Whether any extender takes part in preemption for a pod."""
         return any(each.settings.preempt_verb for each in self._of(pod))
 
     async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
     ) -> ExtenderResult:
-        """Return what is left of the nodes that could run a pod, with scores added.
+        """Filter the feasible nodes through the extenders, and add their scores.
 
         Raises ExtenderError.
         """
@@ -108,7 +109,7 @@ class Extenders:
     async def preempt(
         self, pod: Pod, found: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
     ) -> Sequence[Preemption]:
-        """Return what extenders leave of the ways to make room for a pod. Raises ExtenderError."""
+        """Return the preemption candidates that the extenders accept. Raises ExtenderError."""
         for each in self._of(pod):
             verb = each.settings.preempt_verb
             if not verb or not found:
@@ -162,7 +163,7 @@ class Extenders:
     async def _scores(
         self, extender: _Connected, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, int]:
-        """Return what an extender thinks of nodes. Without an answer the others decide."""
+        """Return an extender's scores; none if the call fails."""
         settings = extender.settings
         try:
             found: dict[str, int] = await extender.ask(
@@ -203,7 +204,7 @@ def _remote(at: int, extender: Extender) -> Remote:
 
 
 def _context(tls: TlsConfig | None, *, is_asked: bool) -> ssl.SSLContext | None:
-    """Return how a server is judged, and who we are to it; None: as this machine judges."""
+    """Build the TLS client context; None means the system defaults."""
     if tls is None and not is_asked:
         return None
     tls = tls or TlsConfig()
@@ -220,7 +221,9 @@ def _context(tls: TlsConfig | None, *, is_asked: bool) -> ssl.SSLContext | None:
 
 
 def _file(held: ExitStack, data: str, name: str) -> str:
-    """Return a file with some data for as long as `held`: certificates are read from files only."""
+    """Return `name`, or a temporary file that holds `data`: ssl loads certificates only
+    from files.
+    """
     if not data:
         return name
     path = Path(held.enter_context(tempfile.TemporaryDirectory()), "pem")

@@ -1,7 +1,8 @@
 """The scheduling loop: pop a pod, schedule it, assume it on its node, bind it asynchronously.
 
-Deciding is synchronous: between looking at the cluster and assuming the pod nothing else happens.
-Binding and reporting are tasks, `binds_max` at once; when all slots are taken the loop waits.
+The scheduling cycle is synchronous: nothing runs between reading the cluster cache and assuming the
+pod. Binding and reporting are tasks, at most `binds_max` at once; when all slots are taken, the
+loop waits.
 """
 
 import asyncio
@@ -48,7 +49,7 @@ log = get_logger("scheduler")
 
 
 class Scheduler:
-    """Follows pods and nodes all the time; decides while `run` runs."""
+    """Keeps its cache and queue current at all times; schedules only while `run` is running."""
 
     def __init__(
         self,
@@ -93,8 +94,9 @@ class Scheduler:
         )
         self.attempts = Attempts()
         self._woken = asyncio.Event()
-        self._binding: set[str] = set()  # uids of pods that a task of this run binds, or asks about
-        self._telling: dict[asyncio.Task[None], Pod] = {}  # what was decided on them
+        # uids of pods that this run is binding or sending to extenders
+        self._binding: set[str] = set()
+        self._telling: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
         progress.add(self)
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(Pod).add_index("gated", lambda pod: ("",) if pod.spec.scheduling_gates else ())
@@ -108,21 +110,21 @@ class Scheduler:
     name = "scheduler"
 
     def left(self) -> Iterator[str]:
-        """Name the pods that wait for a decision, or for it to be carried out."""
+        """Yield the pods whose scheduling or binding is pending, for progress reporting."""
         waiting = [info.pod for info in self.queue.left()]
         for pod in {pod.metadata.uid: pod for pod in (*waiting, *self._telling.values())}.values():
             if not self._binding_cycle.waits(pod.metadata.uid):
                 yield f"{pod.metadata.namespace}/{pod.metadata.name}"
 
     def pending(self) -> dict[str, int]:
-        """Return how many pods wait in which part of the queue, and before it."""
+        """Return the number of pending pods in each sub-queue, including gated pods."""
         counts = self.queue.counts()
         gated = self._informers.of(Pod).by_index("gated", "")
         found = {state.value: counts[state] for state in State if state is not State.IN_FLIGHT}
         return found | {"gated": sum(map(self._is_ours, gated))}
 
     async def run(self) -> None:
-        """Decide on pod after pod, for ever. A later call goes on where this one was cancelled."""
+        """Schedule pods until cancelled. A later call resumes with the same queue."""
         for kind in FOLLOWED:
             await self._informers.of(kind).synced.wait()
         log.info("scheduling", waiting=len(self.queue))
@@ -132,12 +134,12 @@ class Scheduler:
                 while True:
                     await slots.acquire()
                     self._decide(await self._next(), tasks)
-                    await asyncio.sleep(0)  # let events and bindings in between two decisions
+                    await asyncio.sleep(0)  # yield to events and bindings between two cycles
         finally:
             self._abandon()
 
     async def _next(self) -> Queued:
-        """Wait for a pod to decide on."""
+        """Wait for the next active pod."""
         while True:
             self._woken.clear()
             queued = self.queue.pop(self._now_s())
@@ -167,7 +169,7 @@ class Scheduler:
         task.add_done_callback(done)
 
     def _decided(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
-        """Decide on a pod; return what is to be done about it. Raises PluginError."""
+        """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError."""
         began_s = self._now_s()
         found = decide(pod, profile, self._cluster, self._nominations, self._rng)
         self.attempts.decided_s.observe(self._now_s() - began_s)
@@ -181,14 +183,14 @@ class Scheduler:
     def _refuse(
         self, pod: PodInfo, why: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, None]:
-        """Have a pod wait; return what is to be done about it. Raises PluginError."""
+        """Requeue a pod as unschedulable; return the PostFilter coroutine. Raises PluginError."""
         refusal = self.preemptor.refused(pod, why, profile)
         self._ended(pod.uid, Result.UNSCHEDULABLE)
         self.queue.mark_unschedulable(pod.uid, why.plugins, self._now_s())
         return self._carry_out(pod, why, refusal)
 
     async def _consult(self, pod: PodInfo, totals: Mapping[str, int], profile: Profile) -> None:
-        """Ask extenders about the nodes that could run a pod; others are decided on meanwhile."""
+        """Call the extenders for the feasible nodes; other pods are scheduled meanwhile."""
         nodes = [node for name in totals if (node := self._cluster.node(name)) is not None]
         try:
             judged = await self._extenders.evaluate(pod.pod, nodes, totals)
@@ -204,7 +206,7 @@ class Scheduler:
     def _resume(
         self, pod: PodInfo, judged: ExtenderResult, profile: Profile
     ) -> Coroutine[Any, Any, None] | None:
-        """Decide with what extenders said, in the cluster as it is by now. Raises PluginError."""
+        """Finish the cycle with the extenders' result, on the current cache. Raises PluginError."""
         self._binding.discard(pod.uid)
         queued = self.queue.find(pod.uid)
         if queued is None or queued.state is not State.IN_FLIGHT:
@@ -223,7 +225,7 @@ class Scheduler:
         return None
 
     def _assume(self, pod: PodInfo, node: str, profile: Profile) -> Coroutine[Any, Any, None]:
-        """Count a pod as being on a node; return how it gets there."""
+        """Assume a pod on a node; return the coroutine that binds it."""
         self._nominations.remove(pod.uid)
         plan = self._cluster.assume(
             pod,
@@ -237,7 +239,7 @@ class Scheduler:
     async def _carry_out(
         self, pod: PodInfo, why: Unschedulable, refusal: Coroutine[Any, Any, frozenset[str]]
     ) -> None:
-        """Do what is to be done about a refused pod, and try again those whom it helps."""
+        """Run preemption and claim deallocation, and requeue the pods that they affect."""
         helped = await refusal | await self._binding_cycle.devices.refused(pod, why)
         for uid in sorted(helped):
             if self.queue.state_of(uid) is State.UNSCHEDULABLE:
@@ -245,7 +247,7 @@ class Scheduler:
                 self._woken.set()
 
     async def _bind(self, pod: PodInfo, plan: Plan, profile: Profile) -> None:
-        queued = self.queue.find(pod.uid)  # which the news of the binding may take away
+        queued = self.queue.find(pod.uid)  # look it up now: the binding's watch event removes it
         outcome, message = await self._binding_cycle.run(pod, plan, profile, self._slots)
         self._binding.discard(pod.uid)
         match outcome:
@@ -263,25 +265,25 @@ class Scheduler:
                 await self._reporter.failed(pod.pod, "SchedulerError", message)
 
     def _ended(self, uid: str, result: Result) -> None:
-        """Count an attempt, unless its pod has gone meanwhile."""
+        """Record an attempt's result, unless the pod was deleted meanwhile."""
         if (queued := self.queue.find(uid)) is not None:
             self.attempts.end(queued, result, self._now_s())
 
     def _take_back(self, uid: str) -> None:
-        """Undo an assumption and have the pod decided on anew."""
+        """Forget an assumed pod, and requeue it with backoff."""
         changes = self._cluster.forget(uid)
         self.queue.failed(uid, self._now_s())
         self._wake(changes)
 
     def _abandon(self) -> None:
-        """Take back what was being bound when we were stopped: we do not know how it went."""
+        """Forget the pods that were being bound on cancellation: their outcome is unknown."""
         for uid in sorted(self._binding):
             self._take_back(uid)
         self._binding.clear()
         self.preemptor.abandon()
 
     def _on_claim_of(self, pod: Pod) -> None:
-        """A claim to devices has changed that a pod uses."""
+        """Handle a change of one of the pod's ResourceClaims."""
         self._binding_cycle.devices.moved(pod.metadata.uid)
         self._on_pod(pod, pod)
 
@@ -305,27 +307,27 @@ class Scheduler:
         elif self._is_ours(new):
             is_new = self.queue.state_of(uid) is None
             if is_new and (self._cluster.is_assumed(uid) or self._profile_of(new).delay(new)):
-                return  # bound already, and this is from before; or not to be decided on yet
+                return  # a stale event for an assumed pod, or a gated pod
             self.queue.set(PodInfo.of(new), self._now_s())
             self._woken.set()
         else:
             self.queue.remove(uid)
 
     def _leave(self, uid: str) -> None:
-        """A pod has ended, or is gone: others may have its room, or what it was promised."""
+        """Release the resources or the nomination of a terminal or deleted pod."""
         place = self._cluster.node_of(uid) or self._nominations.node_of(uid)
         self._cluster.remove_pod(uid)
         self._has_left(place)
 
     def _has_left(self, node: str) -> None:
-        """Try those again who may get a node because a pod has left one, or will not come there."""
+        """Retry the pods that may fit now that a pod or a nomination has left this node."""
         if node:
             has_room = self._cluster.may_fit_on(node)
             self.queue.wake(frozenset({Change.POD_REMOVED}), self._now_s(), has_room=has_room)
             self._woken.set()
 
     def _is_ours(self, pod: Pod) -> bool:
-        """Whether a pod without a node waits for us."""
+        """Whether an unassigned pod is this scheduler's to schedule."""
         return scheduler_of(pod) in self._profiles and pod.metadata.deletion_timestamp is None
 
     def _profile_of(self, pod: Pod) -> Profile:

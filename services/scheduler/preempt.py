@@ -17,11 +17,11 @@ from .extenders import ExtenderError, Extenders
 from .report.events import Reporter
 
 VICTIMS = (1, 2, 4, 8, 16, 32, 64)
-"""Up to how many are counted together."""
+"""The histogram buckets for victims per preemption."""
 
 
 class Preemptor:
-    """Chooses victims at once, and has them evicted meanwhile."""
+    """Selects victims synchronously, and evicts them asynchronously."""
 
     def __init__(
         self,
@@ -36,21 +36,21 @@ class Preemptor:
         self._preempting = preempting
         self._evictor = evictor
         self._reporter = reporter
-        self._asking: set[str] = set()  # uids of pods for which extenders are being asked
+        self._asking: set[str] = set()  # uids of pods with an extender preempt call in flight
         self.attempts = 0
         self.victims = Histogram(VICTIMS)
 
     def follow(self, informers: Informers) -> None:
-        """Know what was promised, who has gone, and what budgets allow."""
+        """Register handlers that track nominations, victim deletions and PDBs."""
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(PodDisruptionBudget).add_handler(self._on_budget)
 
     def refused(
         self, pod: PodInfo, why: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
-        """Choose who makes room for a pod; return what is to be done about it.
+        """Select victims for an unschedulable pod; return the coroutine that evicts them.
 
-        That yields the uids of pods that are to be decided on anew.
+        The coroutine returns the uids of the pods to requeue.
         """
         if not why.rejections or profile.preemption is None:
             return self._tell(pod, why.message)
@@ -71,7 +71,9 @@ class Preemptor:
     async def _consult(
         self, pod: PodInfo, why: Unschedulable, found: Sequence[Preemption], profile: Profile
     ) -> frozenset[str]:
-        """Ask extenders whom to evict; do it if the pod still needs that, and it still helps."""
+        """Pass the candidates to the extenders, then preempt if it is still needed and
+        still helps.
+        """
         there = self._preempting.pods_of(found)
         try:
             chosen = await self._extenders.preempt(pod.pod, found, there)
@@ -88,13 +90,13 @@ class Preemptor:
             text = "no candidate node for preemption"
             return await self._tell(pod, _declined(pod, why, text))
         if not (cheapest := best(left)).victims:
-            return frozenset({pod.uid})  # they have gone by themselves
+            return frozenset({pod.uid})  # the victims were deleted meanwhile
         return await self._promise(pod, why.message, cheapest)
 
     def _promise(
         self, pod: PodInfo, message: str, found: Preemption
     ) -> Coroutine[Any, Any, frozenset[str]]:
-        """Promise a pod the room that others leave; return how they go."""
+        """Nominate a pod for the node; return the coroutine that evicts the victims."""
         self.victims.observe(len(found.victims))
         outdone = self._nominations.behind(pod, found.node)
         for each in outdone:
@@ -104,7 +106,7 @@ class Preemptor:
         return self._make_room(pod, message, found, outdone)
 
     def abandon(self) -> None:
-        """Believe the cluster again: we do not know which victims were told to go."""
+        """Forget the pending evictions: it is unknown which deletes were sent."""
         self._preempting.evicted.clear()
 
     async def _make_room(
@@ -143,7 +145,7 @@ class Preemptor:
 
 
 def _declined(pod: PodInfo, why: Unschedulable, text: str) -> str:
-    """Return why a pod has no node and nobody is evicted for it, claims to devices included."""
+    """Return the message for a pod for which neither deallocation nor preemption helps."""
     has_claims = pod.device_claims and not why.is_for_all
     claims = "still not schedulable" if has_claims else "no new claims to deallocate"
     return f"{why.message} {claims}, preemption: {text}"

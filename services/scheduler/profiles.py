@@ -15,11 +15,11 @@ from .core.plugins.out_of_tree import OutOfTreePlugin
 from .core.settings import ProfileSettings, Settings
 
 PLUGINS: Final = "pybernetes.scheduler_plugins"
-"""The group of entry points by which installed packages offer plugins."""
+"""The entry point group in which installed packages register plugins."""
 
 
 def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[Profile, ...]:
-    """Return the profiles of a scheduler. Raises ConfigError with the field that is wrong."""
+    """Build a scheduler's profiles. Raises ConfigError naming the invalid field."""
     ignored = frozenset(
         resource.name
         for extender in settings.extenders
@@ -38,14 +38,14 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
 
 
 def _out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTreePlugin]]:
-    """Yield the plugins that a profile names and Kubernetes does not have, as far as there are any.
+    """Load the installed out-of-tree plugins that a profile enables.
 
-    Raises ValueError for one that does not work.
+    Raises ValueError if one fails to load.
     """
     wanted = {name: path for name, _, path in settings.plugins.named() if name not in POINTS}
     if not wanted:
         return
-    from importlib.metadata import entry_points  # looks at all that is installed
+    from importlib.metadata import entry_points  # scans all installed packages
 
     for entry in entry_points(group=PLUGINS):
         if entry.name not in wanted:

@@ -12,7 +12,7 @@ log = get_logger("settings")
 
 
 def read(file: Path | None) -> Settings:
-    """Return what a file sets, and Kubernetes' defaults for the rest. Raises ConfigError."""
+    """Read the configuration file, with Kubernetes' defaults. Raises ConfigError."""
     if file is None:
         return Settings()
     try:

@@ -1,9 +1,10 @@
 """Selects a minimal set of preemption victims on one node.
 
-Most plugins can say of what there is too much, and how much of it each pod holds: then that is
-arithmetic. Others are tried out on the cluster itself: pods are lifted off their node and put back.
-Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode). Differs: pods that are
-leaving anyway are the first victims.
+Most plugins can report an excess, and how much of it each pod holds, so selection is arithmetic.
+The others are simulated on the cluster cache: pods are removed from the node and added back.
+
+Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode). Differs: terminating pods
+are the first victims.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -24,13 +25,13 @@ _PODS = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED})
 class _Filter:
     plugin: Filter
     excesses: Callable[[PodInfo, NodeInfo, Sequence[PodInfo]], Iterable[Excess]] | None
-    """Of a plugin that is `Countable`."""
+    """Set if the plugin is `Countable`."""
     minds_pods: bool
-    """Whether it may change its mind when pods leave."""
+    """Whether the plugin's result can change when pods are removed."""
 
 
 class Victims:
-    """Finds out for one pod; the cluster must not change meanwhile."""
+    """Selects victims for one preemptor; the cluster must not change meanwhile."""
 
     def __init__(
         self, pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations
@@ -43,15 +44,17 @@ class Victims:
         ]
         tried = (each for each in self._filters if each.minds_pods and each.excesses is None)
         self._tried = replace(profile, filters=tuple(each.plugin for each in tried))
-        """Only the plugins that have to be tried out."""
+        """The profile with only the filters that need simulation."""
 
     @property
     def is_slow(self) -> bool:
-        """Whether pods have to be lifted off their nodes to find out."""
+        """Whether any filter needs simulation."""
         return bool(self._tried.filters)
 
     def refusal(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
-        """Return of what there is too much; or why the pod would not fit with `lower` gone."""
+        """Return the node's excesses, or the rejection if the pod does not fit even without
+        `lower`.
+        """
         if not (ahead := self._nominations.ahead(self._pod, node)):
             return self._excesses(node, lower)
         with self._cluster.with_pods(ahead, node.name):
@@ -64,7 +67,7 @@ class Victims:
     def among(
         self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
     ) -> list[PodInfo]:
-        """Return who has to go; the first of `lower` are spared if possible."""
+        """Return the victims; earlier pods in `lower` are reprieved first."""
         if not self.is_slow:
             return _spare(lower, excesses, lambda each: True)
         with self._cluster.without_pods(lower, node.name):
@@ -97,7 +100,7 @@ class Victims:
 
 
 def _together(excesses: Sequence[Excess]) -> Rejection:
-    """Return why a plugin refuses a node for good, as it would say it."""
+    """Merge excesses into the rejection that the plugin's filter would return."""
     first = excesses[0].why
     if not excesses[0].is_told_with_others:
         return first
@@ -107,7 +110,7 @@ def _together(excesses: Sequence[Excess]) -> Rejection:
 def _spare(
     pods: Sequence[PodInfo], excesses: Sequence[Excess], stays: Callable[[PodInfo], bool]
 ) -> list[PodInfo]:
-    """Return those that have to go when each of the others stays if it can."""
+    """Reprieve each pod that can stay, in order; return the rest as victims."""
     if len(excesses) == 1:  # the usual case, in a third of the time
         (excess,) = excesses
         left, victims = sum(map(excess.held, pods)) - excess.amount, []

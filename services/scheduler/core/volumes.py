@@ -1,7 +1,8 @@
 """The scheduler's view of PVCs, PVs and StorageClasses, and the plan to bind a pod's PVCs.
 
-What has been decided for one pod counts at once for the next: a volume that is promised is not
-free, and a claim that waits for its volume at one node is not to be had at another.
+Assumed bindings count immediately for the next pod: an assumed PV is not free, and a PVC that is
+being provisioned for one node is unavailable on others.
+
 Source: kube-scheduler plugins/volumebinding/binder.go.
 """
 
@@ -27,38 +28,37 @@ class Plan:
 
     node: str
     bindings: tuple[tuple[PersistentVolume, PersistentVolumeClaim], ...] = ()
-    """Volumes that are there already, and who gets them."""
+    """Existing PVs, each with the PVC to bind it to."""
     provisions: tuple[PersistentVolumeClaim, ...] = ()
-    """Claims for which a volume is to be made at the node."""
+    """The PVCs to provision on the node."""
 
     def __bool__(self) -> bool:
         return bool(self.bindings or self.provisions)
 
 
 class Volumes:
-    """All claims, volumes and classes, by event."""
+    """All PVCs, PVs and StorageClasses, updated by watch events."""
 
     def __init__(self) -> None:
         self.claims: dict[str, PersistentVolumeClaim] = {}
         """By namespace/name."""
         self.volumes: dict[str, PersistentVolume] = {}
         self.classes: dict[str, StorageClass] = {}
-        self._free: dict[str, dict[str, PersistentVolume]] = {}  # by class, then name
-        self._reserved: dict[str, dict[str, PersistentVolume]] = {}  # by claim, then name
-        self._promised: dict[str, str] = {}  # volume to claim
-        self._promises: dict[str, str] = {}  # claim to volume
-        self._selected: dict[str, str] = {}  # claim to node
+        self._free: dict[str, dict[str, PersistentVolume]] = {}  # by StorageClass, then name
+        self._reserved: dict[str, dict[str, PersistentVolume]] = {}  # by PVC, then name
+        self._promised: dict[str, str] = {}  # PV to PVC
+        self._promises: dict[str, str] = {}  # PVC to PV
+        self._selected: dict[str, str] = {}  # PVC to node
 
     def set_claim(self, claim: PersistentVolumeClaim) -> None:
-        """Take a claim that appeared or changed."""
+        """Add or update a PVC."""
         self.claims[key_of(claim)] = claim
 
     def remove_claim(self, claim: PersistentVolumeClaim) -> None:
-        """Take a claim away."""
         self.claims.pop(key_of(claim), None)
 
     def set_volume(self, volume: PersistentVolume) -> None:
-        """Take a volume that appeared or changed."""
+        """Add or update a PV."""
         name = volume.metadata.name
         if (old := self.volumes.get(name)) is not None:
             self.remove_volume(old)
@@ -67,7 +67,6 @@ class Volumes:
         index.setdefault(key, {})[name] = volume
 
     def remove_volume(self, volume: PersistentVolume) -> None:
-        """Take a volume away."""
         old = self.volumes.pop(volume.metadata.name, None)
         if old is not None:
             index, key = self._place(old)
@@ -76,7 +75,7 @@ class Volumes:
                 del index[key]
 
     def claims_error(self, pod: Pod) -> str:
-        """Return why a pod cannot run anywhere now; empty if its claims do not hold it up."""
+        """Return why a pod's PVCs make it unschedulable on every node; empty if they do not."""
         for name, is_ephemeral in _names(pod):
             claim = self.claims.get(f"{pod.metadata.namespace}/{name}")
             if claim is None:
@@ -101,7 +100,7 @@ class Volumes:
         return ""
 
     def plan(self, pod: Pod, node: NodeInfo) -> Plan | str:
-        """Return what a pod's claims would take on a node, or why it cannot run there."""
+        """Return the plan to bind a pod's PVCs on a node, or the reason why there is none."""
         for claim in self._claims(pod):
             if volumes.is_bound(claim):
                 volume = self.volumes.get(claim.spec.volume_name)
@@ -127,17 +126,17 @@ class Volumes:
         return Plan(node.name, tuple(bindings.values()), tuple(provisions))
 
     def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
-        """Yield the volumes of a pod's bound claims; None for one that is not there."""
+        """Yield the PVs of a pod's bound PVCs; None for a PV that does not exist."""
         for claim in self._claims(pod):
             if volumes.is_bound(claim):
                 yield self.volumes.get(claim.spec.volume_name)
 
     def has_unbound(self, pod: Pod) -> bool:
-        """Whether a pod has claims that still need a volume."""
+        """Whether a pod has unbound PVCs."""
         return any(True for _ in self._unbound(pod))
 
     def assume(self, plan: Plan) -> None:
-        """Count a plan as carried out from now on."""
+        """Assume a plan's bindings and provisions."""
         for volume, claim in plan.bindings:
             self._promised[volume.metadata.name] = key_of(claim)
             self._promises[key_of(claim)] = volume.metadata.name
@@ -145,7 +144,7 @@ class Volumes:
             self._selected[key_of(claim)] = plan.node
 
     def forget(self, plan: Plan) -> None:
-        """Believe the caches again: a plan was carried out, or failed."""
+        """Drop a plan's assumptions, after it succeeded or failed."""
         for volume, claim in plan.bindings:
             self._promised.pop(volume.metadata.name, None)
             self._promises.pop(key_of(claim), None)
@@ -153,10 +152,10 @@ class Volumes:
             self._selected.pop(key_of(claim), None)
 
     def outcome(self, plan: Plan, written: Mapping[str, int]) -> str | None:
-        """Return what became of a plan: empty once it is carried out, else why it failed.
+        """Return "" if a plan has completed, the error if it failed, or None while pending.
 
-        None: not known yet. `written` are the versions of what we wrote, by name; what we see of a
-        claim or a volume from before says nothing.
+        `written` holds the resourceVersions of the scheduler's writes by name; older cached objects
+        are ignored.
         """
         for volume, claim in plan.bindings:
             name = volume.metadata.name
@@ -182,19 +181,19 @@ class Volumes:
         return ""
 
     def wants_alone(self, pod: Pod) -> Iterator[str]:
-        """Yield the claims of a pod that no other pod may use at the same time."""
+        """Yield a pod's ReadWriteOncePod PVCs."""
         for claim in self._claims(pod):
             if ALONE in claim.spec.access_modes:
                 yield key_of(claim)
 
     def volumes_of(self, pod: Pod) -> Iterator[PersistentVolume]:
-        """Yield the volumes that a pod's claims have already."""
+        """Yield the PVs that a pod's PVCs already name."""
         for claim in self._claims(pod):
             if (found := self.volumes.get(claim.spec.volume_name)) is not None:
                 yield found
 
     def drivers_of(self, pod: Pod) -> dict[str, str]:
-        """Return the drivers of the volumes that a pod's claims have, or will be given, by volume.
+        """Return the driver of each existing or future volume of a pod's PVCs, by volume.
 
         A volume counts once, however many pods share it.
         """
@@ -207,7 +206,7 @@ class Volumes:
         return drivers
 
     def drivers_by_name(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the CSI drivers of those volumes that have one."""
+        """Return the CSI driver of each named PV that has one."""
         found = (self.volumes.get(name) for name in names)
         return {
             volume.metadata.name: volume.spec.csi.driver
@@ -224,7 +223,7 @@ class Volumes:
         return (claim for claim in self._claims(pod) if not volumes.is_bound(claim))
 
     def _is_delayed(self, claim: PersistentVolumeClaim) -> bool:
-        """Whether a claim waits for us."""
+        """Whether an unbound PVC has the binding mode WaitForFirstConsumer."""
         found = self.classes.get(volumes.class_of(claim))
         is_delayed = (
             found is not None and found.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
@@ -232,12 +231,12 @@ class Volumes:
         return is_delayed and not claim.spec.volume_name
 
     def _node_of(self, claim: PersistentVolumeClaim) -> str:
-        """Return the node that was selected for a claim, perhaps for another pod."""
+        """Return a PVC's selected node, which may have been chosen for another pod."""
         annotations: Mapping[str, str] = claim.metadata.annotations
         return self._selected.get(key_of(claim)) or annotations.get(volumes.SELECTED_NODE, "")
 
     def _own(self, claim: PersistentVolumeClaim) -> PersistentVolume | None:
-        """Return the volume that is the claim's already, but for what is still to be written."""
+        """Return the PV that is assumed for, or pre-bound to, a PVC."""
         key = key_of(claim)
         if (promised := self.volumes.get(self._promises.get(key, ""))) is not None:
             return promised
@@ -246,7 +245,7 @@ class Volumes:
     def _match(
         self, claim: PersistentVolumeClaim, node: NodeInfo, chosen: Mapping[str, object]
     ) -> PersistentVolume | None:
-        """Return the best free volume; `chosen` are taken by the pod's other claims."""
+        """Return the best available PV; `chosen` are taken by the pod's other PVCs."""
         free = self._free.get(volumes.class_of(claim), {})
         left = [free[name] for name in free if name not in chosen and name not in self._promised]
         return volumes.best_match(claim, left, is_reachable=lambda volume: reaches(volume, node))
@@ -262,7 +261,7 @@ class Volumes:
     def _place(
         self, volume: PersistentVolume
     ) -> tuple[dict[str, dict[str, PersistentVolume]], str]:
-        """Return where a volume is found: among the free ones of its class, or by its claim."""
+        """Return a PV's index and key: unbound PVs by StorageClass, the others by PVC."""
         ref = volume.spec.claim_ref
         if ref is None:
             return self._free, volumes.class_of(volume)
@@ -270,7 +269,7 @@ class Volumes:
 
 
 def reaches(volume: PersistentVolume, node: NodeInfo) -> bool:
-    """Whether a volume can be had at a node."""
+    """Whether a node matches a PV's node affinity."""
     affinity = volume.spec.node_affinity
     if affinity is None or affinity.required is None:
         return True
@@ -278,12 +277,11 @@ def reaches(volume: PersistentVolume, node: NodeInfo) -> bool:
 
 
 def key_of(claim: PersistentVolumeClaim) -> str:
-    """Return namespace/name."""
     return f"{claim.metadata.namespace}/{claim.metadata.name}"
 
 
 def _names(pod: Pod) -> Iterator[tuple[str, bool]]:
-    """Yield the claims that a pod's volumes are, and whether they are made for the pod."""
+    """Yield the name of each of a pod's PVCs, and whether it is ephemeral."""
     for volume in pod.spec.volumes:
         if name := volumes.claim_name(pod, volume):
             yield name, volume.ephemeral is not None

@@ -11,7 +11,7 @@ ATTACHMENTS = (CSINode, VolumeAttachment)
 
 
 def follow_attachments(informers: Informers, attachments: Attachments, wake: Wake) -> None:
-    """Keep `attachments` as the API server has them; `wake` hears when there may be more room."""
+    """Sync `attachments` with the informers; call `wake` when a node may have more capacity."""
 
     def on_node(old: CSINode | None, new: CSINode | None) -> None:
         if new is not None:

@@ -17,7 +17,7 @@ DEVICES = (ResourceClaim, DeviceClass, ResourceSlice)
 def follow_devices(
     informers: Informers, devices: Devices, look_again: Callable[[Pod], None], wake: Wake
 ) -> None:
-    """Keep `devices` as the API server has them; `look_again` hears whose claim changed."""
+    """Sync `devices` with the informers; call `on_claim_changed` for a changed claim's pods."""
     pods = informers.of(Pod)
     pods.add_index("resource claim", device_claims.claim_keys)
 
@@ -33,7 +33,7 @@ def follow_devices(
             and device_claims.EXTENDED_CLAIM in old.metadata.annotations
         )
         if is_over or (had and not has):
-            wake(frozenset({Change.DEVICES}))  # whoever waits may get what it had
+            wake(frozenset({Change.DEVICES}))  # its devices are free for waiting pods
         if new is None or (old is not None and old.status == new.status):
             return
         key = f"{new.metadata.namespace}/{new.metadata.name}"

@@ -11,7 +11,7 @@ NODES = (Node, Namespace)
 
 
 def follow_nodes(informers: Informers, cluster: Cluster, wake: Wake) -> None:
-    """Keep the nodes of `cluster` as the API server has them, and the labels of namespaces."""
+    """Sync the nodes and namespace labels of `cluster` with the informers."""
 
     def on_node(old: Node | None, new: Node | None) -> None:
         if new is not None:

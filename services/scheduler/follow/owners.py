@@ -16,7 +16,7 @@ Controller = ReplicaSet | StatefulSet | ReplicationController
 
 
 def follow_owners(informers: Informers, owners: OwnerSelectors, wake: Wake) -> None:
-    """Keep `owners` as the API server has them; `wake` hears when other pods belong together."""
+    """Sync `owners` with the informers; call `wake` when a selector changes."""
     changed = frozenset({Change.OWNERS})
 
     def on_service(old: Service | None, new: Service | None) -> None:

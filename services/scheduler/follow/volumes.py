@@ -16,7 +16,7 @@ VOLUMES = (PersistentVolumeClaim, PersistentVolume, StorageClass)
 def follow_volumes(
     informers: Informers, volumes: Volumes, moved: Callable[[str], None], wake: Wake
 ) -> None:
-    """Keep `volumes` as the API server has them; `moved` hears which claim or volume changed."""
+    """Sync `volumes` with the informers; call `on_change` with each changed PVC's or PV's name."""
 
     def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         if new is not None:

@@ -6,8 +6,8 @@ from ..core.framework import Change
 
 
 class Wake(Protocol):
-    """Has refused pods tried again for which a change may help."""
+    """Retries the unschedulable pods that a change may help."""
 
     def __call__(self, changes: frozenset[Change], *, claim: str = "") -> None:
-        """`claim`: it can help only pods that use it."""
+        """`claim` restricts the retry to the pods that use it."""
         ...

@@ -15,13 +15,13 @@ ATTEMPT_S: Final = tuple(0.001 * 2**exponent for exponent in range(15))
 POD_S: Final = tuple(0.01 * 2**exponent for exponent in range(20))
 TRIES: Final = (1, 2, 4, 8, 16)
 TOLD_APART_MAX: Final = 15
-"""Pods that took so many attempts, or more, are counted together."""
+"""Attempt counts from this value up share one label."""
 
 K = TypeVar("K")
 
 
 class Result(Enum):
-    """How an attempt ended."""
+    """The result of a scheduling attempt."""
 
     SCHEDULED = "scheduled"
     UNSCHEDULABLE = "unschedulable"
@@ -29,19 +29,19 @@ class Result(Enum):
 
 
 class Attempts:
-    """Of one scheduler. Times are of a monotonic clock and come in as arguments."""
+    """One scheduler's attempt metrics. Times are monotonic and passed in as arguments."""
 
     def __init__(self) -> None:
         self.took_s: dict[tuple[str, str], Histogram] = {}
-        """From taking a pod to its binding or refusal, by result and profile."""
+        """From popping a pod until it is bound or rejected, by result and profile."""
         self.decided_s = Histogram(ATTEMPT_S)
-        """The decision alone."""
+        """The scheduling algorithm alone."""
         self.waited_s: dict[tuple[str], Histogram] = {}
         """From a pod's arrival to its binding, by the number of attempts."""
         self.tries = Histogram(TRIES)
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
-        """Count an attempt."""
+        """Record a finished attempt."""
         key = result.value, scheduler_of(queued.pod.pod)
         _of(self.took_s, key, ATTEMPT_S).observe(now_s - queued.popped_s)
         if result is Result.SCHEDULED:

@@ -12,7 +12,7 @@ log = get_logger("scheduler")
 
 
 class Reporter:
-    """Tells users of each decision. A report that cannot be delivered delays no decision."""
+    """Reports each scheduling result. A failed report never delays scheduling."""
 
     def __init__(self, client: ObjectsClient, recorder: EventRecorder, clock: Clock) -> None:
         self._client = client
@@ -20,22 +20,22 @@ class Reporter:
         self._clock = clock
 
     def scheduled(self, pod: Pod, node: str) -> None:
-        """Say that a pod has its node."""
+        """Record the Scheduled Event."""
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod bound", pod=name, node=node)
         self._event(pod, "Normal", "Scheduled", f"Successfully assigned {name} to {node}")
 
     def waits(self, pod: Pod, node: str) -> None:
-        """Say that a pod's devices are being made ready."""
+        """Record that a pod waits for its devices' binding conditions."""
         text = f"waiting for binding conditions for device on node {node}"
         self._event(pod, "Normal", "BindingConditionsPending", text)
 
     async def failed(
         self, pod: Pod, reason: str, message: str, *, nominated: str | None = None
     ) -> None:
-        """Say why a pod has none; `reason` is the condition's.
+        """Record FailedScheduling, and set the PodScheduled condition with `reason`.
 
-        `nominated`: where others make room for it; empty: nowhere any more; None: as before.
+        `nominated` is the new nominatedNodeName: empty clears it, and None leaves it unchanged.
         """
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod not bound", pod=name, reason=reason, message=message)
@@ -57,14 +57,16 @@ class Reporter:
             )
         except (errors.NotFound, errors.Conflict):
             log.debug("pod changed before its condition was set", pod=name)
-        except errors.ApiError as error:  # the next refusal says it again
+        except errors.ApiError as error:  # the next failed attempt sets it again
             log.warning("condition not set", pod=name, message=error.message)
 
     def _event(self, pod: Pod, type_: str, reason: str, message: str) -> None:
         self._recorder.event(pod, type_, reason, message, component=pod.spec.scheduler_name)
 
     def _condition(self, pod: Pod, reason: str, message: str) -> Json:
-        """Return a status in which PodScheduled is False; an empty one if it says so already."""
+        """Return the status patch that sets PodScheduled to False; empty if it is already
+        current.
+        """
         now = self._clock.now()
         since = now
         for condition in pod.status.conditions:

@@ -23,7 +23,7 @@ from ..extenders import Extenders
 
 
 class Explainer:
-    """Looks at what the scheduler knows; changes nothing."""
+    """Explains scheduling from the scheduler's cache, without side effects."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class Explainer:
         self._clock = clock
 
     def explain(self, namespace: str, name: str) -> tuple[str, str, Explanation | None]:
-        """Return where a pod is, what it waits for, and what would be decided now.
+        """Return a pod's node, its queue state, and the result of a dry run.
 
         Raises NotFound.
         """
@@ -77,7 +77,7 @@ class Explainer:
 
 
 def serve_explanations(explainer: Explainer, client: ObjectsClient, rpc: RpcServer) -> None:
-    """Let a server, not started yet, explain decisions to those who may see all pods and nodes."""
+    """Register the service on an unstarted server; callers must be able to list pods and nodes."""
     pb_grpc.add_SchedulingServicer_to_server(_Servicer(explainer, client), rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Scheduling"].full_name)
 
@@ -88,16 +88,16 @@ class _Servicer(pb_grpc.SchedulingServicer):
         self._client = client
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
-        """Judge the caller, then the pod."""
+        """Authorize the caller, then explain the pod."""
         await require_list(self._client, context, "pods", "nodes")
         node, state, found = self._explainer.explain(request.namespace, request.name)
-        if self._client.progress.stands_by:  # its own queue says nothing about the leader's
+        if self._client.progress.stands_by:  # a standby's queue does not reflect the leader's
             state = state.replace(IN_QUEUE, "has no node yet")
         return _reply(node, state, found)
 
 
 def _since(pod: Pod) -> str:
-    """Return when a pod got its node."""
+    """Describe when a pod was scheduled."""
     for each in pod.status.conditions:
         if (each.type, each.status) == ("PodScheduled", "True") and each.last_transition_time:
             return f"since {timestamps.format(each.last_transition_time)}"

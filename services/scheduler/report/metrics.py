@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class SchedulerMetrics:
-    """The figures of one scheduler, read when asked for."""
+    """Collects the scheduler's metrics at scrape time."""
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class SchedulerMetrics:
         apiserver: str,
         elected: Elected | None,
     ) -> None:
-        """`elected` is None for one that always acts."""
+        """`elected` is None if leader election is disabled."""
         self._scheduler = scheduler
         self._cluster = cluster
         self._client = client
@@ -36,7 +36,6 @@ class SchedulerMetrics:
         self._elected = elected
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield every metric."""
         yield from self._attempts()
         yield from self._preemption()
         yield from self._pending()

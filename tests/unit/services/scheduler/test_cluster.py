@@ -1,4 +1,4 @@
-"""Nodes and pods by event; assumed pods."""
+"""The scheduler cache: node and pod events, and assumed pods."""
 
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo

@@ -1,4 +1,4 @@
-"""Which devices claims are given: the first in order that go together."""
+"""The DRA allocator: selectors, constraints, counters, capacity and extended resources."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ def device(
 
 
 def pool(*devices: Tree | str, name: str = "p", **spec: Any) -> Tree:
-    """A slice of a pool of one, at all nodes."""
+    """A ResourceSlice; by default the only one of its pool, and available on all nodes."""
     about = {"name": name, "generation": spec.pop("generation", 1)}
     about["resourceSliceCount"] = spec.pop("slices", 1)
     place = {} if spec.keys() & {"nodeName", "nodeSelector", "perDeviceNodeSelection"} else None
@@ -58,7 +58,7 @@ def claim(*requests: Tree, name: str = "c", **spec: Any) -> Tree:
 
 
 def known(*trees: Tree) -> Devices:
-    """Slices and claims, and two classes."""
+    """An inventory with these ResourceSlices and ResourceClaims, and two DeviceClasses."""
     devices = Devices()
     small = {"selectors": [{"cel": {"expression": "device.attributes['d'].size == 1"}}]}
     for name, spec in (("any", {"config": [SETUP]}), ("small", small)):
@@ -84,7 +84,7 @@ def at(name: str = "n") -> NodeInfo:
 
 
 def given(devices: Devices, *claims: str, place: str = "n") -> str:
-    """Return what a pod gets at a node, as `request=device`, or why it gets nothing."""
+    """Return a pod's allocation on a node as `request=device` pairs, or the failure reason."""
     needs = devices.needs(user(*claims))
     found = needs if isinstance(needs, str) else devices.find(needs, at(place))
     if isinstance(found, str):

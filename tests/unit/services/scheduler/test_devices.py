@@ -1,4 +1,4 @@
-"""Pods wait for their devices, and go where these are, or where there are some for them."""
+"""The DynamicResources plugin: claim readiness, device locality and assumed allocations."""
 
 from typing import Any
 
@@ -63,7 +63,7 @@ def at(name: str) -> NodeInfo:
 
 
 def decide(found: PodInfo, devices: Devices, place: str = "a") -> str:
-    """Return why the pod cannot run on a node; empty if it can."""
+    """Return why the pod is rejected on a node; empty if the node is feasible."""
     plugin = DynamicResources(devices)
     why = plugin.prefilter(found) or plugin.filter(found, at(place))
     return ", ".join(why.reasons) if why is not None else ""

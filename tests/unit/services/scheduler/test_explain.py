@@ -1,4 +1,4 @@
-"""What is said about a pod: who refuses which node, how well others would do, who would go."""
+"""Scheduling explanations: rejections, scores, preemption victims and queue state."""
 
 import random
 from typing import Any
