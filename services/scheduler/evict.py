@@ -28,13 +28,13 @@ class Evictor:
     async def evict(self, preemptor: Pod, chosen: Preemption) -> list[PodInfo]:
         """Delete the victims gracefully; return those whose deletion failed."""
         async with asyncio.TaskGroup() as tasks:
-            done = [
+            evictions = [
                 (each, tasks.create_task(self._evict(preemptor, each.pod, chosen.node)))
                 for each in chosen.victims
             ]
-        return [each for each, task in done if not task.result()]
+        return [each for each, task in evictions if not task.result()]
 
-    async def withdraw(self, pods: Iterable[PodInfo]) -> None:
+    async def clear_nominations(self, pods: Iterable[PodInfo]) -> None:
         """Clear nominatedNodeName on pods that a higher-priority pod displaced."""
         for each in pods:
             await self._patch(each.pod, {"nominatedNodeName": None})
@@ -59,8 +59,8 @@ class Evictor:
             log.warning("victim not deleted", pod=meta.name, message=error.message)
             return False
         log.info("pod preempted", pod=f"{meta.namespace}/{meta.name}", node=node)
-        told = f"Preempted by pod {preemptor.metadata.uid} on node {node}"
-        self._recorder.event(victim, "Normal", "Preempted", told)
+        message = f"Preempted by pod {preemptor.metadata.uid} on node {node}"
+        self._recorder.event(victim, "Normal", "Preempted", message)
         return True
 
     async def _patch(self, pod: Pod, status: Json) -> bool:

@@ -39,17 +39,17 @@ class ExtenderError(Internal):
 
 
 @dataclass(frozen=True, slots=True)
-class _Connected:
+class _ExtenderClient:
     """An extender's settings and HTTP client."""
 
     settings: Extender
     remote: Remote
 
-    async def ask(self, verb: str, question: Any, read: Callable[[Any], Any]) -> Any:
+    async def call(self, verb: str, request: Any, parse: Callable[[Any], Any]) -> Any:
         """Send a request, and return the response as parsed by `parse`. Raises ExtenderError."""
         url = f"{self.settings.url_prefix.rstrip('/')}/{verb}"
         try:
-            return read(orjson.loads(await self.remote.send(url, msgspec.json.encode(question))))
+            return parse(orjson.loads(await self.remote.send(url, msgspec.json.encode(request))))
         except (RemoteError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise ExtenderError(f'extender "{url}": {error}') from error
 
@@ -59,7 +59,9 @@ class Extenders:
 
     def __init__(self, extenders: Sequence[Extender] = ()) -> None:
         """Raises ConfigError when a certificate cannot be read."""
-        self._all = [_Connected(each, _remote(at, each)) for at, each in enumerate(extenders)]
+        self._all = [
+            _ExtenderClient(each, _remote(index, each)) for index, each in enumerate(extenders)
+        ]
 
     @property
     def hints(self) -> dict[str, frozenset[Change]]:
@@ -71,15 +73,16 @@ class Extenders:
         for each in self._all:
             await each.remote.close()
 
-    def judges(self, pod: Pod) -> bool:
+    def filters_or_scores(self, pod: Pod) -> bool:
         """Whether any extender filters or scores nodes for a pod."""
         return any(
-            each.settings.filter_verb or each.settings.prioritize_verb for each in self._of(pod)
+            each.settings.filter_verb or each.settings.prioritize_verb
+            for each in self._interested(pod)
         )
 
     def preempts(self, pod: Pod) -> bool:
         """Whether any extender takes part in preemption for a pod."""
-        return any(each.settings.preempt_verb for each in self._of(pod))
+        return any(each.settings.preempt_verb for each in self._interested(pod))
 
     async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
@@ -88,144 +91,144 @@ class Extenders:
 
         Raises ExtenderError.
         """
-        refused: dict[str, Rejection] = {}
-        for each in self._of(pod):
+        rejected: dict[str, Rejection] = {}
+        for each in self._interested(pod):
             if each.settings.filter_verb and nodes:
-                refused |= await self._refusals(each, pod, nodes)
-                nodes = [node for node in nodes if node.name not in refused]
-        left = {node.name: totals[node.name] for node in nodes}
+                rejected |= await self._filter(each, pod, nodes)
+                nodes = [node for node in nodes if node.name not in rejected]
+        remaining = {node.name: totals[node.name] for node in nodes}
         async with asyncio.TaskGroup() as tasks:
-            asked = [
+            scoring = [
                 tasks.create_task(self._scores(each, pod, nodes))
-                for each in self._of(pod)
+                for each in self._interested(pod)
                 if each.settings.prioritize_verb and nodes
             ]
-        for task in asked:
+        for task in scoring:
             for name, score in task.result().items():
-                if name in left:
-                    left[name] += score
-        return ExtenderResult(left, refused)
+                if name in remaining:
+                    remaining[name] += score
+        return ExtenderResult(remaining, rejected)
 
     async def preempt(
         self, pod: Pod, found: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
     ) -> Sequence[Preemption]:
         """Return the preemption candidates that the extenders accept. Raises ExtenderError."""
-        for each in self._of(pod):
+        for each in self._interested(pod):
             verb = each.settings.preempt_verb
             if not verb or not found:
                 continue
-            question = core.preemption_args(each.settings, pod, found)
+            request = core.preemption_args(each.settings, pod, found)
 
-            def read(answer: Any, extender: Extender = each.settings) -> Sequence[Preemption]:
-                return core.preemptions(extender, answer, pods)
+            def parse(response: Any, extender: Extender = each.settings) -> Sequence[Preemption]:
+                return core.preemptions(extender, response, pods)
 
-            found = await self._unless_ignored(each, verb, question, read, found)
+            found = await self._call_or_default(each, verb, request, parse, found)
         return found
 
     async def bind(self, pod: Pod, node: str) -> bool:
         """Have an extender bind a pod; return whether one did. Raises ExtenderError."""
         meta = pod.metadata
-        question = {
+        request = {
             "PodName": meta.name,
             "PodNamespace": meta.namespace,
             "PodUID": meta.uid,
             "Node": node,
         }
 
-        def read(answer: Any) -> bool:
-            if error := {key.lower(): value for key, value in answer.items()}.get("error"):
+        def parse(response: Any) -> bool:
+            if error := {key.lower(): value for key, value in response.items()}.get("error"):
                 raise ValueError(error)
             return True
 
-        for each in self._of(pod):
+        for each in self._interested(pod):
             verb = each.settings.bind_verb
-            if verb and await self._unless_ignored(each, verb, question, read, False):
+            if verb and await self._call_or_default(each, verb, request, parse, False):
                 return True
         return False
 
-    def _of(self, pod: Pod) -> list[_Connected]:
+    def _interested(self, pod: Pod) -> list[_ExtenderClient]:
         return [each for each in self._all if core.concerns(each.settings, pod)]
 
-    async def _refusals(
-        self, extender: _Connected, pod: Pod, nodes: Sequence[NodeInfo]
+    async def _filter(
+        self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, Rejection]:
         settings = extender.settings
 
-        def read(answer: Any) -> dict[str, Rejection]:
-            return core.parse_rejections(settings, answer, nodes)
+        def parse(response: Any) -> dict[str, Rejection]:
+            return core.parse_rejections(settings, response, nodes)
 
-        question = core.extender_args(settings, pod, nodes)
-        found: dict[str, Rejection] = await self._unless_ignored(
-            extender, settings.filter_verb, question, read, {}
+        request = core.extender_args(settings, pod, nodes)
+        found: dict[str, Rejection] = await self._call_or_default(
+            extender, settings.filter_verb, request, parse, {}
         )
         return found
 
     async def _scores(
-        self, extender: _Connected, pod: Pod, nodes: Sequence[NodeInfo]
+        self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, int]:
         """Return an extender's scores; none if the call fails."""
         settings = extender.settings
         try:
-            found: dict[str, int] = await extender.ask(
+            found: dict[str, int] = await extender.call(
                 settings.prioritize_verb,
                 core.extender_args(settings, pod, nodes),
-                lambda answer: core.scores(settings, answer),
+                lambda response: core.scores(settings, response),
             )
         except ExtenderError as error:
             log.warning("extender returned no scores", message=error.message)
             return {}
         return found
 
-    async def _unless_ignored(
+    async def _call_or_default(
         self,
-        extender: _Connected,
+        extender: _ExtenderClient,
         verb: str,
-        question: Any,
-        read: Callable[[Any], Any],
-        otherwise: Any,
+        request: Any,
+        parse: Callable[[Any], Any],
+        default: Any,
     ) -> Any:
         try:
-            return await extender.ask(verb, question, read)
+            return await extender.call(verb, request, parse)
         except ExtenderError as error:
             if not extender.settings.ignorable:
                 raise
             log.warning("extender ignored", message=error.message)
-            return otherwise
+            return default
 
 
-def _remote(at: int, extender: Extender) -> Remote:
+def _remote(index: int, extender: Extender) -> Remote:
     tls = extender.tls_config
     try:
-        context = _context(tls, is_asked=extender.enable_https)
+        context = _tls_context(tls, enable_https=extender.enable_https)
     except (OSError, ValueError) as error:  # an SSLError is an OSError
-        raise ConfigError(f"--config: extenders[{at}].tlsConfig: {error}") from error
+        raise ConfigError(f"--config: extenders[{index}].tlsConfig: {error}") from error
     server_name = tls.server_name if tls is not None else ""
     return Remote(context, extender.timeout_s, server_name=server_name or None)
 
 
-def _context(tls: TlsConfig | None, *, is_asked: bool) -> ssl.SSLContext | None:
+def _tls_context(tls: TlsConfig | None, *, enable_https: bool) -> ssl.SSLContext | None:
     """Build the TLS client context; None means the system defaults."""
-    if tls is None and not is_asked:
+    if tls is None and not enable_https:
         return None
     tls = tls or TlsConfig()
     ca_data = base64.b64decode(tls.ca_data).decode()
     context = client_context(ca_file=None if ca_data else tls.ca_file, ca_pem=ca_data)
-    if tls.insecure or (is_asked and not (ca_data or tls.ca_file)):
+    if tls.insecure or (enable_https and not (ca_data or tls.ca_file)):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     if tls.cert_data or tls.cert_file:
-        with ExitStack() as held:
-            cert = _file(held, tls.cert_data, tls.cert_file)
-            context.load_cert_chain(cert, _file(held, tls.key_data, tls.key_file))
+        with ExitStack() as stack:
+            cert = _file(stack, tls.cert_data, tls.cert_file)
+            context.load_cert_chain(cert, _file(stack, tls.key_data, tls.key_file))
     return context
 
 
-def _file(held: ExitStack, data: str, name: str) -> str:
+def _file(stack: ExitStack, data: str, name: str) -> str:
     """Return `name`, or a temporary file that holds `data`: ssl loads certificates only
     from files.
     """
     if not data:
         return name
-    path = Path(held.enter_context(tempfile.TemporaryDirectory()), "pem")
+    path = Path(stack.enter_context(tempfile.TemporaryDirectory()), "pem")
     path.write_bytes(base64.b64decode(data))
     return str(path)

@@ -26,7 +26,7 @@ from .core.decide import best_still_feasible, decide, unschedulable_after_extend
 from .core.extenders import ExtenderResult
 from .core.framework import Change, PluginError, PodInfo, Profile, hints_of, scheduler_of
 from .core.nominations import Nominations
-from .core.preemption import Preempting
+from .core.preemption import PreemptionEvaluator
 from .core.queue import Queued, SchedulingQueue, State
 from .core.schedule import Unschedulable
 from .core.volumes import Plan
@@ -43,7 +43,7 @@ from .report.events import Reporter
 from .report.explanations import Explainer
 
 FINISHED = ("Succeeded", "Failed")
-FOLLOWED = (Pod, *NODES, *VOLUMES, *DEVICES, *OWNERS, *ATTACHMENTS, PodDisruptionBudget)
+WATCHED_KINDS = (Pod, *NODES, *VOLUMES, *DEVICES, *OWNERS, *ATTACHMENTS, PodDisruptionBudget)
 
 log = get_logger("scheduler")
 
@@ -78,30 +78,30 @@ class Scheduler:
         self._rng = rng
         self._cluster = cluster
         self._nominations = Nominations(cluster)
-        preempting = Preempting(cluster, self._nominations, rng)
+        evaluator = PreemptionEvaluator(cluster, self._nominations, rng)
         self._extenders = extenders
-        self.preemptor = Preemptor(self._nominations, preempting, evictor, reporter, extenders)
+        self.preemptor = Preemptor(self._nominations, evaluator, evictor, reporter, extenders)
         self.queue = SchedulingQueue({**hints_of(profiles), **extenders.hints}, backoff)
         self.explainer = Explainer(
             informers,
             self._profiles,
             cluster,
             self._nominations,
-            preempting,
+            evaluator,
             self.queue,
             extenders,
             clock,
         )
         self.attempts = Attempts()
-        self._woken = asyncio.Event()
+        self._wakeup = asyncio.Event()
         # uids of pods that this run is binding or sending to extenders
         self._binding: set[str] = set()
-        self._telling: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
+        self._tasks: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
         progress.add(self)
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(Pod).add_index("gated", lambda pod: ("",) if pod.spec.scheduling_gates else ())
         follow_nodes(informers, cluster, self._wake)
-        follow_volumes(informers, cluster.volumes, binding_cycle.volumes.moved, self._wake)
+        follow_volumes(informers, cluster.volumes, binding_cycle.volumes.wake, self._wake)
         follow_devices(informers, cluster.devices, self._on_claim_of, self._wake)
         follow_owners(informers, cluster.owners, self._wake)
         follow_attachments(informers, cluster.attachments, self._wake)
@@ -112,8 +112,8 @@ class Scheduler:
     def left(self) -> Iterator[str]:
         """Yield the pods whose scheduling or binding is pending, for progress reporting."""
         waiting = [info.pod for info in self.queue.left()]
-        for pod in {pod.metadata.uid: pod for pod in (*waiting, *self._telling.values())}.values():
-            if not self._binding_cycle.waits(pod.metadata.uid):
+        for pod in {pod.metadata.uid: pod for pod in (*waiting, *self._tasks.values())}.values():
+            if not self._binding_cycle.is_waiting(pod.metadata.uid):
                 yield f"{pod.metadata.namespace}/{pod.metadata.name}"
 
     def pending(self) -> dict[str, int]:
@@ -121,11 +121,11 @@ class Scheduler:
         counts = self.queue.counts()
         gated = self._informers.of(Pod).by_index("gated", "")
         found = {state.value: counts[state] for state in State if state is not State.IN_FLIGHT}
-        return found | {"gated": sum(map(self._is_ours, gated))}
+        return found | {"gated": sum(map(self._is_responsible_for, gated))}
 
     async def run(self) -> None:
         """Schedule pods until cancelled. A later call resumes with the same queue."""
-        for kind in FOLLOWED:
+        for kind in WATCHED_KINDS:
             await self._informers.of(kind).synced.wait()
         log.info("scheduling", waiting=len(self.queue))
         slots = self._slots = asyncio.Semaphore(self._binds_max)
@@ -133,95 +133,97 @@ class Scheduler:
             async with asyncio.TaskGroup() as tasks:
                 while True:
                     await slots.acquire()
-                    self._decide(await self._next(), tasks)
+                    self._schedule_one(await self._next(), tasks)
                     await asyncio.sleep(0)  # yield to events and bindings between two cycles
         finally:
-            self._abandon()
+            self._forget_in_flight()
 
     async def _next(self) -> Queued:
         """Wait for the next active pod."""
         while True:
-            self._woken.clear()
+            self._wakeup.clear()
             queued = self.queue.pop(self._now_s())
             if queued is not None:
                 return queued
             due_s = self.queue.next_due_s()
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if due_s is None else due_s - self._now_s()):
-                    await self._woken.wait()
+                    await self._wakeup.wait()
 
-    def _decide(self, queued: Queued, tasks: asyncio.TaskGroup) -> None:
+    def _schedule_one(self, queued: Queued, tasks: asyncio.TaskGroup) -> None:
         pod, slots = queued.pod, self._slots
         try:
-            work = self._decided(pod, self._profile_of(pod.pod))
+            work = self._scheduling_cycle(pod, self._profile_of(pod.pod))
         except PluginError as error:
-            self._ended(pod.uid, Result.ERROR)
+            self._record_attempt(pod.uid, Result.ERROR)
             self.queue.failed(pod.uid, self._now_s())
             work = self._reporter.failed(pod.pod, "SchedulerError", str(error))
         task = tasks.create_task(work)
-        self._telling[task] = pod.pod
+        self._tasks[task] = pod.pod
 
         def done(task: asyncio.Task[None]) -> None:
-            del self._telling[task]
+            del self._tasks[task]
             slots.release()
             self._progress.moved()
 
         task.add_done_callback(done)
 
-    def _decided(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
+    def _scheduling_cycle(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
         """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError."""
-        began_s = self._now_s()
+        started_s = self._now_s()
         found = decide(pod, profile, self._cluster, self._nominations, self._rng)
-        self.attempts.decided_s.observe(self._now_s() - began_s)
+        self.attempts.algorithm_s.observe(self._now_s() - started_s)
         if isinstance(found, Unschedulable):
-            return self._refuse(pod, found, profile)
-        if self._extenders.judges(pod.pod):
+            return self._handle_unschedulable(pod, found, profile)
+        if self._extenders.filters_or_scores(pod.pod):
             self._binding.add(pod.uid)
-            return self._consult(pod, dict(found.totals), profile)
+            return self._call_extenders(pod, dict(found.totals), profile)
         return self._assume(pod, found.node, profile)
 
-    def _refuse(
-        self, pod: PodInfo, why: Unschedulable, profile: Profile
+    def _handle_unschedulable(
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, None]:
         """Requeue a pod as unschedulable; return the PostFilter coroutine. Raises PluginError."""
-        refusal = self.preemptor.refused(pod, why, profile)
-        self._ended(pod.uid, Result.UNSCHEDULABLE)
-        self.queue.mark_unschedulable(pod.uid, why.plugins, self._now_s())
-        return self._carry_out(pod, why, refusal)
+        preemption = self.preemptor.post_filter(pod, unschedulable, profile)
+        self._record_attempt(pod.uid, Result.UNSCHEDULABLE)
+        self.queue.mark_unschedulable(pod.uid, unschedulable.plugins, self._now_s())
+        return self._post_filter(pod, unschedulable, preemption)
 
-    async def _consult(self, pod: PodInfo, totals: Mapping[str, int], profile: Profile) -> None:
+    async def _call_extenders(
+        self, pod: PodInfo, totals: Mapping[str, int], profile: Profile
+    ) -> None:
         """Call the extenders for the feasible nodes; other pods are scheduled meanwhile."""
         nodes = [node for name in totals if (node := self._cluster.node(name)) is not None]
         try:
-            judged = await self._extenders.evaluate(pod.pod, nodes, totals)
-            work = self._resume(pod, judged, profile)
+            result = await self._extenders.evaluate(pod.pod, nodes, totals)
+            work = self._resume(pod, result, profile)
         except (ExtenderError, PluginError) as error:
             self._binding.discard(pod.uid)
-            self._ended(pod.uid, Result.ERROR)
+            self._record_attempt(pod.uid, Result.ERROR)
             self.queue.failed(pod.uid, self._now_s())
             work = self._reporter.failed(pod.pod, "SchedulerError", str(error))
         if work is not None:
             await work
 
     def _resume(
-        self, pod: PodInfo, judged: ExtenderResult, profile: Profile
+        self, pod: PodInfo, result: ExtenderResult, profile: Profile
     ) -> Coroutine[Any, Any, None] | None:
         """Finish the cycle with the extenders' result, on the current cache. Raises PluginError."""
         self._binding.discard(pod.uid)
         queued = self.queue.find(pod.uid)
         if queued is None or queued.state is not State.IN_FLIGHT:
             return None
-        pod, world = queued.pod, (profile, self._cluster, self._nominations)
-        node = best_still_feasible(pod, judged.totals, *world, self._rng)
+        pod, context = queued.pod, (profile, self._cluster, self._nominations)
+        node = best_still_feasible(pod, result.totals, *context, self._rng)
         if node is not None:
             return self._assume(pod, node, profile)
-        if not judged.totals and (
-            why := unschedulable_after_extenders(pod, judged.refused, *world)
+        if not result.totals and (
+            unschedulable := unschedulable_after_extenders(pod, result.rejected, *context)
         ):
-            return self._refuse(pod, why, profile)
+            return self._handle_unschedulable(pod, unschedulable, profile)
         self._nominations.remove(pod.uid)
         self.queue.failed(pod.uid, self._now_s())
-        self._woken.set()
+        self._wakeup.set()
         return None
 
     def _assume(self, pod: PodInfo, node: str, profile: Profile) -> Coroutine[Any, Any, None]:
@@ -236,15 +238,20 @@ class Scheduler:
         self._binding.add(pod.uid)
         return self._bind(pod, plan, profile)
 
-    async def _carry_out(
-        self, pod: PodInfo, why: Unschedulable, refusal: Coroutine[Any, Any, frozenset[str]]
+    async def _post_filter(
+        self,
+        pod: PodInfo,
+        unschedulable: Unschedulable,
+        preemption: Coroutine[Any, Any, frozenset[str]],
     ) -> None:
         """Run preemption and claim deallocation, and requeue the pods that they affect."""
-        helped = await refusal | await self._binding_cycle.devices.refused(pod, why)
-        for uid in sorted(helped):
+        affected = await preemption | await self._binding_cycle.devices.post_filter(
+            pod, unschedulable
+        )
+        for uid in sorted(affected):
             if self.queue.state_of(uid) is State.UNSCHEDULABLE:
                 self.queue.failed(uid, self._now_s())
-                self._woken.set()
+                self._wakeup.set()
 
     async def _bind(self, pod: PodInfo, plan: Plan, profile: Profile) -> None:
         queued = self.queue.find(pod.uid)  # look it up now: the binding's watch event removes it
@@ -260,73 +267,73 @@ class Scheduler:
                 self.queue.remove(pod.uid)
                 self._wake(self._cluster.forget(pod.uid))
             case Outcome.FAILED:
-                self._ended(pod.uid, Result.ERROR)
-                self._take_back(pod.uid)
+                self._record_attempt(pod.uid, Result.ERROR)
+                self._forget_and_requeue(pod.uid)
                 await self._reporter.failed(pod.pod, "SchedulerError", message)
 
-    def _ended(self, uid: str, result: Result) -> None:
+    def _record_attempt(self, uid: str, result: Result) -> None:
         """Record an attempt's result, unless the pod was deleted meanwhile."""
         if (queued := self.queue.find(uid)) is not None:
             self.attempts.end(queued, result, self._now_s())
 
-    def _take_back(self, uid: str) -> None:
+    def _forget_and_requeue(self, uid: str) -> None:
         """Forget an assumed pod, and requeue it with backoff."""
         changes = self._cluster.forget(uid)
         self.queue.failed(uid, self._now_s())
         self._wake(changes)
 
-    def _abandon(self) -> None:
+    def _forget_in_flight(self) -> None:
         """Forget the pods that were being bound on cancellation: their outcome is unknown."""
         for uid in sorted(self._binding):
-            self._take_back(uid)
+            self._forget_and_requeue(uid)
         self._binding.clear()
         self.preemptor.abandon()
 
     def _on_claim_of(self, pod: Pod) -> None:
         """Handle a change of one of the pod's ResourceClaims."""
-        self._binding_cycle.devices.moved(pod.metadata.uid)
+        self._binding_cycle.devices.wake(pod.metadata.uid)
         self._on_pod(pod, pod)
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
         if new is None:
             if old is not None:
                 self.queue.remove(old.metadata.uid)
-                self._leave(old.metadata.uid)
-                self._binding_cycle.vanished(old.metadata.uid)
+                self._release_pod(old.metadata.uid)
+                self._binding_cycle.pod_deleted(old.metadata.uid)
             return
         uid = new.metadata.uid
-        promised = old.status.nominated_node_name if old is not None else ""
-        if promised not in (new.status.nominated_node_name, new.spec.node_name):
-            self._has_left(promised)
+        nominated = old.status.nominated_node_name if old is not None else ""
+        if nominated not in (new.status.nominated_node_name, new.spec.node_name):
+            self._wake_for_node(nominated)
         if new.status.phase in FINISHED:
             self.queue.remove(uid)
-            self._leave(uid)
+            self._release_pod(uid)
         elif new.spec.node_name:
             self.queue.remove(uid)
             self._wake(self._cluster.set_pod(new))
-        elif self._is_ours(new):
+        elif self._is_responsible_for(new):
             is_new = self.queue.state_of(uid) is None
             if is_new and (self._cluster.is_assumed(uid) or self._profile_of(new).delay(new)):
                 return  # a stale event for an assumed pod, or a gated pod
             self.queue.set(PodInfo.of(new), self._now_s())
-            self._woken.set()
+            self._wakeup.set()
         else:
             self.queue.remove(uid)
 
-    def _leave(self, uid: str) -> None:
+    def _release_pod(self, uid: str) -> None:
         """Release the resources or the nomination of a terminal or deleted pod."""
-        place = self._cluster.node_of(uid) or self._nominations.node_of(uid)
+        node_name = self._cluster.node_of(uid) or self._nominations.node_of(uid)
         self._cluster.remove_pod(uid)
-        self._has_left(place)
+        self._wake_for_node(node_name)
 
-    def _has_left(self, node: str) -> None:
+    def _wake_for_node(self, node: str) -> None:
         """Retry the pods that may fit now that a pod or a nomination has left this node."""
         if node:
             has_room = self._cluster.may_fit_on(node)
             self.queue.wake(frozenset({Change.POD_REMOVED}), self._now_s(), has_room=has_room)
-            self._woken.set()
+            self._wakeup.set()
 
-    def _is_ours(self, pod: Pod) -> bool:
+    def _is_responsible_for(self, pod: Pod) -> bool:
         """Whether an unassigned pod is this scheduler's to schedule."""
         return scheduler_of(pod) in self._profiles and pod.metadata.deletion_timestamp is None
 
@@ -336,7 +343,7 @@ class Scheduler:
     def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
         if changes:
             self.queue.wake(changes, self._now_s(), claim=claim)
-            self._woken.set()
+            self._wakeup.set()
 
     def _now_s(self) -> float:
         return self._clock.monotonic_s()

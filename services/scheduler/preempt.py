@@ -10,13 +10,13 @@ from pybernetes.component.metrics import Histogram
 
 from .core.framework import PluginError, PodInfo, Profile
 from .core.nominations import Nominations
-from .core.preemption import Declined, Preempting, Preemption, best
+from .core.preemption import Declined, Preemption, PreemptionEvaluator, best
 from .core.schedule import Unschedulable
 from .evict import Evictor
 from .extenders import ExtenderError, Extenders
 from .report.events import Reporter
 
-VICTIMS = (1, 2, 4, 8, 16, 32, 64)
+VICTIM_BUCKETS = (1, 2, 4, 8, 16, 32, 64)
 """The histogram buckets for victims per preemption."""
 
 
@@ -26,99 +26,107 @@ class Preemptor:
     def __init__(
         self,
         nominations: Nominations,
-        preempting: Preempting,
+        evaluator: PreemptionEvaluator,
         evictor: Evictor,
         reporter: Reporter,
         extenders: Extenders,
     ) -> None:
         self._extenders = extenders
         self._nominations = nominations
-        self._preempting = preempting
+        self._evaluator = evaluator
         self._evictor = evictor
         self._reporter = reporter
-        self._asking: set[str] = set()  # uids of pods with an extender preempt call in flight
+        self._awaiting_extenders: set[str] = (
+            set()
+        )  # uids of pods with an extender preempt call in flight
         self.attempts = 0
-        self.victims = Histogram(VICTIMS)
+        self.victims = Histogram(VICTIM_BUCKETS)
 
     def follow(self, informers: Informers) -> None:
         """Register handlers that track nominations, victim deletions and PDBs."""
         informers.of(Pod).add_handler(self._on_pod)
-        informers.of(PodDisruptionBudget).add_handler(self._on_budget)
+        informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
 
-    def refused(
-        self, pod: PodInfo, why: Unschedulable, profile: Profile
+    def post_filter(
+        self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Select victims for an unschedulable pod; return the coroutine that evicts them.
 
         The coroutine returns the uids of the pods to requeue.
         """
-        if not why.rejections or profile.preemption is None:
-            return self._tell(pod, why.message)
+        if not unschedulable.rejections or profile.preemption is None:
+            return self._report(pod, unschedulable.message)
         self.attempts += 1
-        found = self._preempting.candidates(pod, why, profile)
+        found = self._evaluator.candidates(pod, unschedulable, profile)
         if not isinstance(found, Declined):
-            if pod.uid in self._asking:
-                return self._tell(pod, why.message)
+            if pod.uid in self._awaiting_extenders:
+                return self._report(pod, unschedulable.message)
             cheapest = best(found)
             if cheapest.victims and self._extenders.preempts(pod.pod):
-                self._asking.add(pod.uid)
-                return self._consult(pod, why, found, profile)
-            return self._promise(pod, why.message, cheapest)
-        if not found.waits:
+                self._awaiting_extenders.add(pod.uid)
+                return self._call_extenders(pod, unschedulable, found, profile)
+            return self._nominate(pod, unschedulable.message, cheapest)
+        if not found.keeps_nomination:
             self._nominations.remove(pod.uid)
-        return self._tell(pod, _declined(pod, why, found.message))
+        return self._report(pod, _declined_message(pod, unschedulable, found.message))
 
-    async def _consult(
-        self, pod: PodInfo, why: Unschedulable, found: Sequence[Preemption], profile: Profile
+    async def _call_extenders(
+        self,
+        pod: PodInfo,
+        unschedulable: Unschedulable,
+        found: Sequence[Preemption],
+        profile: Profile,
     ) -> frozenset[str]:
         """Pass the candidates to the extenders, then preempt if it is still needed and
         still helps.
         """
-        there = self._preempting.pods_of(found)
+        current_pods = self._evaluator.pods_of(found)
         try:
-            chosen = await self._extenders.preempt(pod.pod, found, there)
-            if pod.uid not in self._asking or self._preempting.is_assigned(pod):
+            chosen = await self._extenders.preempt(pod.pod, found, current_pods)
+            if pod.uid not in self._awaiting_extenders or self._evaluator.is_assigned(pod):
                 return frozenset()
-            left = [
-                now for each in chosen if (now := self._preempting.revalidate(pod, each, profile))
+            valid = [
+                current
+                for each in chosen
+                if (current := self._evaluator.revalidate(pod, each, profile))
             ]
         except (ExtenderError, PluginError) as error:
-            return await self._tell(pod, _declined(pod, why, str(error)))
+            return await self._report(pod, _declined_message(pod, unschedulable, str(error)))
         finally:
-            self._asking.discard(pod.uid)
-        if not left:
+            self._awaiting_extenders.discard(pod.uid)
+        if not valid:
             text = "no candidate node for preemption"
-            return await self._tell(pod, _declined(pod, why, text))
-        if not (cheapest := best(left)).victims:
+            return await self._report(pod, _declined_message(pod, unschedulable, text))
+        if not (cheapest := best(valid)).victims:
             return frozenset({pod.uid})  # the victims were deleted meanwhile
-        return await self._promise(pod, why.message, cheapest)
+        return await self._nominate(pod, unschedulable.message, cheapest)
 
-    def _promise(
+    def _nominate(
         self, pod: PodInfo, message: str, found: Preemption
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
         self.victims.observe(len(found.victims))
-        outdone = self._nominations.behind(pod, found.node)
-        for each in outdone:
+        displaced = self._nominations.behind(pod, found.node)
+        for each in displaced:
             self._nominations.remove(each.uid)
         self._nominations.set(pod, found.node)
-        self._preempting.evicted.update(each.uid for each in found.victims)
-        return self._make_room(pod, message, found, outdone)
+        self._evaluator.evicted.update(each.uid for each in found.victims)
+        return self._evict_victims(pod, message, found, displaced)
 
     def abandon(self) -> None:
         """Forget the pending evictions: it is unknown which deletes were sent."""
-        self._preempting.evicted.clear()
+        self._evaluator.evicted.clear()
 
-    async def _make_room(
-        self, pod: PodInfo, message: str, chosen: Preemption, outdone: list[PodInfo]
+    async def _evict_victims(
+        self, pod: PodInfo, message: str, chosen: Preemption, displaced: list[PodInfo]
     ) -> frozenset[str]:
-        await self._tell(pod, message)
-        stay = await self._evictor.evict(pod.pod, chosen)
-        self._preempting.evicted.difference_update(each.uid for each in stay)
-        await self._evictor.withdraw(outdone)
-        return frozenset({each.uid for each in outdone} | ({pod.uid} if stay else set()))
+        await self._report(pod, message)
+        undeleted = await self._evictor.evict(pod.pod, chosen)
+        self._evaluator.evicted.difference_update(each.uid for each in undeleted)
+        await self._evictor.clear_nominations(displaced)
+        return frozenset({each.uid for each in displaced} | ({pod.uid} if undeleted else set()))
 
-    async def _tell(self, pod: PodInfo, message: str) -> frozenset[str]:
+    async def _report(self, pod: PodInfo, message: str) -> frozenset[str]:
         node = self._nominations.node_of(pod.uid)
         await self._reporter.failed(pod.pod, "Unschedulable", message, nominated=node)
         return frozenset()
@@ -126,26 +134,26 @@ class Preemptor:
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
         if new is None or new.spec.node_name or new.metadata.deletion_timestamp is not None:
             if (pod := new or old) is not None:
-                self._asking.discard(pod.metadata.uid)
+                self._awaiting_extenders.discard(pod.metadata.uid)
                 self._nominations.remove(pod.metadata.uid)
                 if new is None or new.metadata.deletion_timestamp is not None:
-                    self._preempting.evicted.discard(pod.metadata.uid)
+                    self._evaluator.evicted.discard(pod.metadata.uid)
             return
-        promised = new.status.nominated_node_name
-        if promised != (old.status.nominated_node_name if old is not None else ""):
-            self._nominations.set(PodInfo.of(new), promised)
+        nominated = new.status.nominated_node_name
+        if nominated != (old.status.nominated_node_name if old is not None else ""):
+            self._nominations.set(PodInfo.of(new), nominated)
 
-    def _on_budget(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
-        if (budget := new or old) is not None:
-            key = f"{budget.metadata.namespace}/{budget.metadata.name}"
+    def _on_pdb(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
+        if (pdb := new or old) is not None:
+            key = f"{pdb.metadata.namespace}/{pdb.metadata.name}"
             if new is not None:
-                self._preempting.pdbs[key] = new
+                self._evaluator.pdbs[key] = new
             else:
-                self._preempting.pdbs.pop(key, None)
+                self._evaluator.pdbs.pop(key, None)
 
 
-def _declined(pod: PodInfo, why: Unschedulable, text: str) -> str:
+def _declined_message(pod: PodInfo, unschedulable: Unschedulable, text: str) -> str:
     """Return the message for a pod for which neither deallocation nor preemption helps."""
-    has_claims = pod.device_claims and not why.is_for_all
+    has_claims = pod.device_claims and not unschedulable.is_for_all
     claims = "still not schedulable" if has_claims else "no new claims to deallocate"
-    return f"{why.message} {claims}, preemption: {text}"
+    return f"{unschedulable.message} {claims}, preemption: {text}"

@@ -27,13 +27,13 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         if resource.ignored_by_scheduler
     )
     found = []
-    for at, each in enumerate(settings.profiles):
+    for index, each in enumerate(settings.profiles):
         name = each.scheduler_name or config.scheduler_name
         named = msgspec.structs.replace(each, scheduler_name=name)
         try:
             found.append(profile_of(cluster, named, dict(_out_of_tree(named)), ignored))
         except ValueError as error:
-            raise ConfigError(f"--config {config.config}: profiles[{at}].{error}") from error
+            raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
     return tuple(found)
 
 
@@ -42,18 +42,18 @@ def _out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTreePlug
 
     Raises ValueError if one fails to load.
     """
-    wanted = {name: path for name, _, path in settings.plugins.named() if name not in POINTS}
-    if not wanted:
+    paths = {name: path for name, _, path in settings.plugins.named() if name not in POINTS}
+    if not paths:
         return
     from importlib.metadata import entry_points  # scans all installed packages
 
     for entry in entry_points(group=PLUGINS):
-        if entry.name not in wanted:
+        if entry.name not in paths:
             continue
         args: Any = settings.args.get(entry.name, {})
         try:
             plugin = entry.load()(args)
             yield entry.name, OutOfTreePlugin(entry.name, plugin)
         except Exception as error:
-            told = f'"{entry.name}" ({entry.value}): {type(error).__name__}: {error}'
-            raise ValueError(f"plugins.{wanted[entry.name]}: Invalid value: {told}") from error
+            detail = f'"{entry.name}" ({entry.value}): {type(error).__name__}: {error}'
+            raise ValueError(f"plugins.{paths[entry.name]}: Invalid value: {detail}") from error

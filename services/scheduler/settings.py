@@ -16,9 +16,9 @@ def read(file: Path | None) -> Settings:
     if file is None:
         return Settings()
     try:
-        settings, idle = settings_of(yaml_text.read(file))
+        settings, ignored = settings_of(yaml_text.read(file))
     except ValueError as error:
         raise ConfigError(f"--config {file}: {error}") from error
-    if idle:
-        log.warning("ignoring unsupported settings", file=str(file), fields=" ".join(idle))
+    if ignored:
+        log.warning("ignoring unsupported settings", file=str(file), fields=" ".join(ignored))
     return settings

@@ -19,7 +19,7 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.preemption import Preempting, Preemption
+from pybernetes.services.scheduler.core.preemption import Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable
 from tests.support import interpreter
 from tests.support.builders import node, pod
@@ -114,7 +114,7 @@ def main() -> int:
     print(f"# {interpreter.machine()}; {nodes} nodes, {nodes * PODS_PER_NODE} pods")
     cluster, rng = world(nodes), random.Random(1)
     profile, nominations = default_profile(cluster), Nominations(cluster)
-    preempting = Preempting(cluster, nominations, rng)
+    preempting = PreemptionEvaluator(cluster, nominations, rng)
     worst = 0.0
     for name, count, spec in workloads():
         spent_s = []

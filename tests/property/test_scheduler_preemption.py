@@ -13,7 +13,7 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo, Rejection
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.preemption import Declined, Preempting, best
+from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator, best
 from pybernetes.services.scheduler.core.schedule import Assigned, schedule
 from pybernetes.services.scheduler.core.victims import Victims
 from tests.support import generated_clusters as generated
@@ -31,7 +31,7 @@ class World:
             self.cluster.set_node(msgspec.convert(tree, Node))
         self.profile = default_profile(self.cluster)
         self.nominations = Nominations(self.cluster)
-        self.preempting = Preempting(self.cluster, self.nominations, rng)
+        self.preempting = PreemptionEvaluator(self.cluster, self.nominations, rng)
         for app in generated.APPS:
             self.preempting.pdbs[f"default/{app}"] = self.budget(app)
 
@@ -77,7 +77,7 @@ class World:
                 assert isinstance(expected, Rejection)
                 assert found.reasons == expected.reasons
             else:
-                assert {each.uid for each in victims.among(node, lower, found)} == expected
+                assert {each.uid for each in victims.select(node, lower, found)} == expected
 
 
 @pytest.mark.parametrize("seed", range(8))

@@ -34,14 +34,14 @@ class BindingCycle:
             message = f"binding rejected: {message}"
         return outcome, message
 
-    def waits(self, uid: str) -> bool:
+    def is_waiting(self, uid: str) -> bool:
         """Whether a pod is waiting for a provisioner or a device driver."""
-        return self.volumes.waits(uid) or self.devices.waits(uid)
+        return self.volumes.is_waiting(uid) or self.devices.is_waiting(uid)
 
-    def vanished(self, uid: str) -> None:
+    def pod_deleted(self, uid: str) -> None:
         """Stop waiting for a deleted pod."""
-        self.volumes.vanished(uid)
-        self.devices.moved(uid)
+        self.volumes.pod_deleted(uid)
+        self.devices.wake(uid)
 
     async def _bind_volumes(
         self, pod: PodInfo, plan: Plan, profile: Profile, slots: asyncio.Semaphore
@@ -61,7 +61,7 @@ class BindingCycle:
     ) -> tuple[Outcome, str]:
         if profile.devices is None or not self._cluster.devices.has_binding_conditions(pod):
             return Outcome.BOUND, ""
-        self._reporter.waits(pod.pod, node)
+        self._reporter.binding_conditions_pending(pod.pod, node)
         slots.release()
         error = await self.devices.bind_and_wait(pod.pod, node, profile.devices.binding_timeout_s)
         await slots.acquire()

@@ -77,16 +77,16 @@ class DeviceBinder:
                 await self._deallocate(claim)
         return failure
 
-    def waits(self, uid: str) -> bool:
+    def is_waiting(self, uid: str) -> bool:
         """Whether a pod is waiting for device binding conditions."""
         return uid in self._waiting and not self._waiting[uid].is_set()
 
-    def moved(self, uid: str) -> None:
+    def wake(self, uid: str) -> None:
         """Wake a waiting pod after one of its ResourceClaims changed, or it was deleted."""
         if (wakeup := self._waiting.get(uid)) is not None:
             wakeup.set()
 
-    async def refused(self, pod: PodInfo, unschedulable: Unschedulable) -> frozenset[str]:
+    async def post_filter(self, pod: PodInfo, unschedulable: Unschedulable) -> frozenset[str]:
         """PostFilter: deallocate an unshared ResourceClaim that blocks otherwise feasible nodes.
 
         Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.

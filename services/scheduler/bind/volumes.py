@@ -36,19 +36,19 @@ class VolumeBinder:
         self._waiting: dict[str, _Waiting] = {}
         self._waiters: dict[str, set[str]] = {}  # PVC or PV name to the uids of waiting pods
 
-    def waits(self, uid: str) -> bool:
+    def is_waiting(self, uid: str) -> bool:
         """Whether a pod is still waiting for its PVCs to be bound."""
         found = self._waiting.get(uid)
         if found is None:
             return False
         return self._cluster.volumes.outcome(found.plan, found.written) is None
 
-    def moved(self, name: str) -> None:
+    def wake(self, name: str) -> None:
         """Wake the pods that wait for this PVC or PV."""
         for uid in self._waiters.get(name, ()):
             self._waiting[uid].wakeup.set()
 
-    def vanished(self, uid: str) -> None:
+    def pod_deleted(self, uid: str) -> None:
         """Stop waiting for a deleted pod."""
         if (found := self._waiting.get(uid)) is not None:
             found.wakeup.set()

@@ -14,7 +14,7 @@ from pybernetes.machinery.dataclass import dataclass
 from .cluster import Cluster
 from .framework import NodeInfo, PodInfo, Profile, Rejection, scheduler_of
 from .nominations import Nominations
-from .preemption import Declined, Preempting, Preemption
+from .preemption import Declined, Preemption, PreemptionEvaluator
 from .queue import Queued, State
 from .schedule import Unschedulable
 
@@ -35,7 +35,7 @@ class Scored:
 class Explanation:
     """The result of a dry-run scheduling of a pod."""
 
-    refusals: Mapping[str, Rejection]
+    rejections: Mapping[str, Rejection]
     """By node."""
     candidates: Sequence[Scored] = ()
     """The feasible nodes, best first."""
@@ -50,7 +50,7 @@ def explain(
     profile: Profile,
     cluster: Cluster,
     nominations: Nominations,
-    preempting: Preempting,
+    evaluator: PreemptionEvaluator,
 ) -> Explanation:
     """Schedule a pod as a dry run; an assigned pod is removed from its node meanwhile.
 
@@ -58,11 +58,11 @@ def explain(
     """
     node_name = cluster.node_of(pod.uid)
     if node_name is None:
-        return _explain(pod, profile, cluster, nominations, preempting)
+        return _explain(pod, profile, cluster, nominations, evaluator)
     unassigned_spec = msgspec.structs.replace(pod.pod.spec, node_name="")
     unassigned = PodInfo.of(msgspec.structs.replace(pod.pod, spec=unassigned_spec))
     with cluster.without_pods([pod], node_name):
-        return _explain(unassigned, profile, cluster, nominations, preempting)
+        return _explain(unassigned, profile, cluster, nominations, evaluator)
 
 
 def _explain(
@@ -70,7 +70,7 @@ def _explain(
     profile: Profile,
     cluster: Cluster,
     nominations: Nominations,
-    preempting: Preempting,
+    evaluator: PreemptionEvaluator,
 ) -> Explanation:
     for prefilter in profile.prefilters:
         if rejection := prefilter.prefilter(pod):
@@ -82,7 +82,7 @@ def _explain(
     else:
         rejections, names, scores = evaluate_nodes(pod, profile, cluster.snapshot(), nominations)
     if not names:
-        found = preempting.choose(pod, Unschedulable(rejections), profile) if rejections else None
+        found = evaluator.choose(pod, Unschedulable(rejections), profile) if rejections else None
         return Explanation(rejections, eviction=found)
     weights = [weight for _, weight in profile.scores]
     candidates = [

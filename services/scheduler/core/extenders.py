@@ -24,7 +24,7 @@ class ExtenderResult:
     """The feasible nodes' scores and the rejections, after the extenders have run."""
 
     totals: Mapping[str, int]
-    refused: Mapping[str, Rejection]
+    rejected: Mapping[str, Rejection]
 
 
 def concerns(extender: Extender, pod: Pod) -> bool:

@@ -35,11 +35,11 @@ class ByKind(Protocol):
     wakes_on: frozenset[Change]
     """If it includes pod events, a node's kind may change with each pod on it."""
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the part of the pod that matters; None if all nodes are equal for it."""
         ...
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return the part of the node that matters."""
         ...
 

@@ -200,7 +200,7 @@ class PodCounts:
         """Uncount a pod; the node must be unchanged since the pod was added."""
         self._count(pod, node, -1)
 
-    def answer(self, query: CountQuery) -> TalliesByKey:
+    def count_matching(self, query: CountQuery) -> TalliesByKey:
         """Return a query's pod counts per domain. The result is live: the next event changes it."""
         cached = self._queries.setdefault(query.only_namespace, {})
         tallies = cached.pop(query, None)

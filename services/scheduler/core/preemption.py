@@ -69,7 +69,7 @@ class Declined:
     """Whether the pod keeps its current nomination."""
 
 
-class Preempting:
+class PreemptionEvaluator:
     """Selects preemption victims, and tracks them until their deletion is observed."""
 
     def __init__(self, cluster: Cluster, nominations: Nominations, rng: random.Random) -> None:
@@ -94,8 +94,8 @@ class Preempting:
         """Return the preemption candidates for a pod, or why there are none."""
         if profile.preemption is None:
             return Declined("")
-        if refusal := self._ineligible(pod, unschedulable):
-            return Declined(refusal, keeps_nomination=True)
+        if ineligible := self._ineligible(pod, unschedulable):
+            return Declined(ineligible, keeps_nomination=True)
         if self._declined is not None and self._declined[0] is unschedulable:
             return self._declined[1]  # an equivalent pod in an unchanged cluster
         if unschedulable.is_for_all:
@@ -155,7 +155,7 @@ class Preempting:
                 return None
         return replace(chosen, victims=victims)
 
-    def is_leaving(self, pod: PodInfo) -> bool:
+    def is_terminating(self, pod: PodInfo) -> bool:
         """Whether a pod is terminating, or has just been evicted."""
         return pod.alike[1] or pod.uid in self.evicted
 
@@ -178,7 +178,7 @@ class Preempting:
             each.type == "DisruptionTarget" and each.status == "True" and each.reason == REASON
             for each in pod.pod.status.conditions
         )
-        return pod.uid in self.evicted or (self.is_leaving(pod) and is_victim)
+        return pod.uid in self.evicted or (self.is_terminating(pod) and is_victim)
 
     def _nodes_to_try(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
@@ -222,7 +222,7 @@ class Preempting:
         if min(node.priorities, default=pod.priority) >= pod.priority:
             return NO_VICTIMS
         lower = [each for each in node.pods.values() if each.priority < pod.priority]
-        excesses = victims.refusal(node, lower)
+        excesses = victims.find_excesses(node, lower)
         if isinstance(excesses, Rejection):
             return excesses
         if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
@@ -230,16 +230,20 @@ class Preempting:
         lower.sort(key=self._importance)
         violating = set()
         if self.pdbs:
-            active = [each for each in lower if not self.is_leaving(each)]
+            active = [each for each in lower if not self.is_terminating(each)]
             violating = self.pdbs.violating(active, pending)
             lower.sort(key=lambda each: each.uid not in violating)
-        evicted = victims.among(node, lower, excesses)
-        evicted = [each for each in evicted if not self.is_leaving(each)]
+        evicted = victims.select(node, lower, excesses)
+        evicted = [each for each in evicted if not self.is_terminating(each)]
         return Preemption(node.name, tuple(evicted), sum(each.uid in violating for each in evicted))
 
     def _importance(self, pod: PodInfo) -> tuple[bool, int, datetime]:
         """Return a sort key: the most important pods first, terminating pods last."""
-        return self.is_leaving(pod), -pod.priority, pod.pod.metadata.creation_timestamp or _EPOCH
+        return (
+            self.is_terminating(pod),
+            -pod.priority,
+            pod.pod.metadata.creation_timestamp or _EPOCH,
+        )
 
 
 def best(found: Iterable[Preemption]) -> Preemption:

@@ -26,7 +26,7 @@ class _Filter:
     plugin: Filter
     excesses: Callable[[PodInfo, NodeInfo, Sequence[PodInfo]], Iterable[Excess]] | None
     """Set if the plugin is `Countable`."""
-    minds_pods: bool
+    depends_on_pods: bool
     """Whether the plugin's result can change when pods are removed."""
 
 
@@ -42,16 +42,18 @@ class Victims:
             for plugin in profile.filters
             if concerns(plugin, pod)
         ]
-        tried = (each for each in self._filters if each.minds_pods and each.excesses is None)
-        self._tried = replace(profile, filters=tuple(each.plugin for each in tried))
+        simulated = (
+            each for each in self._filters if each.depends_on_pods and each.excesses is None
+        )
+        self._simulated = replace(profile, filters=tuple(each.plugin for each in simulated))
         """The profile with only the filters that need simulation."""
 
     @property
     def is_slow(self) -> bool:
         """Whether any filter needs simulation."""
-        return bool(self._tried.filters)
+        return bool(self._simulated.filters)
 
-    def refusal(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
+    def find_excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
         """Return the node's excesses, or the rejection if the pod does not fit even without
         `lower`.
         """
@@ -61,25 +63,25 @@ class Victims:
             found = self._excesses(node, lower)
         if isinstance(found, Rejection):
             return found
-        alone = self._excesses(node, lower)
-        return alone if isinstance(alone, Rejection) else found
+        without_nominated = self._excesses(node, lower)
+        return without_nominated if isinstance(without_nominated, Rejection) else found
 
-    def among(
+    def select(
         self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
     ) -> list[PodInfo]:
         """Return the victims; earlier pods in `lower` are reprieved first."""
         if not self.is_slow:
-            return _spare(lower, excesses, lambda each: True)
+            return _reprieve(lower, excesses, lambda each: True)
         with self._cluster.without_pods(lower, node.name):
 
-            def stays(each: PodInfo) -> bool:
+            def can_stay(each: PodInfo) -> bool:
                 self._cluster.put(each, node.name)
-                if self._nominations.rejection(self._pod, node, self._tried) is None:
+                if self._nominations.rejection(self._pod, node, self._simulated) is None:
                     return True
                 self._cluster.unassign(each.uid)
                 return False
 
-            return _spare(lower, excesses, stays)
+            return _reprieve(lower, excesses, can_stay)
 
     def _excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
         found: list[Excess] = []
@@ -87,19 +89,19 @@ class Victims:
             plugin = each.plugin
             if each.excesses is not None:
                 excesses = list(each.excesses(self._pod, node, lower))
-                if lasting := [x for x in excesses if sum(map(x.held, lower)) < x.amount]:
-                    return _together(lasting)
+                if unresolvable := [x for x in excesses if sum(map(x.held, lower)) < x.amount]:
+                    return _merged_rejection(unresolvable)
                 found += excesses
-            elif why := plugin.filter(self._pod, node):
-                if not each.minds_pods:
-                    return why
+            elif rejection := plugin.filter(self._pod, node):
+                if not each.depends_on_pods:
+                    return rejection
                 with self._cluster.without_pods(lower, node.name):
-                    if why := plugin.filter(self._pod, node):
-                        return why
+                    if rejection := plugin.filter(self._pod, node):
+                        return rejection
         return found
 
 
-def _together(excesses: Sequence[Excess]) -> Rejection:
+def _merged_rejection(excesses: Sequence[Excess]) -> Rejection:
     """Merge excesses into the rejection that the plugin's filter would return."""
     first = excesses[0].why
     if not excesses[0].is_told_with_others:
@@ -107,26 +109,26 @@ def _together(excesses: Sequence[Excess]) -> Rejection:
     return replace(first, reasons=tuple(text for each in excesses for text in each.why.reasons))
 
 
-def _spare(
-    pods: Sequence[PodInfo], excesses: Sequence[Excess], stays: Callable[[PodInfo], bool]
+def _reprieve(
+    pods: Sequence[PodInfo], excesses: Sequence[Excess], can_stay: Callable[[PodInfo], bool]
 ) -> list[PodInfo]:
     """Reprieve each pod that can stay, in order; return the rest as victims."""
     if len(excesses) == 1:  # the usual case, in a third of the time
         (excess,) = excesses
-        left, victims = sum(map(excess.held, pods)) - excess.amount, []
+        slack, victims = sum(map(excess.held, pods)) - excess.amount, []
         for pod in pods:
             held = excess.held(pod)
-            if held <= left and stays(pod):
-                left -= held
+            if held <= slack and can_stay(pod):
+                slack -= held
             else:
                 victims.append(pod)
         return victims
-    room = [sum(map(each.held, pods)) - each.amount for each in excesses]
+    slacks = [sum(map(each.held, pods)) - each.amount for each in excesses]
     victims = []
     for pod in pods:
-        holds = [each.held(pod) for each in excesses]
-        if all(map(le, holds, room)) and stays(pod):
-            room = [*map(sub, room, holds)]
+        amounts = [each.held(pod) for each in excesses]
+        if all(map(le, amounts, slacks)) and can_stay(pod):
+            slacks = [*map(sub, slacks, amounts)]
         else:
             victims.append(pod)
     return victims

@@ -17,9 +17,9 @@ from .framework import NodeInfo
 from .selectors import matches
 
 NO_MATCH = "node(s) didn't find available persistent volumes to bind"
-ELSEWHERE = "node(s) didn't match PersistentVolume's node affinity"
+NODE_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
 NO_VOLUME = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
-ALONE = "ReadWriteOncePod"
+READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +46,8 @@ class Volumes:
         self.classes: dict[str, StorageClass] = {}
         self._free: dict[str, dict[str, PersistentVolume]] = {}  # by StorageClass, then name
         self._reserved: dict[str, dict[str, PersistentVolume]] = {}  # by PVC, then name
-        self._promised: dict[str, str] = {}  # PV to PVC
-        self._promises: dict[str, str] = {}  # PVC to PV
+        self._assumed_claims: dict[str, str] = {}  # PV to PVC
+        self._assumed_volumes: dict[str, str] = {}  # PVC to PV
         self._selected: dict[str, str] = {}  # PVC to node
 
     def set_claim(self, claim: PersistentVolumeClaim) -> None:
@@ -63,13 +63,13 @@ class Volumes:
         if (old := self.volumes.get(name)) is not None:
             self.remove_volume(old)
         self.volumes[name] = volume
-        index, key = self._place(volume)
+        index, key = self._index_of(volume)
         index.setdefault(key, {})[name] = volume
 
     def remove_volume(self, volume: PersistentVolume) -> None:
         old = self.volumes.pop(volume.metadata.name, None)
         if old is not None:
-            index, key = self._place(old)
+            index, key = self._index_of(old)
             index[key].pop(old.metadata.name)
             if not index[key]:
                 del index[key]
@@ -106,20 +106,20 @@ class Volumes:
                 volume = self.volumes.get(claim.spec.volume_name)
                 if volume is None:
                     return NO_VOLUME
-                if not reaches(volume, node):
-                    return ELSEWHERE
+                if not matches_node_affinity(volume, node):
+                    return NODE_CONFLICT
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
         for claim in sorted(self._unbound(pod), key=volumes.requested):
-            own, selected = self._own(claim), self._node_of(claim)
-            if own is not None and not reaches(own, node):
+            prebound, selected = self._prebound(claim), self._node_of(claim)
+            if prebound is not None and not matches_node_affinity(prebound, node):
                 return NO_MATCH
-            if own is None and selected not in ("", node.name):
+            if prebound is None and selected not in ("", node.name):
                 return NO_MATCH
-            found = own or (None if selected else self._match(claim, node, bindings))
+            found = prebound or (None if selected else self._match(claim, node, bindings))
             if found is not None:
                 bindings[found.metadata.name] = found, claim
-            elif self._can_make(claim, node):
+            elif self._can_provision(claim, node):
                 provisions.append(claim)
             else:
                 return NO_MATCH
@@ -138,16 +138,16 @@ class Volumes:
     def assume(self, plan: Plan) -> None:
         """Assume a plan's bindings and provisions."""
         for volume, claim in plan.bindings:
-            self._promised[volume.metadata.name] = key_of(claim)
-            self._promises[key_of(claim)] = volume.metadata.name
+            self._assumed_claims[volume.metadata.name] = key_of(claim)
+            self._assumed_volumes[key_of(claim)] = volume.metadata.name
         for claim in plan.provisions:
             self._selected[key_of(claim)] = plan.node
 
     def forget(self, plan: Plan) -> None:
         """Drop a plan's assumptions, after it succeeded or failed."""
         for volume, claim in plan.bindings:
-            self._promised.pop(volume.metadata.name, None)
-            self._promises.pop(key_of(claim), None)
+            self._assumed_claims.pop(volume.metadata.name, None)
+            self._assumed_volumes.pop(key_of(claim), None)
         for claim in plan.provisions:
             self._selected.pop(key_of(claim), None)
 
@@ -167,23 +167,23 @@ class Volumes:
             if not volumes.is_for(found, claim):
                 return f'ClaimRef got reset for pv "{name}"'
         for claim in (*(claim for _, claim in plan.bindings), *plan.provisions):
-            name, now = claim.metadata.name, self.claims.get(key_of(claim))
-            if now is None or now.metadata.uid != claim.metadata.uid:
+            name, current = claim.metadata.name, self.claims.get(key_of(claim))
+            if current is None or current.metadata.uid != claim.metadata.uid:
                 return f'persistentvolumeclaim "{name}" not found'
-            if int(now.metadata.resource_version) < written.get(key_of(claim), 0):
+            if int(current.metadata.resource_version) < written.get(key_of(claim), 0):
                 return None
-            if volumes.is_bound(now):
+            if volumes.is_bound(current):
                 continue
-            selected = now.metadata.annotations.get(volumes.SELECTED_NODE)
+            selected = current.metadata.annotations.get(volumes.SELECTED_NODE)
             if claim in plan.provisions and selected != plan.node:
                 return f'provisioning failed for PVC "{name}"'
             return None
         return ""
 
-    def wants_alone(self, pod: Pod) -> Iterator[str]:
+    def exclusive_claims(self, pod: Pod) -> Iterator[str]:
         """Yield a pod's ReadWriteOncePod PVCs."""
         for claim in self._claims(pod):
-            if ALONE in claim.spec.access_modes:
+            if READ_WRITE_ONCE_POD in claim.spec.access_modes:
                 yield key_of(claim)
 
     def volumes_of(self, pod: Pod) -> Iterator[PersistentVolume]:
@@ -201,8 +201,8 @@ class Volumes:
         for claim in self._claims(pod):
             if claim.spec.volume_name:
                 drivers |= self.drivers_by_name((claim.spec.volume_name,))
-            elif (made := self.classes.get(volumes.class_of(claim))) is not None:
-                drivers[key_of(claim)] = made.provisioner
+            elif (storage_class := self.classes.get(volumes.class_of(claim))) is not None:
+                drivers[key_of(claim)] = storage_class.provisioner
         return drivers
 
     def drivers_by_name(self, names: Iterable[str]) -> dict[str, str]:
@@ -235,11 +235,11 @@ class Volumes:
         annotations: Mapping[str, str] = claim.metadata.annotations
         return self._selected.get(key_of(claim)) or annotations.get(volumes.SELECTED_NODE, "")
 
-    def _own(self, claim: PersistentVolumeClaim) -> PersistentVolume | None:
+    def _prebound(self, claim: PersistentVolumeClaim) -> PersistentVolume | None:
         """Return the PV that is assumed for, or pre-bound to, a PVC."""
         key = key_of(claim)
-        if (promised := self.volumes.get(self._promises.get(key, ""))) is not None:
-            return promised
+        if (assumed := self.volumes.get(self._assumed_volumes.get(key, ""))) is not None:
+            return assumed
         return volumes.best_match(claim, self._reserved.get(key, {}).values(), only_reserved=True)
 
     def _match(
@@ -247,10 +247,14 @@ class Volumes:
     ) -> PersistentVolume | None:
         """Return the best available PV; `chosen` are taken by the pod's other PVCs."""
         free = self._free.get(volumes.class_of(claim), {})
-        left = [free[name] for name in free if name not in chosen and name not in self._promised]
-        return volumes.best_match(claim, left, is_reachable=lambda volume: reaches(volume, node))
+        available = [
+            free[name] for name in free if name not in chosen and name not in self._assumed_claims
+        ]
+        return volumes.best_match(
+            claim, available, is_reachable=lambda volume: matches_node_affinity(volume, node)
+        )
 
-    def _can_make(self, claim: PersistentVolumeClaim, node: NodeInfo) -> bool:
+    def _can_provision(self, claim: PersistentVolumeClaim, node: NodeInfo) -> bool:
         found = self.classes.get(volumes.class_of(claim))
         return (
             found is not None
@@ -258,7 +262,7 @@ class Volumes:
             and volumes.is_allowed(found.allowed_topologies, node.labels)
         )
 
-    def _place(
+    def _index_of(
         self, volume: PersistentVolume
     ) -> tuple[dict[str, dict[str, PersistentVolume]], str]:
         """Return a PV's index and key: unbound PVs by StorageClass, the others by PVC."""
@@ -268,7 +272,7 @@ class Volumes:
         return self._reserved, f"{ref.namespace}/{ref.name}"
 
 
-def reaches(volume: PersistentVolume, node: NodeInfo) -> bool:
+def matches_node_affinity(volume: PersistentVolume, node: NodeInfo) -> bool:
     """Whether a node matches a PV's node affinity."""
     affinity = volume.spec.node_affinity
     if affinity is None or affinity.required is None:

@@ -15,30 +15,32 @@ DEVICES = (ResourceClaim, DeviceClass, ResourceSlice)
 
 
 def follow_devices(
-    informers: Informers, devices: Devices, look_again: Callable[[Pod], None], wake: Wake
+    informers: Informers, devices: Devices, on_claim_changed: Callable[[Pod], None], wake: Wake
 ) -> None:
     """Sync `devices` with the informers; call `on_claim_changed` for a changed claim's pods."""
     pods = informers.of(Pod)
     pods.add_index("resource claim", device_claims.claim_keys)
 
     def on_claim(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
-        had, has = (each is not None and each.status.allocation is not None for each in (old, new))
+        was_allocated, is_allocated = (
+            each is not None and each.status.allocation is not None for each in (old, new)
+        )
         if new is not None:
             devices.set_claim(new)
         elif old is not None:
             devices.remove_claim(old)
-        is_over = (
+        is_extended_deleted = (
             new is None
             and old is not None
             and device_claims.EXTENDED_CLAIM in old.metadata.annotations
         )
-        if is_over or (had and not has):
+        if is_extended_deleted or (was_allocated and not is_allocated):
             wake(frozenset({Change.DEVICES}))  # its devices are free for waiting pods
         if new is None or (old is not None and old.status == new.status):
             return
         key = f"{new.metadata.namespace}/{new.metadata.name}"
         for pod in pods.by_index("resource claim", key):
-            look_again(pod)
+            on_claim_changed(pod)
         wake(frozenset({Change.DEVICES}), claim=key)
 
     def on_class(old: DeviceClass | None, new: DeviceClass | None) -> None:

@@ -14,7 +14,7 @@ VOLUMES = (PersistentVolumeClaim, PersistentVolume, StorageClass)
 
 
 def follow_volumes(
-    informers: Informers, volumes: Volumes, moved: Callable[[str], None], wake: Wake
+    informers: Informers, volumes: Volumes, on_change: Callable[[str], None], wake: Wake
 ) -> None:
     """Sync `volumes` with the informers; call `on_change` with each changed PVC's or PV's name."""
 
@@ -25,7 +25,7 @@ def follow_volumes(
         elif old is not None:
             volumes.remove_claim(old)
         if (claim := new or old) is not None:
-            moved(key_of(claim))
+            on_change(key_of(claim))
 
     def on_volume(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
         if new is not None:
@@ -36,7 +36,7 @@ def follow_volumes(
         elif old is not None:
             volumes.remove_volume(old)
         if (volume := new or old) is not None:
-            moved(volume.metadata.name)
+            on_change(volume.metadata.name)
 
     def on_class(old: StorageClass | None, new: StorageClass | None) -> None:
         if new is not None:

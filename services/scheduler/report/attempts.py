@@ -13,8 +13,8 @@ from ..core.queue import Queued
 
 ATTEMPT_S: Final = tuple(0.001 * 2**exponent for exponent in range(15))
 POD_S: Final = tuple(0.01 * 2**exponent for exponent in range(20))
-TRIES: Final = (1, 2, 4, 8, 16)
-TOLD_APART_MAX: Final = 15
+ATTEMPT_COUNT_BUCKETS: Final = (1, 2, 4, 8, 16)
+ATTEMPTS_LABEL_MAX: Final = 15
 """Attempt counts from this value up share one label."""
 
 K = TypeVar("K")
@@ -32,26 +32,26 @@ class Attempts:
     """One scheduler's attempt metrics. Times are monotonic and passed in as arguments."""
 
     def __init__(self) -> None:
-        self.took_s: dict[tuple[str, str], Histogram] = {}
+        self.duration_s: dict[tuple[str, str], Histogram] = {}
         """From popping a pod until it is bound or rejected, by result and profile."""
-        self.decided_s = Histogram(ATTEMPT_S)
+        self.algorithm_s = Histogram(ATTEMPT_S)
         """The scheduling algorithm alone."""
         self.waited_s: dict[tuple[str], Histogram] = {}
         """From a pod's arrival to its binding, by the number of attempts."""
-        self.tries = Histogram(TRIES)
+        self.tries = Histogram(ATTEMPT_COUNT_BUCKETS)
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
         """Record a finished attempt."""
         key = result.value, scheduler_of(queued.pod.pod)
-        _of(self.took_s, key, ATTEMPT_S).observe(now_s - queued.popped_s)
+        _histogram_for(self.duration_s, key, ATTEMPT_S).observe(now_s - queued.popped_s)
         if result is Result.SCHEDULED:
             tries = queued.attempts
-            label = str(tries) if tries < TOLD_APART_MAX else f"{TOLD_APART_MAX}+"
-            _of(self.waited_s, (label,), POD_S).observe(now_s - queued.arrived_s)
+            label = str(tries) if tries < ATTEMPTS_LABEL_MAX else f"{ATTEMPTS_LABEL_MAX}+"
+            _histogram_for(self.waited_s, (label,), POD_S).observe(now_s - queued.arrived_s)
             self.tries.observe(tries)
 
 
-def _of(found: dict[K, Histogram], key: K, limits: tuple[float, ...]) -> Histogram:
+def _histogram_for(found: dict[K, Histogram], key: K, limits: tuple[float, ...]) -> Histogram:
     if key not in found:
         found[key] = Histogram(limits)
     return found[key]

@@ -25,7 +25,7 @@ class Reporter:
         log.info("pod bound", pod=name, node=node)
         self._event(pod, "Normal", "Scheduled", f"Successfully assigned {name} to {node}")
 
-    def waits(self, pod: Pod, node: str) -> None:
+    def binding_conditions_pending(self, pod: Pod, node: str) -> None:
         """Record that a pod waits for its devices' binding conditions."""
         text = f"waiting for binding conditions for device on node {node}"
         self._event(pod, "Normal", "BindingConditionsPending", text)
@@ -71,11 +71,11 @@ class Reporter:
         since = now
         for condition in pod.status.conditions:
             if condition.type == "PodScheduled" and condition.status == "False":
-                said = condition.reason, condition.message, condition.observed_generation
-                if said == (reason, message, pod.metadata.generation):
+                current = condition.reason, condition.message, condition.observed_generation
+                if current == (reason, message, pod.metadata.generation):
                     return {}
                 since = condition.last_transition_time or now
-        wanted = {
+        updated = {
             "type": "PodScheduled",
             "status": "False",
             "observedGeneration": pod.metadata.generation,
@@ -83,4 +83,4 @@ class Reporter:
             "message": message,
             "lastTransitionTime": timestamps.format(since),
         }
-        return {"conditions": [wanted]}
+        return {"conditions": [updated]}

@@ -17,7 +17,7 @@ from ..core.cluster import Cluster
 from ..core.explain import IN_QUEUE, Explanation, describe_queue_state, explain, skip_reason
 from ..core.framework import PluginError, PodInfo, Profile, scheduler_of
 from ..core.nominations import Nominations
-from ..core.preemption import Declined, Preempting, Preemption
+from ..core.preemption import Declined, Preemption, PreemptionEvaluator
 from ..core.queue import SchedulingQueue
 from ..extenders import Extenders
 
@@ -31,7 +31,7 @@ class Explainer:
         profiles: Mapping[str, Profile],
         cluster: Cluster,
         nominations: Nominations,
-        preempting: Preempting,
+        evaluator: PreemptionEvaluator,
         queue: SchedulingQueue,
         extenders: Extenders,
         clock: Clock,
@@ -41,7 +41,7 @@ class Explainer:
         self._profiles = profiles
         self._cluster = cluster
         self._nominations = nominations
-        self._preempting = preempting
+        self._evaluator = evaluator
         self._queue = queue
         self._clock = clock
 
@@ -53,27 +53,27 @@ class Explainer:
         pod = self._pods.get(namespace, name)
         if pod is None:
             raise NotFound(f'pods "{name}" not found')
-        if why := skip_reason(pod, self._profiles):
-            return pod.spec.node_name, why, None
+        if reason := skip_reason(pod, self._profiles):
+            return pod.spec.node_name, reason, None
         uid = pod.metadata.uid
-        queued, place = self._queue.find(uid), self._cluster.node_of(uid) or ""
-        if place:
+        queued, node_name = self._queue.find(uid), self._cluster.node_of(uid) or ""
+        if node_name:
             state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
         else:
             state = (
                 "" if queued is None else describe_queue_state(queued, self._clock.monotonic_s())
             )
-        if promised := self._nominations.node_of(uid):
-            state = f"{state}; it is preempting pods on {promised}"
-        if self._extenders.judges(pod):
+        if nominated := self._nominations.node_of(uid):
+            state = f"{state}; it is preempting pods on {nominated}"
+        if self._extenders.filters_or_scores(pod):
             state = f"{state}; extenders are not included here"
         info = self._cluster.pod(uid) or PodInfo.of(pod)
         profile = self._profiles[scheduler_of(pod)]
-        world = self._cluster, self._nominations, self._preempting
+        context = self._cluster, self._nominations, self._evaluator
         try:
-            return place, state, explain(info, profile, *world)
+            return node_name, state, explain(info, profile, *context)
         except PluginError as error:
-            return place, str(error), None
+            return node_name, str(error), None
 
 
 def serve_explanations(explainer: Explainer, client: ObjectsClient, rpc: RpcServer) -> None:
@@ -109,8 +109,8 @@ def _reply(node: str, state: str, found: Explanation | None) -> pb.ExplainReply:
     if found is None:
         return reply
     groups: dict[tuple[str, tuple[str, ...]], list[str]] = {}
-    for name, why in found.refusals.items():
-        groups.setdefault((why.plugin, why.reasons), []).append(name)
+    for name, rejection in found.rejections.items():
+        groups.setdefault((rejection.plugin, rejection.reasons), []).append(name)
     for (plugin, reasons), names in sorted(groups.items(), key=lambda each: -len(each[1])):
         reply.refusals.add(plugin=plugin, reasons=reasons, nodes=names)
     for name, weight in found.scorers:

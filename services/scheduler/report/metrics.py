@@ -57,18 +57,18 @@ class SchedulerMetrics:
             "scheduler_schedule_attempts_total",
             "Attempts to schedule pods.",
             by_result,
-            [(labels, took.count) for labels, took in attempts.took_s.items()],
+            [(labels, duration.count) for labels, duration in attempts.duration_s.items()],
         )
         yield labelled_histogram(
             "scheduler_scheduling_attempt_duration_seconds",
             "Latency of scheduling attempts, including binding.",
             by_result,
-            attempts.took_s.items(),
+            attempts.duration_s.items(),
         )
         yield histogram(
             "scheduler_scheduling_algorithm_duration_seconds",
             "Latency of the scheduling algorithm.",
-            attempts.decided_s,
+            attempts.algorithm_s,
         )
         yield labelled_histogram(
             "scheduler_pod_scheduling_sli_duration_seconds",

@@ -14,7 +14,7 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import profile_of
-from pybernetes.services.scheduler.core.preemption import Declined, Preempting
+from pybernetes.services.scheduler.core.preemption import Declined, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from pybernetes.services.scheduler.core.settings import settings_of
 from tests.support import generated_clusters as generated
@@ -204,7 +204,7 @@ def test_many_nodes_have_the_same_scores_by_arithmetic(world: World) -> None:
 def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
     world.add_nodes(5)
     nominations = Nominations(world.cluster)
-    preempting = Preempting(world.cluster, nominations, world.rng)
+    preempting = PreemptionEvaluator(world.cluster, nominations, world.rng)
     for app in generated.APPS[:2]:
         tree = {
             "metadata": {"name": app, "namespace": "default"},

@@ -225,7 +225,7 @@ class Columns:
             form: object = None
             if hasattr(plugin, "columnar"):
                 form = plugin.columnar()
-            elif hasattr(plugin, "question"):
+            elif hasattr(plugin, "pod_key"):
                 form = Kinds(plugin)
             cached = self._forms[id(plugin)] = plugin, form
         return cached[1]

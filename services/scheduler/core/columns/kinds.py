@@ -41,7 +41,7 @@ class Kinds:
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes, calling the filter once per group."""
-        pod_key = self._plugin.question(pod)
+        pod_key = self._plugin.pod_key(pod)
         if pod_key is not None:
 
             def evaluate(node: NodeInfo) -> int:
@@ -56,7 +56,7 @@ class Kinds:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Score nodes, calling the plugin once per group."""
-        kinds, results = self._results(self._plugin.question(pod), table, self._score_results)
+        kinds, results = self._results(self._plugin.pod_key(pod), table, self._score_results)
         raw = _evaluate(kinds, results, table, lambda node: self._plugin.score(pod, node))[rows]
         distinct, inverse = np.unique(raw, return_inverse=True) if np.ptp(raw) else (raw[:1], 0)
         common = self._plugin.normalise({str(score): score for score in distinct.tolist()})
@@ -67,7 +67,7 @@ class Kinds:
         self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
     ) -> tuple[Ints, _Results]:
         """Return each node's group, and the cached results for a pod key."""
-        kinds, codes = table.coded(self, self._plugin.kind, with_pods=self._with_pods)
+        kinds, codes = table.coded(self, self._plugin.node_key, with_pods=self._with_pods)
         results = cache.get(pod_key)
         if results is None or results.codes is not codes:
             results = cache[pod_key] = _Results(codes, np.zeros(0, np.int64), [None])

@@ -4,13 +4,13 @@ import numpy as np
 
 from ..framework import PodInfo, Rejection
 from ..plugins.volume_binding import NAME
-from ..volumes import ELSEWHERE, NO_VOLUME, Volumes
+from ..volumes import NO_VOLUME, NODE_CONFLICT, Volumes
 from .nodes import match_any_term
 from .results import FilterResults
 from .table import Table
 
 _MISSING_VOLUME = Rejection(NAME, (NO_VOLUME,), is_final=True)
-_AFFINITY_CONFLICT = Rejection(NAME, (ELSEWHERE,), is_final=True)
+_AFFINITY_CONFLICT = Rejection(NAME, (NODE_CONFLICT,), is_final=True)
 
 
 class VolumeBindingForm:

@@ -48,7 +48,7 @@ def allocate(
     search = _Search(claims, node, pools, usage)
     search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
     try:
-        return search.chosen.allocated if search.run() else search.refusal
+        return search.chosen.allocated if search.run() else search.failure_reason
     except _SearchAborted as error:
         return str(error)
     except RecursionError:
@@ -74,7 +74,7 @@ class _Search:
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
 
     @property
-    def refusal(self) -> str:
+    def failure_reason(self) -> str:
         """The reason why no allocation was found."""
         return (
             INVALID if any(pool.content.is_invalid for pool, _ in self._pools) else CANNOT_ALLOCATE

@@ -19,7 +19,7 @@ class Needs:
 
     pod: Pod
     allocated: tuple[ResourceClaim, ...] = ()
-    asked: tuple[PendingClaim, ...] = ()
+    pending: tuple[PendingClaim, ...] = ()
     extended: Mapping[str, DeviceClass] = field(default_factory=dict)
     """Extended resources that a DeviceClass backs on nodes that do not advertise them."""
     budget: SearchBudget = field(default_factory=SearchBudget)
@@ -30,11 +30,11 @@ class Needs:
         """Return the ResourceClaims that must be allocated on a node."""
         lacking = tuple(name for name in self.extended if not node.allocatable.get(name))
         if not lacking:
-            return self.asked
+            return self.pending
         if lacking not in self._claims:
             extended = claim_for(self.pod, {name: self.extended[name] for name in lacking})
             classes = {each.metadata.name: each for each in self.extended.values()}
             found = resolve_claim(extended.claim, classes)
             assert isinstance(found, PendingClaim)
             self._claims[lacking] = PendingClaim(found.claim, found.requests, extended.mappings)
-        return *self.asked, self._claims[lacking]
+        return *self.pending, self._claims[lacking]

@@ -61,7 +61,7 @@ class DynamicResources:
         found = self._devices.find(needs, node)
         if isinstance(found, str):
             return Rejection(self.name, (found,), is_final=True)
-        if any(map(_has_alternatives, needs.asked)):
+        if any(map(_has_alternatives, needs.pending)):
             self._ranks[node.name] = sum(
                 _rank(pending, {each.request.name for each in allocated})
                 for pending, allocated in zip(needs.at(node), found, strict=True)
@@ -94,9 +94,9 @@ class DynamicResources:
         All other nodes get the same result. Return None if each node must be checked.
         """
         needs, nodes = self._needs_of(pod), self._devices.nodes
-        if nodes is None or isinstance(needs, str) or not (needs.asked or needs.extended):
+        if nodes is None or isinstance(needs, str) or not (needs.pending or needs.extended):
             return None
-        return nodes, () if needs.asked else needs.extended.keys()
+        return nodes, () if needs.pending else needs.extended.keys()
 
     def _needs_of(self, pod: PodInfo) -> Needs | str:
         uid, needs = self._needs

@@ -146,14 +146,14 @@ class InterPodAffinity:
     def _count(self, pod: PodInfo) -> AffinityCounts:
         terms, counts = pod.terms, self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
-        affinity = counts.answer(CountQuery(terms.affinity)) if terms.affinity else {}
+        affinity = counts.count_matching(CountQuery(terms.affinity)) if terms.affinity else {}
         return AffinityCounts(
             pod,
             counts.revision,
             tuple((term, affinity[term.topology_key]) for term in terms.affinity),
             all(term.matches(pod.pod, namespace) for term in terms.affinity),
             tuple(
-                (term, counts.answer(CountQuery((term,)))[term.topology_key])
+                (term, counts.count_matching(CountQuery((term,)))[term.topology_key])
                 for term in terms.anti_affinity
             ),
             tuple(counts.existing_anti_affinity(pod)),
@@ -176,7 +176,7 @@ class InterPodAffinity:
             *(
                 (
                     key := preference.term.topology_key,
-                    counts.answer(CountQuery((preference.term,)))[key],
+                    counts.count_matching(CountQuery((preference.term,)))[key],
                     w,
                 )
                 for preference in pod.terms.preferences

@@ -36,10 +36,10 @@ class NodePorts:
         if pod.host_ports and (count := sum(map(conflicts, node.pods.values()))):
             yield Excess(PORT_CONFLICT, count, conflicts)
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the pod's hostPorts."""
         return pod.host_ports or None
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return the node's hostPorts in use."""
         return frozenset(node.ports)

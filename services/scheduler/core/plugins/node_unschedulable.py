@@ -26,10 +26,10 @@ class NodeUnschedulable:
             return None
         return Rejection(self.name, ("node(s) were unschedulable",), is_final=True)
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return whether a node is cordoned."""
         return node.node is not None and node.node.spec.unschedulable

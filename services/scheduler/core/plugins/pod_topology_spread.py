@@ -87,7 +87,7 @@ class _HardConstraint:
     """Whether a pod counts towards the constraint."""
 
     @property
-    def most(self) -> int:
+    def max_pods(self) -> int:
         """The most matching pods that a domain may have before the pod is added."""
         return self.constraint.spec.max_skew + self.fewest[0] - self.counts_itself
 
@@ -142,7 +142,7 @@ class PodTopologySpread:
             value = node.labels.get(hard.constraint.key)
             if value is None:
                 return MISSING_LABEL
-            if hard.pods.get(value, 0) > hard.most:
+            if hard.pods.get(value, 0) > hard.max_pods:
                 return SKEW_EXCEEDED
         return None
 
@@ -282,7 +282,7 @@ class PodTopologySpread:
         if selector.is_everything:
             return Tally()
         term = Term(key, selector, frozenset({pod.pod.metadata.namespace}))
-        return self._cluster.counts.answer(CountQuery((term,), with_terminating=False))[key]
+        return self._cluster.counts.count_matching(CountQuery((term,), with_terminating=False))[key]
 
     def constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
         """Return the pod's constraints for an action, or else the defaults with its owners'

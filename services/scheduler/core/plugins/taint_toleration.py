@@ -37,11 +37,11 @@ class TaintToleration:
         """Scale scores so that fewer taints score higher."""
         return scaled(scores, fewer_is_better=True)
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return a node's taints."""
         return _taints(node)
 

@@ -26,7 +26,7 @@ class VolumeRestrictions:
         self._cluster = cluster
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if self.question(pod) is None:
+        if self.pod_key(pod) is None:
             return None
         return IN_USE
 
@@ -36,13 +36,13 @@ class VolumeRestrictions:
         if users := sum(map(self._cluster.users, exclusive)):
             yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return True if one of the pod's ReadWriteOncePod PVCs is in use, else None."""
         return any(map(self._cluster.users, self._exclusive_claims(pod))) or None
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return None: the result is the same for all nodes."""
         return None
 
     def _exclusive_claims(self, pod: PodInfo) -> set[str]:
-        return {*self._cluster.volumes.wants_alone(pod.pod)} if pod.claims else set()
+        return {*self._cluster.volumes.exclusive_claims(pod.pod)} if pod.claims else set()

@@ -42,7 +42,7 @@ class VolumeZone:
                     return Rejection(self.name, (reason,), is_final=True)
         return None
 
-    def question(self, pod: PodInfo) -> Hashable:
+    def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the topology labels of the pod's PVs; None if they have none."""
         volumes = self._volumes.volumes_of(pod.pod) if pod.claims else ()
         label_items = (each.metadata.labels.items() for each in volumes)
@@ -51,6 +51,6 @@ class VolumeZone:
             or None
         )
 
-    def kind(self, node: NodeInfo) -> Hashable:
+    def node_key(self, node: NodeInfo) -> Hashable:
         """Return the node's topology labels."""
         return tuple(node.labels.get(key) for key in LABELS)

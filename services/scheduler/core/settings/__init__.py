@@ -153,7 +153,7 @@ def _profile_errors(profiles: tuple[_Profile, ...], settings: Settings) -> Field
         elif profile.scheduler_name in names:
             yield duplicate(f"{path}.schedulerName", profile.scheduler_name)
         names.add(profile.scheduler_name)
-        yield from raw.plugins.faults(f"{path}.plugins")
+        yield from raw.plugins.validate(f"{path}.plugins")
         if raw.plugins.queue_sort != profiles[0].plugins.queue_sort:
             yield forbidden(f"{path}.plugins.queueSort", "must be the same for all profiles")
         yield from _argument_errors(raw, profile, f"{path}.pluginConfig")
@@ -171,4 +171,4 @@ def _argument_errors(raw: _Profile, profile: ProfileSettings, path: str) -> Fiel
         if isinstance(args, Arguments):
             if args.kind not in ("", kind):
                 yield invalid(f"{path}[{index}].args.kind", args.kind, f"must be {kind}")
-            yield from args.faults(f"{path}[{index}].args")
+            yield from args.validate(f"{path}[{index}].args")

@@ -55,7 +55,7 @@ class Ratio(Part, frozen=True):
 
     shape: tuple[Point, ...] = ()
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         path = f"{path}.shape"
         if not self.shape:
             yield required(path)
@@ -84,7 +84,7 @@ class ScoringStrategy(Part, frozen=True):
         if not self.resources:
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         by_ratio = "RequestedToCapacityRatio"
         if self.type not in ("LeastAllocated", "MostAllocated", by_ratio):
             supported = ("LeastAllocated", "MostAllocated", by_ratio)
@@ -93,7 +93,7 @@ class ScoringStrategy(Part, frozen=True):
             yield from within(f"{path}.resources[{index}].weight", each.weight, 1, WEIGHT_MAX)
         ratio, path = self.requested_to_capacity_ratio, f"{path}.requestedToCapacityRatio"
         if self.type == by_ratio:
-            yield from ratio.faults(path) if ratio is not None else (required(path),)
+            yield from ratio.validate(path) if ratio is not None else (required(path),)
         elif ratio is not None:
             yield forbidden(path, f"must be nil when type is not {by_ratio}")
 
@@ -106,7 +106,7 @@ class NodeResourcesFitArgs(Arguments, frozen=True):
     """Resource name prefixes, up to the slash."""
     scoring_strategy: ScoringStrategy = ScoringStrategy("LeastAllocated")
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         for index, name in enumerate(self.ignored_resources):
             for detail in names.qualified_name(name):
                 yield invalid(f"{path}.ignoredResources[{index}]", name, detail)
@@ -116,7 +116,7 @@ class NodeResourcesFitArgs(Arguments, frozen=True):
                 yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
             for detail in names.qualified_name(group):
                 yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
-        yield from self.scoring_strategy.faults(f"{path}.scoringStrategy")
+        yield from self.scoring_strategy.validate(f"{path}.scoringStrategy")
 
 
 class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
@@ -128,7 +128,7 @@ class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
         if not self.resources:
             msgspec.structs.force_setattr(self, "resources", DEFAULT_RESOURCES)
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         seen = set()
         for index, each in enumerate(self.resources):
             if each.name in seen:
@@ -145,7 +145,7 @@ class InterPodAffinityArgs(Arguments, frozen=True):
     ignore_preferred_terms_of_existing_pods: bool = False
     """Applies only to incoming pods without preferred terms of their own."""
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         weight = self.hard_pod_affinity_weight
         yield from within(f"{path}.hardPodAffinityWeight", weight, 0, WEIGHT_MAX)
 
@@ -155,7 +155,7 @@ class NodeAffinityArgs(Arguments, frozen=True):
 
     added_affinity: NodeAffinity | None = None
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         if self.added_affinity is None:
             return
         ignored = "DuringSchedulingIgnoredDuringExecution"
@@ -200,7 +200,7 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
     default_constraints: tuple[TopologySpreadConstraint, ...] = ()
     defaulting_type: Literal["System", "List"] = "System"
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         if self.default_constraints and self.defaulting_type != "List":
             detail = "when .defaultConstraints are not empty"
             yield invalid(f"{path}.defaultingType", self.defaulting_type, detail)
@@ -232,7 +232,7 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
     min_candidate_nodes_percentage: int = 10
     min_candidate_nodes_absolute: int = 100
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         share, count = self.min_candidate_nodes_percentage, self.min_candidate_nodes_absolute
         yield from within(f"{path}.minCandidateNodesPercentage", share, 0, 100)
         if count < 0:
@@ -254,7 +254,7 @@ class VolumeBindingArgs(Arguments, frozen=True):
     bind_timeout_seconds: int = 600
     shape: tuple[Point, ...] | None = None
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         if self.bind_timeout_seconds < 0:
             detail = "invalid BindTimeoutSeconds, should not be a negative value"
             yield invalid(f"{path}.bindTimeoutSeconds", self.bind_timeout_seconds, detail)
@@ -273,7 +273,7 @@ class DynamicResourcesArgs(Arguments, frozen=True):
         """The timeout for device binding conditions."""
         return durations.parse(self.binding_timeout) / 1e9
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         for key, text, min_ns, detail in (
             ("filterTimeout", self.filter_timeout, 0, "must be zero or positive"),
             ("bindingTimeout", self.binding_timeout, 10**9, "must be at least 1 second"),

@@ -38,7 +38,7 @@ class TlsConfig(Part, frozen=True):
     key_data: str = ""
     ca_data: str = ""
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         if self.insecure and (self.ca_file or self.ca_data):
             yield forbidden(f"{path}.insecure", "may not be set together with a CA")
         if bool(self.cert_file or self.cert_data) != bool(self.key_file or self.key_data):
@@ -80,7 +80,7 @@ class Extender(Part, frozen=True, kw_only=True):
         """The names of the managed resources."""
         return frozenset(each.name for each in self.managed_resources)
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         if not self.url_prefix.startswith(("http://", "https://")):
             yield invalid(
                 f"{path}.urlPrefix", self.url_prefix, "must begin with http:// or https://"
@@ -94,7 +94,7 @@ class Extender(Part, frozen=True, kw_only=True):
         except ValueError as error:
             yield invalid(f"{path}.httpTimeout", self.http_timeout, str(error))
         if self.tls_config is not None:
-            yield from self.tls_config.faults(f"{path}.tlsConfig")
+            yield from self.tls_config.validate(f"{path}.tlsConfig")
         for index, resource in enumerate(self.managed_resources):
             where = f"{path}.managedResources[{index}].name"
             details = names.qualified_name(resource.name)
@@ -108,7 +108,7 @@ def validate_extenders(path: str, extenders: Sequence[Extender]) -> FieldErrors:
     """Yield the validation errors of each extender, and of the list as a whole."""
     seen: set[str] = set()
     for index, each in enumerate(extenders):
-        yield from each.faults(f"{path}[{index}]")
+        yield from each.validate(f"{path}[{index}]")
         for resource_index, resource in enumerate(each.managed_resources):
             if resource.name in seen:
                 yield duplicate(

@@ -19,7 +19,7 @@ _ERROR_PATH = re.compile(r" - at `\$(?P<path>[^`]*)`$")
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
     """The base of all sections of the file: camelCase names, and no unknown fields."""
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         """Yield the section's validation errors; `path` is its field path."""
         yield from ()
 

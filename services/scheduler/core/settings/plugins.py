@@ -28,7 +28,7 @@ class PluginSet(Part, frozen=True):
     enabled: tuple[PluginRef, ...] = ()
     disabled: tuple[PluginRef, ...] = ()
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         """Yield the validation errors that do not depend on which plugins exist."""
         seen = set()
         for index, each in enumerate(self.enabled):
@@ -66,10 +66,10 @@ class Plugins(Part, frozen=True):
     multi_point: PluginSet = PluginSet()
     """Applies to every extension point that a plugin implements."""
 
-    def faults(self, path: str) -> FieldErrors:
+    def validate(self, path: str) -> FieldErrors:
         for field in self.__struct_fields__:
             found: PluginSet = getattr(self, field)
-            yield from found.faults(f"{path}.{json_name(field)}")
+            yield from found.validate(f"{path}.{json_name(field)}")
 
     def named(self) -> Iterator[tuple[str, str, str]]:
         """Yield the name, extension point and field path of every explicitly enabled plugin."""

@@ -15,7 +15,7 @@ from tests.support.objects import FakeObjects
 
 
 @pytest.mark.parametrize("leader_elect", [True, False])
-async def test_the_whole_service_schedules_and_stops_as_told(leader_elect: bool) -> None:
+async def test_service_schedules_a_pod_and_releases_its_lease_on_stop(leader_elect: bool) -> None:
     async with FakeObjects() as fake:
         config = Config(
             listen="127.0.0.1:0",
@@ -27,11 +27,11 @@ async def test_the_whole_service_schedules_and_stops_as_told(leader_elect: bool)
         fake.put(Pod, pod_tree("web"))
         bound, stop = asyncio.Event(), asyncio.Event()
 
-        def look() -> None:
+        def check_bound() -> None:
             if fake.get(Pod, "web", "default").spec.node_name:
                 bound.set()
 
-        fake.store.on_commit.append(look)
+        fake.store.on_commit.append(check_bound)
         async with asyncio.timeout(15), asyncio.TaskGroup() as tasks:
             service = tasks.create_task(serve(app.start, config, stop))
             await bound.wait()
@@ -51,6 +51,6 @@ async def test_the_listener_is_bound_when_start_returns() -> None:
         assert caught.group_contains(OSError, match="cannot listen on")
 
 
-def test_a_senseless_limit_is_refused() -> None:
+def test_binds_max_below_one_is_rejected() -> None:
     with pytest.raises(ValueError, match="binds-max"):
         Config(binds_max=0)

@@ -18,7 +18,7 @@ def test_an_assumed_pod_counts_until_it_is_forgotten() -> None:
     assert load(cluster) == {"a": {}}
 
 
-def test_a_pod_seen_on_its_node_is_not_forgotten() -> None:
+def test_confirmed_pod_is_not_forgotten() -> None:
     cluster = Cluster()
     cluster.set_node(node("a"))
     cluster.assume(PodInfo.of(pod("web", requests={"cpu": "1"})), "a")
@@ -28,7 +28,7 @@ def test_a_pod_seen_on_its_node_is_not_forgotten() -> None:
     assert load(cluster) == {"a": {"cpu": 1000}}
 
 
-def test_a_pod_found_elsewhere_than_assumed_moves() -> None:
+def test_assumed_pod_moves_to_the_node_that_it_was_bound_to() -> None:
     cluster = Cluster()
     for name in ("a", "b"):
         cluster.set_node(node(name))
@@ -39,7 +39,7 @@ def test_a_pod_found_elsewhere_than_assumed_moves() -> None:
     assert cluster.node_of("web") == "b"
 
 
-def test_pods_may_be_known_before_their_node_and_after_it() -> None:
+def test_pods_may_be_cached_before_their_node_is_added_and_after_removal() -> None:
     cluster = Cluster()
     cluster.set_pod(pod("web", requests={"cpu": "1"}, node="a"))
     assert load(cluster) == {}
@@ -51,7 +51,7 @@ def test_pods_may_be_known_before_their_node_and_after_it() -> None:
     assert cluster.remove_pod("web") == frozenset()
 
 
-def test_a_heartbeat_is_no_change_and_each_other_difference_is_named() -> None:
+def test_node_updates_yield_their_changes_and_heartbeats_none() -> None:
     cluster = Cluster()
     cluster.set_node(node("a"))
     assert cluster.set_node(node("a")) == frozenset()
@@ -60,7 +60,7 @@ def test_a_heartbeat_is_no_change_and_each_other_difference_is_named() -> None:
     assert cluster.set_node(changed) == {Change.NODE_TAINTS, Change.NODE_ALLOCATABLE}
 
 
-def test_a_resize_makes_room_only_where_something_gets_less() -> None:
+def test_resize_yields_pod_removed_only_if_a_request_decreases() -> None:
     cluster = Cluster()
     cluster.set_node(node("a"))
     cluster.set_pod(pod("web", requests={"cpu": "1", "memory": "2Gi"}, node="a"))

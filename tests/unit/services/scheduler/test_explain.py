@@ -14,16 +14,16 @@ from pybernetes.services.scheduler.core.explain import (
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.preemption import Declined, Preempting, Preemption
+from pybernetes.services.scheduler.core.preemption import Declined, Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.queue import SchedulingQueue
 from tests.support.builders import node, pod
 
 
-def explained(cluster: Cluster, wanted: Pod) -> Explanation:
+def explained(cluster: Cluster, subject: Pod) -> Explanation:
     nominations = Nominations(cluster)
-    preempting = Preempting(cluster, nominations, random.Random(1))
-    info = cluster.pod(wanted.metadata.uid) or PodInfo.of(wanted)
-    return explain(info, default_profile(cluster), cluster, nominations, preempting)
+    evaluator = PreemptionEvaluator(cluster, nominations, random.Random(1))
+    info = cluster.pod(subject.metadata.uid) or PodInfo.of(subject)
+    return explain(info, default_profile(cluster), cluster, nominations, evaluator)
 
 
 def cluster_of(*pods: Pod) -> Cluster:
@@ -36,10 +36,10 @@ def cluster_of(*pods: Pod) -> Cluster:
     return cluster
 
 
-def test_each_node_is_refused_or_scored() -> None:
+def test_each_node_is_rejected_or_scored() -> None:
     found = explained(cluster_of(), pod(requests={"cpu": "1"}))
-    (refused,) = found.refusals.items()
-    assert (refused[0], refused[1].plugin) == ("c", "TaintToleration")
+    (rejected,) = found.rejections.items()
+    assert (rejected[0], rejected[1].plugin) == ("c", "TaintToleration")
     assert [each.node for each in found.candidates] == ["b", "a"]
     names = [name for name, _ in found.scorers]
     names = [name for name, _ in found.scorers]
@@ -50,14 +50,14 @@ def test_each_node_is_refused_or_scored() -> None:
         assert each.total == sum(w * score for w, score in zip(weights, each.scores, strict=True))
 
 
-def test_a_pod_with_a_node_is_judged_as_if_it_had_none() -> None:
-    here = pod("web", requests={"cpu": "2"}, node="a")
-    cluster = cluster_of(here)
-    assert {each.node for each in explained(cluster, here).candidates} == {"a", "b"}
+def test_assigned_pod_is_explained_as_if_unassigned() -> None:
+    assigned = pod("web", requests={"cpu": "2"}, node="a")
+    cluster = cluster_of(assigned)
+    assert {each.node for each in explained(cluster, assigned).candidates} == {"a", "b"}
     assert cluster.node_of("web") == "a"
 
 
-def test_those_who_would_have_to_go_are_named() -> None:
+def test_explanation_names_the_preemption_victims() -> None:
     cluster = cluster_of(
         pod("old", requests={"cpu": "2"}, node="a"), pod("other", requests={"cpu": "4"}, node="b")
     )
@@ -67,21 +67,21 @@ def test_those_who_would_have_to_go_are_named() -> None:
     assert isinstance(explained(cluster, pod("new", requests={"cpu": "2"})).eviction, Declined)
 
 
-def test_pods_that_wait_for_others_say_for_whom() -> None:
+def test_skip_reason_covers_other_schedulers_gates_and_terminal_pods() -> None:
     profiles = {"default-scheduler": default_profile(Cluster())}
 
-    def told(**spec: Any) -> str:
+    def reason(**spec: Any) -> str:
         return skip_reason(pod(**spec), profiles)
 
-    assert told() == ""
-    assert "schedulerName mine, but this scheduler is default-scheduler" in told(
+    assert reason() == ""
+    assert "schedulerName mine, but this scheduler is default-scheduler" in reason(
         schedulerName="mine"
     )
-    assert told(schedulingGates=[{"name": "a"}]).endswith("gates: [a] (SchedulingGates)")
-    assert told(phase="Succeeded") == "has terminated: Succeeded"
+    assert reason(schedulingGates=[{"name": "a"}]).endswith("gates: [a] (SchedulingGates)")
+    assert reason(phase="Succeeded") == "has terminated: Succeeded"
 
 
-def test_what_a_pod_waits_for_is_said_at_each_stage() -> None:
+def test_queue_state_is_described_at_each_stage() -> None:
     queue, info = SchedulingQueue({"Fit": frozenset()}), PodInfo.of(pod("a"))
     queue.set(info)
     queued = queue.find("a")

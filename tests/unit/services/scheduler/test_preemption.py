@@ -12,7 +12,7 @@ from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.services.scheduler.core.preemption import Declined, Preempting, Preemption
+from pybernetes.services.scheduler.core.preemption import Declined, Preemption, PreemptionEvaluator
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from tests.support.builders import node, pod
 
@@ -28,7 +28,7 @@ class World:
             self.cluster.set_node(node(name, labels={"host": name}))
         self.nominations = Nominations(self.cluster)
         self.profile, rng = default_profile(self.cluster), random.Random(1)
-        self.preempting = Preempting(self.cluster, self.nominations, rng)
+        self.preempting = PreemptionEvaluator(self.cluster, self.nominations, rng)
 
     def run(self, name: str, on: str, priority: int = 0, cpu: str = "1", **fields: Any) -> None:
         self.cluster.set_pod(wanting(name, priority, cpu, node=on, **fields).pod)
@@ -152,7 +152,7 @@ def test_a_pod_waits_for_its_victims_and_takes_those_first_who_leave_anyway() ->
     world.preempting.evicted.add("leaving")
     found = world.choose(new)
     assert isinstance(found, Declined)
-    assert found.waits
+    assert found.keeps_nomination
     assert found.message == "not eligible due to a terminating pod on the nominated node."
 
 

@@ -14,7 +14,7 @@ from pybernetes.services.scheduler.core.plugins.node_volume_limits import NodeVo
 from pybernetes.services.scheduler.core.plugins.volume_binding import VolumeBinding
 from pybernetes.services.scheduler.core.plugins.volume_restrictions import VolumeRestrictions
 from pybernetes.services.scheduler.core.plugins.volume_zone import VolumeZone
-from pybernetes.services.scheduler.core.volumes import ELSEWHERE, NO_MATCH, NO_VOLUME, Plan
+from pybernetes.services.scheduler.core.volumes import NO_MATCH, NO_VOLUME, NODE_CONFLICT, Plan
 from tests.support.builders import node, pod
 
 DONE = {words.BIND_COMPLETED: "yes"}
@@ -101,7 +101,7 @@ def test_a_pod_goes_where_its_volume_is() -> None:
     bound = claim(spec=BOUND, metadata={"annotations": DONE})
     assert plans(cluster(bound), using("data")) == {"a": NO_VOLUME, "b": NO_VOLUME}
     within = cluster(bound, volume("disk", "b", ref="data"))
-    assert plans(within, using("data")) == {"a": ELSEWHERE, "b": Plan("b")}
+    assert plans(within, using("data")) == {"a": NODE_CONFLICT, "b": Plan("b")}
 
 
 def test_a_volume_that_is_there_is_taken_before_one_is_made() -> None:
