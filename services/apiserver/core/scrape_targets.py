@@ -17,7 +17,7 @@ KUBELET_PATHS: Final = ("/metrics", "/metrics/cadvisor", "/metrics/probes")
 
 
 def agent_address(node: Json) -> str:
-    """Return where a Node's agent listens; "" if it has not said."""
+    """Return the address of a Node's agent, or "" if it has not reported one."""
     shared = trees.annotations_of(node).get(node_agents.ADDRESS)
     if shared:
         return str(shared)

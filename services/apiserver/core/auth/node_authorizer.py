@@ -32,7 +32,7 @@ def authorize(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant
 def _related(node: str, access: Access, graph: NodeGraph) -> str | None:
     if not access.name:
         return "No Object name found"
-    if graph.concerns(node, access.resource, access.namespace, access.name):
+    if graph.is_related(node, access.resource, access.namespace, access.name):
         return None
     return f"no relationship found between node '{node}' and this object"
 

@@ -52,7 +52,7 @@ class NodeGraph:
         found = self._pods.get((namespace, pod))
         return found.node if found is not None else ""
 
-    def concerns(self, node: str, resource: str, namespace: str, name: str) -> bool:
+    def is_related(self, node: str, resource: str, namespace: str, name: str) -> bool:
         """Return whether the graph links an object to a node."""
         if resource == PODS:
             return self.node_of(namespace, name) == node

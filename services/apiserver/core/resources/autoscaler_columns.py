@@ -18,13 +18,13 @@ _METRICS_SHOWN_MAX = 2
 def _targets(autoscaler: Json) -> str:
     if autoscaler.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
         autoscaler = convert.to_storage(autoscaler, convert.OLD_AUTOSCALERS)
-    shown = list(_metric_texts(autoscaler))
-    if not shown:
+    texts = list(_metric_texts(autoscaler))
+    if not texts:
         return cols.NONE
-    rest = len(shown) - _METRICS_SHOWN_MAX
+    rest = len(texts) - _METRICS_SHOWN_MAX
     if rest > 0:
-        return f"{', '.join(shown[:_METRICS_SHOWN_MAX])} + {rest} more..."
-    return ", ".join(shown)
+        return f"{', '.join(texts[:_METRICS_SHOWN_MAX])} + {rest} more..."
+    return ", ".join(texts)
 
 
 def _metric_texts(autoscaler: Json) -> Iterator[str]:
@@ -32,9 +32,9 @@ def _metric_texts(autoscaler: Json) -> Iterator[str]:
     for index, metric in enumerate(trees.items(autoscaler, "spec.metrics")):
         type_ = metric.get("type") or ""
         key = type_[:1].lower() + type_[1:]
-        wanted = trees.members(metric, f"{key}.target")
+        target = trees.members(metric, f"{key}.target")
         found = trees.members(current[index], f"{key}.current") if index < len(current) else {}
-        yield _metric_text(type_, trees.text(metric, f"{key}.name"), wanted, found)
+        yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, found)
 
 
 def _metric_text(type_: str, name: str, wanted: Json, found: Json) -> str:
@@ -46,11 +46,11 @@ def _metric_text(type_: str, name: str, wanted: Json, found: Json) -> str:
         return f"{prefix}{cols.UNKNOWN if now is None else f'{now}%'}/{target}"
     if wanted.get("averageValue") is not None:
         suffix = " (avg)" if type_ in ("Object", "External") else ""
-        return f"{prefix}{_known(found, 'averageValue')}/{wanted['averageValue']}{suffix}"
-    return f"{_known(found, 'value')}/{wanted.get('value', cols.UNKNOWN)}"
+        return f"{prefix}{_or_unknown(found, 'averageValue')}/{wanted['averageValue']}{suffix}"
+    return f"{_or_unknown(found, 'value')}/{wanted.get('value', cols.UNKNOWN)}"
 
 
-def _known(found: Json, key: str) -> Any:
+def _or_unknown(found: Json, key: str) -> Any:
     return found.get(key) or cols.UNKNOWN
 
 

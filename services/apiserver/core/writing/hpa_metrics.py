@@ -65,28 +65,28 @@ def _is_v2(kind: str, source: Json, member: str) -> bool:
 def _source_to_v2(kind: str, source: Any, member: str) -> Any:
     if kind not in _PATHS or not isinstance(source, dict) or _is_v2(kind, source, member):
         return source
-    made: Json = {member: {}}
+    result: Json = {member: {}}
     for field, path in _PATHS[kind].items():
         if (value := source.get(field.format(member))) is not None:
             parent, _, key = path.format(member).rpartition(".")
-            (trees.ensure(made, parent) if parent else made)[key] = value
-    amounts = made[member]
+            (trees.ensure(result, parent) if parent else result)[key] = value
+    amounts = result[member]
     if "averageValue" in amounts and amounts.get("value") == "0":
         del amounts["value"]
     if member == "target":
         types = (name for key, name in _TARGET_TYPES.items() if key in amounts)
         amounts["type"] = next(types, "AverageValue")
-    return made
+    return result
 
 
 def _source_to_v1(kind: str, source: Any, member: str) -> Any:
     if kind not in _PATHS or not isinstance(source, dict) or not _is_v2(kind, source, member):
         return source  # earlier releases stored v1's form unconverted
-    made = {
+    result = {
         field.format(member): value
         for field, path in _PATHS[kind].items()
         if (value := trees.at(source, path.format(member))) is not None
     }
     if kind == "object":
-        made.setdefault(f"{member}Value", "0")  # v1 cannot omit it
-    return made
+        result.setdefault(f"{member}Value", "0")  # v1 cannot omit it
+    return result
