@@ -141,7 +141,7 @@ async def serve(data: bytes, rng: random.Random) -> tuple[ParsedRequests, bytes]
         now = asyncio.get_running_loop().time()
         for hour in range(1, 6):  # every wait must time out
             if not wire.is_closed:
-                connection.judge(now + hour * 3_600)
+                connection.check_timeouts(now + hour * 3_600)
                 for _ in range(5):
                     await asyncio.sleep(0)
         assert wire.is_closed, "the connection hangs"
