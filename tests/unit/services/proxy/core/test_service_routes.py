@@ -12,7 +12,7 @@ from pybernetes.services.proxy.core.nodes import NodeInfo
 from pybernetes.services.proxy.core.service_routes import Networks
 from pybernetes.services.proxy.core.table import Changes, Front, Origin
 
-from .core.test_table import WEB, endpoint, endpoint_slice, service, update
+from .test_table import WEB, endpoint, endpoint_slice, service, update
 
 MACHINE, OUTSIDER, HOST = "192.0.2.1", "203.0.113.9", "10.96.0.1"
 NODES = {
