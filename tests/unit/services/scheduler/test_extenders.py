@@ -1,4 +1,4 @@
-"""Extenders: what they are sent, and what becomes of their answers, by a real server."""
+"""Scheduler extenders against a real HTTP server: requests, responses and failures."""
 
 import asyncio
 import base64
@@ -25,7 +25,7 @@ Answer = Callable[[Any], Any]
 
 
 class Extender:
-    """A server whose answers are functions of what it is sent, by verb."""
+    """A fake extender that serves each verb with a handler function."""
 
     def __init__(self, **answers: Answer) -> None:
         self.answers = answers
@@ -62,7 +62,7 @@ class Extender:
 async def scheduling(
     fake: FakeObjects, directory: Path, extender: Extender, **settings: Any
 ) -> AsyncIterator[None]:
-    """A whole scheduler that has an extender."""
+    """Run the scheduler service with one extender."""
     verbs = {f"{verb}Verb": verb for verb in extender.answers}
     file = directory / "scheduler.yaml"
     kind = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
@@ -143,7 +143,7 @@ async def test_nodes_are_sent_whole_and_refusals_are_told(
 async def test_what_an_extender_said_is_checked_again_in_the_cluster_as_it_is_then(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
-    """While it thinks about one pod, another takes the best node."""
+    """While the extender call for one pod is pending, another pod takes the best node."""
     managed = {"managedResources": [{"name": "example.com/gpu", "ignoredByScheduler": True}]}
     extender = Extender(prioritize=lambda _: [{"Host": place(fake, "other"), "Score": 10}])
     extender.may_answer.clear()

@@ -1,4 +1,4 @@
-"""The loop against a fake API server that fails, restarts and refuses."""
+"""The scheduling loop against a fake API server that fails, restarts and rejects requests."""
 
 import asyncio
 import random
@@ -49,9 +49,9 @@ async def fake() -> AsyncIterator[FakeObjects]:
 
 @asynccontextmanager
 async def scheduling(fake: FakeObjects, *said: Json, **own: Any) -> AsyncIterator[None]:
-    """A scheduler process, as far as the API server can tell; leaving kills it.
+    """Run a scheduler inside the block; leaving it cancels the scheduler abruptly.
 
-    `said` are the profiles of its file; `own` are plugins.
+    `profiles` are its configured profiles; `out_of_tree` are its plugins by name.
     """
     file = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
     settings, _ = settings_of({**file, "profiles": said})
@@ -91,7 +91,7 @@ async def scheduling(fake: FakeObjects, *said: Json, **own: Any) -> AsyncIterato
 
 
 async def until(fake: FakeObjects, holds: Callable[[], bool], timeout_s: float = 10.0) -> None:
-    """Wait for writes until something holds."""
+    """Wait until `condition` is true, checking after each write."""
     written = asyncio.Event()
     fake.store.on_commit.append(written.set)
     async with asyncio.timeout(timeout_s):

@@ -1,4 +1,4 @@
-"""The plugins that count resources, and what a pod requests."""
+"""NodeResourcesFit, NodeResourcesBalancedAllocation, and a pod's effective requests."""
 
 from pybernetes.machinery.pod_resources import requested
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo

@@ -1,4 +1,4 @@
-"""Plugins of the user's own: what they say, and what becomes of their errors."""
+"""The wrapper for out-of-tree plugins: results and error reporting."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -14,7 +14,7 @@ WEB, HERE = PodInfo.of(pod()), NodeInfo("a")
 
 
 class Judge:
-    """Answers whatever it was made with; raises it if it is an error."""
+    """A filter that returns a fixed result, or raises it if it is an exception."""
 
     wakes_on = frozenset({Change.NODE_LABELS})
 
@@ -28,7 +28,7 @@ class Judge:
 
 
 class Scale:
-    """Scores on a scale of its own."""
+    """A score plugin with its own `normalise`."""
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         return len(node.name)

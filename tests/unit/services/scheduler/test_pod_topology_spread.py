@@ -23,7 +23,7 @@ WEB = {"matchLabels": {"app": "web"}}
 
 
 def cluster(*places: str, **more: Any) -> Cluster:
-    """Nodes a1 and a2 in zone a, b1 in zone b; a pod of `web` on each of `places`."""
+    """Nodes a1 and a2 in zone a, b1 in zone b; a `web` pod on each of `node_names`."""
     made = Cluster()
     for name in ("a1", "a2", "b1"):
         made.set_node(node(name, labels={HOST: name, ZONE: name[0]}, **more.get(name, {})))

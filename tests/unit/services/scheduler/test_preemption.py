@@ -1,4 +1,4 @@
-"""Preemption: who has to go, from which node, or why nobody does."""
+"""Preemption: victim selection, node choice, PDBs and nominations."""
 
 import random
 from datetime import UTC, datetime
@@ -20,7 +20,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 class World:
-    """Nodes of four cores; pods take one each unless they say otherwise."""
+    """A cluster of four-core nodes; pods request one core by default."""
 
     def __init__(self, *nodes: str) -> None:
         self.cluster = Cluster()
@@ -34,7 +34,7 @@ class World:
         self.cluster.set_pod(wanting(name, priority, cpu, node=on, **fields).pod)
 
     def leave(self, name: str) -> None:
-        """Begin a pod's deletion."""
+        """Mark a pod as terminating."""
         held = self.cluster.pod(name)
         assert held is not None
         meta = msgspec.structs.replace(held.pod.metadata, deletion_timestamp=NOW)

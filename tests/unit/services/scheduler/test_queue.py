@@ -1,4 +1,4 @@
-"""The queue: order, back-off, and what wakes a refused pod."""
+"""The scheduling queue: order, backoff, and the events that wake unschedulable pods."""
 
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo

@@ -1,4 +1,4 @@
-"""The decision: best node, ties, and why not in Kubernetes' words."""
+"""The scheduling algorithm: the best node, tie-breaking, and the FitError message."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""KubeSchedulerConfiguration: what it changes, and what it may not say."""
+"""KubeSchedulerConfiguration: plugin arguments, profiles and validation."""
 
 import re
 from pathlib import Path
@@ -29,7 +29,7 @@ def profile(cluster: Cluster, **said: Any) -> Profile:
 
 
 def plugin(cluster: Cluster, name: str, args: Any) -> Any:
-    """Return a plugin with its arguments, as a file sets them."""
+    """Return a plugin configured with these pluginConfig args."""
     made = profile(cluster, pluginConfig=[{"name": name, "args": args}])
     scores = (each for each, _ in made.scores)
     return next(each for each in (*made.filters, *scores) if each.name == name)
@@ -48,7 +48,7 @@ def asking(name: str = "web", **requests: str) -> PodInfo:
 
 
 def scores(strategy: dict[str, Any], *used: int) -> list[int]:
-    """Score nodes of ten cores of which some are used, for a pod that wants one more."""
+    """Score ten-core nodes with `used` cores taken, for a pod that requests one core."""
     fit = plugin(Cluster(), "NodeResourcesFit", {"scoringStrategy": strategy})
     nodes = [carrying(10, asking("other", cpu=str(cores))) for cores in used]
     return [fit.score(asking(cpu="1"), each) for each in nodes]

@@ -1,4 +1,4 @@
-"""Pods go where their volumes are, or can be made; what was promised to one is not another's."""
+"""The volume plugins: PVC binding plans, assumed PVs, ReadWriteOncePod, zones and limits."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ DONE = {words.BIND_COMPLETED: "yes"}
 
 
 def cluster(*objects: Any) -> Cluster:
-    """Two nodes, a class whose volumes can be made, one whose cannot, and these objects."""
+    """Two nodes, StorageClasses with and without a provisioner, and the given PVs and PVCs."""
     made = Cluster()
     for name in ("a", "b"):
         made.set_node(node(name, labels={"kubernetes.io/hostname": name}))
@@ -149,7 +149,7 @@ def test_a_plan_is_done_when_its_claims_are_bound_and_fails_when_the_node_is_tak
         return within.volumes.outcome(plan, written)
 
     selected = {words.SELECTED_NODE: "a"}
-    assert becomes("4", {}) is None  # from before our own write
+    assert becomes("4", {}) is None  # older than the scheduler's write
     assert becomes("5", selected) is None
     assert becomes("6", {}) == 'provisioning failed for PVC "data"'
     assert becomes("7", selected | DONE, volumeName="disk") == ""
