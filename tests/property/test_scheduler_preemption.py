@@ -140,7 +140,7 @@ def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
         assert chosen.node in candidates
         node = world.cluster.node(chosen.node)
         assert node is not None
-        terminating = [each for each in node.pods.values() if world.preempting.is_leaving(each)]
+        terminating = [each for each in node.pods.values() if world.preempting.is_terminating(each)]
         with world.cluster.without_pods([*chosen.victims, *terminating], node.name):
             assert world.nominations.rejection(pod, node, world.profile) is None
         world.nominations.set(pod, chosen.node)

@@ -21,32 +21,32 @@ from pybernetes.services.scheduler.config import Config
 from tests.support.builders import node_tree, pod_tree
 from tests.support.objects import FakeObjects
 
-Answer = Callable[[Any], Any]
+Handler = Callable[[Any], Any]
 
 
 class Extender:
     """A fake extender that serves each verb with a handler function."""
 
-    def __init__(self, **answers: Answer) -> None:
-        self.answers = answers
-        self.asked: list[tuple[str, Any]] = []
+    def __init__(self, **handlers: Handler) -> None:
+        self.handlers = handlers
+        self.requests: list[tuple[str, Any]] = []
         self.url = ""
         self.tls: ssl.SSLContext | None = None
-        self.thinks, self.may_answer = asyncio.Event(), asyncio.Event()
-        self.may_answer.set()
+        self.received, self.may_respond = asyncio.Event(), asyncio.Event()
+        self.may_respond.set()
 
-    async def _answer(self, request: web.Request) -> web.Response:
-        verb, question = request.match_info["verb"], await request.json()
-        self.asked.append((verb, question))
-        self.thinks.set()
-        await self.may_answer.wait()
-        answer = self.answers[verb](question)
-        return web.json_response(answer, status=200 if answer is not None else 500)
+    async def _handle(self, request: web.Request) -> web.Response:
+        verb, body = request.match_info["verb"], await request.json()
+        self.requests.append((verb, body))
+        self.received.set()
+        await self.may_respond.wait()
+        response = self.handlers[verb](body)
+        return web.json_response(response, status=200 if response is not None else 500)
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
         application = web.Application()
-        application.router.add_post("/{verb}", self._answer)
+        application.router.add_post("/{verb}", self._handle)
         runner = web.AppRunner(application)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=self.tls).start()
@@ -63,7 +63,7 @@ async def scheduling(
     fake: FakeObjects, directory: Path, extender: Extender, **settings: Any
 ) -> AsyncIterator[None]:
     """Run the scheduler service with one extender."""
-    verbs = {f"{verb}Verb": verb for verb in extender.answers}
+    verbs = {f"{verb}Verb": verb for verb in extender.handlers}
     file = directory / "scheduler.yaml"
     kind = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
     async with extender.serving():
@@ -79,10 +79,10 @@ async def scheduling(
             stop.set()
 
 
-async def until(fake: FakeObjects, holds: Callable[[], bool]) -> None:
+async def until(fake: FakeObjects, condition: Callable[[], bool]) -> None:
     written = asyncio.Event()
     fake.store.on_commit.append(written.set)
-    while not holds():
+    while not condition():
         written.clear()
         await written.wait()
 
@@ -95,148 +95,150 @@ async def fake() -> AsyncIterator[FakeObjects]:
         yield server
 
 
-def place(fake: FakeObjects, name: str) -> str:
+def node_of(fake: FakeObjects, name: str) -> str:
     return fake.get(Pod, name, "default").spec.node_name
 
 
-def leaving(fake: FakeObjects) -> list[str]:
+def terminating(fake: FakeObjects) -> list[str]:
     metas = [each.metadata for each in fake.list(Pod)]
     return [meta.name for meta in metas if meta.deletion_timestamp is not None]
 
 
-def told(fake: FakeObjects) -> list[str]:
+def failure_messages(fake: FakeObjects) -> list[str]:
     return [each.message for each in fake.list(Event) if each.reason == "FailedScheduling"]
 
 
 async def test_an_extender_filters_and_scores(fake: FakeObjects, tmp_path: Path) -> None:
     extender = Extender(
-        filter=lambda asked: {
-            "nodeNames": [name for name in asked["NodeNames"] if name != "node-0"],
+        filter=lambda args: {
+            "nodeNames": [name for name in args["NodeNames"] if name != "node-0"],
             "FailedNodes": {"node-0": "too loud"},
         },
-        prioritize=lambda asked: [{"Host": "node-2", "Score": 10}],
+        prioritize=lambda args: [{"Host": "node-2", "Score": 10}],
     )
     async with scheduling(fake, tmp_path, extender, nodeCacheCapable=True):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: place(fake, "web") == "node-2")
-    (_, filtered), (_, scored) = extender.asked
+        await until(fake, lambda: node_of(fake, "web") == "node-2")
+    (_, filtered), (_, scored) = extender.requests
     assert filtered["Pod"]["metadata"]["name"] == "web"
     assert sorted(filtered["NodeNames"]) == ["node-0", "node-1", "node-2"]
     assert sorted(scored["NodeNames"]) == ["node-1", "node-2"]
 
 
-async def test_nodes_are_sent_whole_and_refusals_are_told(
+async def test_extender_receives_full_nodes_and_its_rejections_are_reported(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
-    def refuse(asked: Any) -> Any:
-        names = [each["metadata"]["name"] for each in asked["Nodes"]["items"]]
+    def reject_all(args: Any) -> Any:
+        names = [each["metadata"]["name"] for each in args["Nodes"]["items"]]
         return {"Nodes": {"items": []}, "FailedNodes": dict.fromkeys(names, "not today")}
 
     fake.put(Node, node_tree("node-2", unschedulable=True))
-    async with scheduling(fake, tmp_path, Extender(filter=refuse)):
+    async with scheduling(fake, tmp_path, Extender(filter=reject_all)):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(told(fake)))
+        await until(fake, lambda: bool(failure_messages(fake)))
     message = "0/3 nodes are available: 1 node(s) were unschedulable, 2 not today."
-    assert told(fake)[0].startswith(message)
+    assert failure_messages(fake)[0].startswith(message)
 
 
-async def test_what_an_extender_said_is_checked_again_in_the_cluster_as_it_is_then(
+async def test_extender_result_is_rechecked_against_the_current_cluster(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
     """While the extender call for one pod is pending, another pod takes the best node."""
     managed = {"managedResources": [{"name": "example.com/gpu", "ignoredByScheduler": True}]}
-    extender = Extender(prioritize=lambda _: [{"Host": place(fake, "other"), "Score": 10}])
-    extender.may_answer.clear()
+    extender = Extender(prioritize=lambda _: [{"Host": node_of(fake, "other"), "Score": 10}])
+    extender.may_respond.clear()
     async with scheduling(fake, tmp_path, extender, **managed):
         fake.put(Pod, pod_tree("web", requests={"cpu": "2", "example.com/gpu": "1"}))
-        await extender.thinks.wait()
+        await extender.received.wait()
         fake.put(Pod, pod_tree("other", requests={"cpu": "2"}))
-        await until(fake, lambda: bool(place(fake, "other")))
-        extender.may_answer.set()
-        await until(fake, lambda: bool(place(fake, "web")))
-    assert place(fake, "web") != place(fake, "other")
-    assert [asked["Pod"]["metadata"]["name"] for _, asked in extender.asked] == ["web"]
+        await until(fake, lambda: bool(node_of(fake, "other")))
+        extender.may_respond.set()
+        await until(fake, lambda: bool(node_of(fake, "web")))
+    assert node_of(fake, "web") != node_of(fake, "other")
+    assert [args["Pod"]["metadata"]["name"] for _, args in extender.requests] == ["web"]
 
 
 @pytest.mark.parametrize("ignorable", [False, True])
-async def test_a_failing_extender_holds_up_its_pods_unless_it_may_be_ignored(
+async def test_failing_extender_blocks_its_pods_unless_ignorable(
     fake: FakeObjects, tmp_path: Path, ignorable: bool
 ) -> None:
     extender = Extender(filter=lambda _: None)
     async with scheduling(fake, tmp_path, extender, ignorable=ignorable):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(place(fake, "web") or told(fake)))
-    assert bool(place(fake, "web")) is ignorable
-    assert ignorable or told(fake)[0].startswith(f'extender "{extender.url}/filter": 500')
+        await until(fake, lambda: bool(node_of(fake, "web") or failure_messages(fake)))
+    assert bool(node_of(fake, "web")) is ignorable
+    assert ignorable or failure_messages(fake)[0].startswith(
+        f'extender "{extender.url}/filter": 500'
+    )
 
 
-async def test_an_extender_is_known_by_its_certificate_and_knows_us_by_ours(
-    fake: FakeObjects, tmp_path: Path
-) -> None:
-    authority = make_ca(tmp_path)
-    server = issue(authority, "extender", (), ("licences.test",), tmp_path)
-    us = issue(authority, "scheduler", (), (), tmp_path)
+async def test_extender_connection_uses_mutual_tls(fake: FakeObjects, tmp_path: Path) -> None:
+    ca = make_ca(tmp_path)
+    server = issue(ca, "extender", (), ("licences.test",), tmp_path)
+    client = issue(ca, "scheduler", (), (), tmp_path)
     extender = Extender(prioritize=lambda _: [{"Host": "node-1", "Score": 10}])
     extender.tls = server_ssl_context(server)
     extender.tls.verify_mode = ssl.CERT_REQUIRED
-    files = {"caData": us.ca, "certData": us.cert, "keyData": us.key}
+    files = {"caData": client.ca, "certData": client.cert, "keyData": client.key}
     data = {name: base64.b64encode(path.read_bytes()).decode() for name, path in files.items()}
     settings = {"tlsConfig": {"serverName": "licences.test", **data}}
     async with scheduling(fake, tmp_path, extender, **settings):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(place(fake, "web")))
-    assert (place(fake, "web"), len(extender.asked)) == ("node-1", 1)
+        await until(fake, lambda: bool(node_of(fake, "web")))
+    assert (node_of(fake, "web"), len(extender.requests)) == ("node-1", 1)
 
 
 async def test_an_extender_binds(fake: FakeObjects, tmp_path: Path) -> None:
-    def bind(asked: Any) -> Any:
-        tree = pod_tree(asked["PodName"], node=asked["Node"], labels={"by": "extender"})
+    def bind(args: Any) -> Any:
+        tree = pod_tree(args["PodName"], node=args["Node"], labels={"by": "extender"})
         fake.put(Pod, tree)
         return {}
 
     async with scheduling(fake, tmp_path, Extender(bind=bind)):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(place(fake, "web")))
+        await until(fake, lambda: bool(node_of(fake, "web")))
     assert fake.get(Pod, "web", "default").metadata.labels == {"by": "extender"}
 
 
-async def test_an_extender_has_a_say_in_who_has_to_go(fake: FakeObjects, tmp_path: Path) -> None:
-    for number in range(3):
-        name = f"old-{number}"
-        fake.put(Pod, pod_tree(name, requests={"cpu": "2"}, node=f"node-{number}"))
-
-    def preempt(asked: Any) -> Any:
-        victims = asked["NodeNameToVictims"]["node-1"]
-        pods = [{"UID": each["metadata"]["uid"]} for each in victims["Pods"]]
-        return {"NodeNameToMetaVictims": {"node-1": {"Pods": pods}}}
-
-    async with scheduling(fake, tmp_path, Extender(preempt=preempt)):
-        fake.put(Pod, pod_tree("new", requests={"cpu": "2"}, priority=5))
-        await until(fake, lambda: bool(leaving(fake)))
-    assert leaving(fake) == ["old-1"]
-
-
-async def test_nobody_is_evicted_for_a_pod_that_has_got_its_place_meanwhile(
+async def test_extender_can_select_the_preemption_victims(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
     for number in range(3):
         name = f"old-{number}"
         fake.put(Pod, pod_tree(name, requests={"cpu": "2"}, node=f"node-{number}"))
 
-    def preempt(asked: Any) -> Any:
-        node = {"new": "node-0", "next": "node-1"}[asked["Pod"]["metadata"]["name"]]
-        victims = asked["NodeNameToVictims"][node]["Pods"]
+    def preempt(args: Any) -> Any:
+        victims = args["NodeNameToVictims"]["node-1"]
+        pods = [{"UID": each["metadata"]["uid"]} for each in victims["Pods"]]
+        return {"NodeNameToMetaVictims": {"node-1": {"Pods": pods}}}
+
+    async with scheduling(fake, tmp_path, Extender(preempt=preempt)):
+        fake.put(Pod, pod_tree("new", requests={"cpu": "2"}, priority=5))
+        await until(fake, lambda: bool(terminating(fake)))
+    assert terminating(fake) == ["old-1"]
+
+
+async def test_no_pod_is_preempted_for_a_pod_that_was_scheduled_meanwhile(
+    fake: FakeObjects, tmp_path: Path
+) -> None:
+    for number in range(3):
+        name = f"old-{number}"
+        fake.put(Pod, pod_tree(name, requests={"cpu": "2"}, node=f"node-{number}"))
+
+    def preempt(args: Any) -> Any:
+        node = {"new": "node-0", "next": "node-1"}[args["Pod"]["metadata"]["name"]]
+        victims = args["NodeNameToVictims"][node]["Pods"]
         pods = [{"UID": each["metadata"]["uid"]} for each in victims]
         return {"NodeNameToMetaVictims": {node: {"Pods": pods}}}
 
     extender = Extender(preempt=preempt)
-    extender.may_answer.clear()
+    extender.may_respond.clear()
     async with scheduling(fake, tmp_path, extender):
         fake.put(Pod, pod_tree("new", requests={"cpu": "2"}, priority=5))
-        await extender.thinks.wait()
+        await extender.received.wait()
         fake.remove(Pod, "old-2", "default")
-        await until(fake, lambda: place(fake, "new") == "node-2")
-        extender.may_answer.set()
+        await until(fake, lambda: node_of(fake, "new") == "node-2")
+        extender.may_respond.set()
         fake.put(Pod, pod_tree("next", requests={"cpu": "2"}, priority=5))
-        await until(fake, lambda: bool(leaving(fake)))
-    assert leaving(fake) == ["old-1"]
+        await until(fake, lambda: bool(terminating(fake)))
+    assert terminating(fake) == ["old-1"]

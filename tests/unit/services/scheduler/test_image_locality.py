@@ -11,31 +11,31 @@ from tests.support.builders import node_tree, pod
 
 def cluster(**images: dict[str, int]) -> Cluster:
     """Nodes with images, by name and size in MiB."""
-    made = Cluster()
+    cache = Cluster()
     for name, sizes in images.items():
         tree = node_tree(name)
         tree["status"]["images"] = [
             {"names": [image], "sizeBytes": size << 20} for image, size in sizes.items()
         ]
-        made.set_node(msgspec.convert(tree, Node))
-    return made
+        cache.set_node(msgspec.convert(tree, Node))
+    return cache
 
 
-def scores(of: Cluster) -> dict[str, int]:
-    plugin, info, nodes = ImageLocality(of.images), PodInfo.of(pod()), of.snapshot()
+def scores(cache: Cluster) -> dict[str, int]:
+    plugin, info, nodes = ImageLocality(cache.images), PodInfo.of(pod()), cache.snapshot()
     return {each.name: plugin.score(info, each) for each in nodes}
 
 
-def test_nodes_with_large_images_are_better_if_others_have_them_too() -> None:
+def test_large_images_score_by_the_share_of_nodes_that_have_them() -> None:
     large, small = {"app:latest": 1000}, {"app:latest": 20}
-    made = cluster(a=large, b=large, c={}, d={"other:1": 900})
-    assert scores(made) == {"a": 48, "b": 48, "c": 0, "d": 0}
+    cache = cluster(a=large, b=large, c={}, d={"other:1": 900})
+    assert scores(cache) == {"a": 48, "b": 48, "c": 0, "d": 0}
     assert scores(cluster(a=small, b=small)) == {"a": 0, "b": 0}
 
 
-def test_images_that_went_count_no_more() -> None:
-    made = cluster(a={"app:latest": 1000}, b={"app:latest": 1000})
-    made.remove_node("b")
-    assert scores(made) == {"a": 100}
-    made.set_node(msgspec.convert(node_tree("a"), Node))
-    assert scores(made) == {"a": 0}
+def test_removed_images_and_nodes_no_longer_count() -> None:
+    cache = cluster(a={"app:latest": 1000}, b={"app:latest": 1000})
+    cache.remove_node("b")
+    assert scores(cache) == {"a": 100}
+    cache.set_node(msgspec.convert(node_tree("a"), Node))
+    assert scores(cache) == {"a": 0}

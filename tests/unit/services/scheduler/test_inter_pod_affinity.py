@@ -8,29 +8,29 @@ from pybernetes.services.scheduler.core.plugins.inter_pod_affinity import InterP
 from tests.support.builders import node, pod
 
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
-NEAR = "node(s) didn't match pod affinity rules"
-APART = "node(s) didn't match pod anti-affinity rules"
-KEPT_APART = "node(s) didn't satisfy existing pods anti-affinity rules"
+AFFINITY = "node(s) didn't match pod affinity rules"
+ANTI_AFFINITY = "node(s) didn't match pod anti-affinity rules"
+EXISTING_ANTI_AFFINITY = "node(s) didn't satisfy existing pods anti-affinity rules"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 def cluster(*pods: Any) -> Cluster:
     """Nodes a1 and a2 in zone a, b1 in zone b, and c1 in none."""
-    made = Cluster()
+    cache = Cluster()
     for name in ("a1", "a2", "b1", "c1"):
         zone = {} if name == "c1" else {ZONE: name[0]}
-        made.set_node(node(name, labels={HOST: name, **zone}))
+        cache.set_node(node(name, labels={HOST: name, **zone}))
     for each in pods:
-        made.set_pod(each)
-    return made
+        cache.set_pod(each)
+    return cache
 
 
 def term(app: str, key: str = ZONE, **more: Any) -> dict[str, Any]:
     return {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": key, **more}
 
 
-def wanting(name: str = "new", app: str = "new", **fields: Any) -> Any:
+def pod_with_terms(name: str = "new", app: str = "new", **fields: Any) -> Any:
     """A pod with terms: `podAffinity=[...]`, or with a weight `podAffinity=[(5, ...)]`."""
     affinity = {
         kind: {
@@ -48,94 +48,107 @@ def wanting(name: str = "new", app: str = "new", **fields: Any) -> Any:
     return pod(name, labels={"app": app}, affinity=affinity, **rest)
 
 
-def reasons(of: Cluster, wanted: Any) -> dict[str, str]:
-    plugin, info = InterPodAffinity(of.counts), PodInfo.of(wanted)
-    found = {each.name: plugin.filter(info, each) for each in of.snapshot()}
-    return {name: why.reasons[0] for name, why in found.items() if why is not None}
+def reasons(cache: Cluster, incoming: Any) -> dict[str, str]:
+    plugin, info = InterPodAffinity(cache.counts), PodInfo.of(incoming)
+    found = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
+    return {
+        name: rejection.reasons[0] for name, rejection in found.items() if rejection is not None
+    }
 
 
-def scores(of: Cluster, wanted: Any) -> dict[str, int]:
-    plugin, info = InterPodAffinity(of.counts), PodInfo.of(wanted)
-    return dict(plugin.normalise({each.name: plugin.score(info, each) for each in of.snapshot()}))
+def scores(cache: Cluster, incoming: Any) -> dict[str, int]:
+    plugin, info = InterPodAffinity(cache.counts), PodInfo.of(incoming)
+    return dict(
+        plugin.normalise({each.name: plugin.score(info, each) for each in cache.snapshot()})
+    )
 
 
-def test_a_pod_goes_where_the_pods_are_that_it_must_be_near_to() -> None:
-    made = cluster(pod("db", labels={"app": "db"}, node="a1"))
-    wanted = wanting(podAffinity=[term("db")])
-    assert reasons(made, wanted) == {"b1": NEAR, "c1": NEAR}
-    made.remove_pod("db")
-    assert set(reasons(made, wanted)) == {"a1", "a2", "b1", "c1"}
+def test_required_affinity_selects_the_domains_of_matching_pods() -> None:
+    cache = cluster(pod("db", labels={"app": "db"}, node="a1"))
+    incoming = pod_with_terms(podAffinity=[term("db")])
+    assert reasons(cache, incoming) == {"b1": AFFINITY, "c1": AFFINITY}
+    cache.remove_pod("db")
+    assert set(reasons(cache, incoming)) == {"a1", "a2", "b1", "c1"}
 
 
-def test_one_pod_must_be_meant_by_all_terms() -> None:
-    made = cluster(
+def test_one_pod_must_match_all_affinity_terms() -> None:
+    cache = cluster(
         pod("one", labels={"app": "db"}, node="a1"),
         pod("both", labels={"app": "db", "tier": "x"}, node="b1"),
     )
     tier = {"labelSelector": {"matchLabels": {"tier": "x"}}, "topologyKey": HOST}
-    why = reasons(made, wanting(podAffinity=[term("db"), tier]))
-    assert set(why) == {"a1", "a2", "c1"}
+    rejected = reasons(cache, pod_with_terms(podAffinity=[term("db"), tier]))
+    assert set(rejected) == {"a1", "a2", "c1"}
 
 
-def test_the_first_pod_of_a_group_that_wants_itself_may_begin_where_the_label_is() -> None:
-    made = cluster()
-    group = wanting("web-0", "web", podAffinity=[term("web")])
-    assert reasons(made, group) == {"c1": NEAR}
-    made.assume(PodInfo.of(group), "b1")
-    second = wanting("web-1", "web", podAffinity=[term("web")])
-    assert reasons(made, second) == {"a1": NEAR, "a2": NEAR, "c1": NEAR}
+def test_first_self_affine_pod_may_use_any_node_with_the_topology_key() -> None:
+    cache = cluster()
+    group = pod_with_terms("web-0", "web", podAffinity=[term("web")])
+    assert reasons(cache, group) == {"c1": AFFINITY}
+    cache.assume(PodInfo.of(group), "b1")
+    second = pod_with_terms("web-1", "web", podAffinity=[term("web")])
+    assert reasons(cache, second) == {"a1": AFFINITY, "a2": AFFINITY, "c1": AFFINITY}
 
 
-def test_anti_affinity_holds_for_both_sides() -> None:
-    made = cluster(
+def test_anti_affinity_is_symmetric() -> None:
+    cache = cluster(
         pod("db", labels={"app": "db"}, node="a1"),
-        wanting("shy", "shy", podAntiAffinity=[term("web", HOST)], node="b1"),
+        pod_with_terms("shy", "shy", podAntiAffinity=[term("web", HOST)], node="b1"),
     )
-    wanted = wanting("web", "web", podAntiAffinity=[term("db")])
-    assert reasons(made, wanted) == {"a1": APART, "a2": APART, "b1": KEPT_APART}
-    made.remove_pod("shy")
-    assert reasons(made, wanted) == {"a1": APART, "a2": APART}
+    incoming = pod_with_terms("web", "web", podAntiAffinity=[term("db")])
+    assert reasons(cache, incoming) == {
+        "a1": ANTI_AFFINITY,
+        "a2": ANTI_AFFINITY,
+        "b1": EXISTING_ANTI_AFFINITY,
+    }
+    cache.remove_pod("shy")
+    assert reasons(cache, incoming) == {"a1": ANTI_AFFINITY, "a2": ANTI_AFFINITY}
 
 
-def test_terms_are_about_the_pods_own_namespace_unless_they_name_or_select_others() -> None:
-    made = cluster(pod("db", labels={"app": "db"}, namespace="data", node="a1"))
-    made.counts.set_namespace("data", {"team": "x"})
-    ours, named = term("db"), term("db", namespaces=["data"])
-    chosen = term("db", namespaceSelector={"matchLabels": {"team": "x"}})
+def test_terms_default_to_the_pods_namespace_unless_others_are_selected() -> None:
+    cache = cluster(pod("db", labels={"app": "db"}, namespace="data", node="a1"))
+    cache.counts.set_namespace("data", {"team": "x"})
+    own_namespace, named = term("db"), term("db", namespaces=["data"])
+    selected = term("db", namespaceSelector={"matchLabels": {"team": "x"}})
     everywhere = term("db", namespaceSelector={})
 
-    def kept(asked: dict[str, Any]) -> set[str]:
-        return set(reasons(made, wanting(podAntiAffinity=[asked])))
+    def rejected_nodes(anti_affinity: dict[str, Any]) -> set[str]:
+        return set(reasons(cache, pod_with_terms(podAntiAffinity=[anti_affinity])))
 
-    found = [kept(asked) for asked in (ours, named, chosen, everywhere)]
+    found = [
+        rejected_nodes(anti_affinity)
+        for anti_affinity in (own_namespace, named, selected, everywhere)
+    ]
     assert found == [set(), {"a1", "a2"}, {"a1", "a2"}, {"a1", "a2"}]
-    assert made.counts.set_namespace("data", {})
-    assert (kept(chosen), kept(everywhere)) == (set(), {"a1", "a2"})
+    assert cache.counts.set_namespace("data", {})
+    assert (rejected_nodes(selected), rejected_nodes(everywhere)) == (set(), {"a1", "a2"})
 
 
-def test_counts_follow_labels_of_pods_and_of_nodes() -> None:
-    made = cluster(pod("db", labels={"app": "db"}, node="a1"))
-    wanted = wanting(podAntiAffinity=[term("db")])
-    made.set_node(node("a1", labels={HOST: "a1", ZONE: "b"}))
-    assert set(reasons(made, wanted)) == {"a1", "b1"}
-    made.set_pod(pod("db", labels={"app": "other"}, node="a1"))
-    assert reasons(made, wanted) == {}
-    made.set_pod(pod("db", labels={"app": "db"}, node="a1"))
-    assert set(reasons(made, wanted)) == {"a1", "b1"}
-    made.remove_node("a1")
-    assert reasons(made, wanted) == {}
+def test_counts_follow_pod_and_node_label_changes() -> None:
+    cache = cluster(pod("db", labels={"app": "db"}, node="a1"))
+    incoming = pod_with_terms(podAntiAffinity=[term("db")])
+    cache.set_node(node("a1", labels={HOST: "a1", ZONE: "b"}))
+    assert set(reasons(cache, incoming)) == {"a1", "b1"}
+    cache.set_pod(pod("db", labels={"app": "other"}, node="a1"))
+    assert reasons(cache, incoming) == {}
+    cache.set_pod(pod("db", labels={"app": "db"}, node="a1"))
+    assert set(reasons(cache, incoming)) == {"a1", "b1"}
+    cache.remove_node("a1")
+    assert reasons(cache, incoming) == {}
 
 
-def test_preferences_of_both_sides_are_weighed() -> None:
-    made = cluster(
+def test_preferred_terms_of_incoming_and_existing_pods_are_scored() -> None:
+    cache = cluster(
         pod("db", labels={"app": "db"}, node="a1"),
-        wanting("noisy", "noisy", podAntiAffinity=[(30, term("web", HOST))], node="a2"),
+        pod_with_terms("noisy", "noisy", podAntiAffinity=[(30, term("web", HOST))], node="a2"),
     )
-    wanted = wanting("web", "web", podAffinity=[(60, term("db"))])
-    assert scores(made, wanted) == {"a1": 100, "a2": 50, "b1": 0, "c1": 0}
-    assert scores(made, wanting("else", "else")) == dict.fromkeys(("a1", "a2", "b1", "c1"), 0)
+    incoming = pod_with_terms("web", "web", podAffinity=[(60, term("db"))])
+    assert scores(cache, incoming) == {"a1": 100, "a2": 50, "b1": 0, "c1": 0}
+    assert scores(cache, pod_with_terms("else", "else")) == dict.fromkeys(
+        ("a1", "a2", "b1", "c1"), 0
+    )
 
 
-def test_those_who_had_to_be_near_others_draw_more_of_them() -> None:
-    made = cluster(wanting("web-0", "web", podAffinity=[term("web")], node="b1"))
-    assert scores(made, pod("web-1", labels={"app": "web"}))["b1"] == 100
+def test_required_affinity_of_existing_pods_attracts_matching_pods() -> None:
+    cache = cluster(pod_with_terms("web-0", "web", podAffinity=[term("web")], node="b1"))
+    assert scores(cache, pod("web-1", labels={"app": "web"}))["b1"] == 100

@@ -37,7 +37,7 @@ from tests.support.builders import node_tree, pod_tree
 from tests.support.objects import FakeObjects
 
 
-class _End(Exception):
+class _Stop(Exception):
     pass
 
 
@@ -48,14 +48,14 @@ async def fake() -> AsyncIterator[FakeObjects]:
 
 
 @asynccontextmanager
-async def scheduling(fake: FakeObjects, *said: Json, **own: Any) -> AsyncIterator[None]:
+async def scheduling(fake: FakeObjects, *profiles: Json, **out_of_tree: Any) -> AsyncIterator[None]:
     """Run a scheduler inside the block; leaving it cancels the scheduler abruptly.
 
     `profiles` are its configured profiles; `out_of_tree` are its plugins by name.
     """
     file = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
-    settings, _ = settings_of({**file, "profiles": said})
-    plugins = {name: OutOfTreePlugin(name, plugin) for name, plugin in own.items()}
+    settings, _ = settings_of({**file, "profiles": profiles})
+    plugins = {name: OutOfTreePlugin(name, plugin) for name, plugin in out_of_tree.items()}
     clock, rng = SystemClock(), random.Random(1)
     async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="scheduler", rng=rng)
@@ -85,22 +85,22 @@ async def scheduling(fake: FakeObjects, *said: Json, **own: Any) -> AsyncIterato
                 tasks.create_task(recorder.run())
                 tasks.create_task(scheduler.run())
                 yield
-                raise _End
-        except* _End:
+                raise _Stop
+        except* _Stop:
             pass
 
 
-async def until(fake: FakeObjects, holds: Callable[[], bool], timeout_s: float = 10.0) -> None:
+async def until(fake: FakeObjects, condition: Callable[[], bool], timeout_s: float = 10.0) -> None:
     """Wait until `condition` is true, checking after each write."""
     written = asyncio.Event()
     fake.store.on_commit.append(written.set)
     async with asyncio.timeout(timeout_s):
-        while not holds():
+        while not condition():
             written.clear()
             await written.wait()
 
 
-def place(fake: FakeObjects, name: str) -> str:
+def node_of(fake: FakeObjects, name: str) -> str:
     return fake.get(Pod, name, "default").spec.node_name
 
 
@@ -115,13 +115,13 @@ async def test_twenty_pods_are_spread_over_two_nodes(fake: FakeObjects) -> None:
         for i in range(20):
             fake.put(Pod, pod_tree(f"web-{i}"))
         await until(fake, lambda: all(pod.spec.node_name for pod in fake.list(Pod)))
-        places = Counter(pod.spec.node_name for pod in fake.list(Pod))
-        assert places == {"node-0": 10, "node-1": 10}
+        counts = Counter(pod.spec.node_name for pod in fake.list(Pod))
+        assert counts == {"node-0": 10, "node-1": 10}
         await until(fake, lambda: len(messages(fake, "Scheduled")) == 20)
     assert "Successfully assigned default/web-3 to node-" in str(messages(fake, "Scheduled"))
 
 
-async def test_a_pod_that_fits_nowhere_says_why_and_is_placed_once_there_is_room(
+async def test_unschedulable_pod_reports_why_and_is_bound_once_it_fits(
     fake: FakeObjects,
 ) -> None:
     fake.put(Node, node_tree("node-0", cpu="1"))
@@ -129,47 +129,47 @@ async def test_a_pod_that_fits_nowhere_says_why_and_is_placed_once_there_is_room
     async with scheduling(fake):
         fake.put(Pod, pod_tree("second", requests={"cpu": "1"}))
         await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
-        why = (
+        message = (
             "0/1 nodes are available: 1 Insufficient cpu. "
             "no new claims to deallocate, preemption: "
             "0/1 nodes are available: 1 No preemption victims found for incoming pod."
         )
-        assert messages(fake, "FailedScheduling") == [why]
+        assert messages(fake, "FailedScheduling") == [message]
         await until(fake, lambda: bool(fake.get(Pod, "second", "default").status.conditions))
         (condition,) = fake.get(Pod, "second", "default").status.conditions
         assert (condition.type, condition.status) == ("PodScheduled", "False")
-        assert (condition.reason, condition.message) == ("Unschedulable", why)
+        assert (condition.reason, condition.message) == ("Unschedulable", message)
         assert (
             condition.observed_generation == fake.get(Pod, "second", "default").metadata.generation
         )
         fake.remove(Pod, "first", "default")
-        await until(fake, lambda: place(fake, "second") == "node-0")
+        await until(fake, lambda: node_of(fake, "second") == "node-0")
 
 
-async def test_a_node_that_arrives_late_takes_what_waits(fake: FakeObjects) -> None:
+async def test_pending_pod_is_bound_when_a_node_is_added(fake: FakeObjects) -> None:
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
         await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         fake.put(Node, node_tree("node-0"))
-        await until(fake, lambda: place(fake, "web") == "node-0")
+        await until(fake, lambda: node_of(fake, "web") == "node-0")
 
 
-async def test_foreign_gated_and_leaving_pods_are_left_alone(fake: FakeObjects) -> None:
+async def test_foreign_gated_and_terminating_pods_are_ignored(fake: FakeObjects) -> None:
     fake.put(Node, node_tree("node-0"))
     fake.put(Pod, pod_tree("foreign", schedulerName="other"))
     fake.put(Pod, pod_tree("gated", schedulingGates=[{"name": "wait"}]))
-    leaving = pod_tree("leaving")
-    leaving["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y"]}
-    fake.put(Pod, leaving)
+    terminating = pod_tree("leaving")
+    terminating["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y"]}
+    fake.put(Pod, terminating)
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: place(fake, "web") == "node-0")
-        assert [place(fake, name) for name in ("foreign", "gated", "leaving")] == ["", "", ""]
+        await until(fake, lambda: node_of(fake, "web") == "node-0")
+        assert [node_of(fake, name) for name in ("foreign", "gated", "leaving")] == ["", "", ""]
         fake.put(Pod, pod_tree("gated"))
-        await until(fake, lambda: place(fake, "gated") == "node-0")
+        await until(fake, lambda: node_of(fake, "gated") == "node-0")
 
 
-async def test_pods_choose_among_profiles_by_name(fake: FakeObjects) -> None:
+async def test_scheduler_name_selects_the_profile(fake: FakeObjects) -> None:
     for name, used in (("node-0", "1"), ("node-1", "3")):
         fake.put(Node, node_tree(name))
         fake.put(Pod, pod_tree(f"on-{name}", requests={"cpu": used}, node=name))
@@ -180,12 +180,12 @@ async def test_pods_choose_among_profiles_by_name(fake: FakeObjects) -> None:
         fake.put(Pod, pod_tree("web-0", requests={"cpu": "1"}, schedulerName="even"))
         fake.put(Pod, pod_tree("web-1", requests={"cpu": "1"}, schedulerName="packing"))
         await until(fake, lambda: len(messages(fake, "Scheduled")) == 2)
-    assert [place(fake, name) for name in ("web-0", "web-1")] == ["node-0", "node-1"]
-    said = {each.involved_object.name: each.source.component for each in fake.list(Event)}
-    assert said == {"web-0": "even", "web-1": "packing"}
+    assert [node_of(fake, name) for name in ("web-0", "web-1")] == ["node-0", "node-1"]
+    components = {each.involved_object.name: each.source.component for each in fake.list(Event)}
+    assert components == {"web-0": "even", "web-1": "packing"}
 
 
-async def test_a_plugin_that_fails_is_named_on_its_pod_and_holds_up_no_other(
+async def test_plugin_error_is_reported_on_its_pod_and_blocks_no_other(
     fake: FakeObjects,
 ) -> None:
     class Picky:
@@ -194,20 +194,20 @@ async def test_a_plugin_that_fails_is_named_on_its_pod_and_holds_up_no_other(
                 raise LookupError("no such team")
 
     fake.put(Node, node_tree("node-0", labels={"one": ""}))
-    said = {"plugins": {"filter": {"enabled": [{"name": "Picky"}]}}}
-    async with scheduling(fake, said, Picky=Picky()):
+    profile = {"plugins": {"filter": {"enabled": [{"name": "Picky"}]}}}
+    async with scheduling(fake, profile, Picky=Picky()):
         fake.put(Pod, pod_tree("bad", labels={"team": "two"}))
         fake.put(Pod, pod_tree("good", labels={"team": "one"}))
-        await until(fake, lambda: place(fake, "good") == "node-0")
+        await until(fake, lambda: node_of(fake, "good") == "node-0")
         await until(fake, lambda: bool(fake.get(Pod, "bad", "default").status.conditions))
         (condition,) = fake.get(Pod, "bad", "default").status.conditions
-        told = 'running "Picky" filter plugin: LookupError: no such team'
-        assert (condition.reason, condition.message) == ("SchedulerError", told)
+        message = 'running "Picky" filter plugin: LookupError: no such team'
+        assert (condition.reason, condition.message) == ("SchedulerError", message)
         fake.put(Node, node_tree("node-0", labels={"one": "", "two": ""}))
-        await until(fake, lambda: place(fake, "bad") == "node-0")
+        await until(fake, lambda: node_of(fake, "bad") == "node-0")
 
 
-async def test_a_service_that_changes_wakes_pods_that_are_spread_by_default(
+async def test_service_change_wakes_pods_with_default_spread_constraints(
     fake: FakeObjects,
 ) -> None:
     strict = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
@@ -221,30 +221,30 @@ async def test_a_service_that_changes_wakes_pods_that_are_spread_by_default(
         fake.put(Pod, pod_tree("web-1", labels={"app": "web"}))
         await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         fake.put(Service, {**service, "spec": {"selector": {"app": "other"}}})
-        await until(fake, lambda: place(fake, "web-1") == "node-0")
+        await until(fake, lambda: node_of(fake, "web-1") == "node-0")
 
 
-async def test_a_binding_that_nobody_answers_is_tried_again(fake: FakeObjects) -> None:
+async def test_binding_is_retried_after_unavailable_and_timeout_errors(fake: FakeObjects) -> None:
     fake.put(Node, node_tree("node-0"))
     fake.fail("Create", errors.Unavailable("restarting"), errors.Timeout("too slow"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: place(fake, "web") == "node-0")
+        await until(fake, lambda: node_of(fake, "web") == "node-0")
 
 
-async def test_a_refused_binding_gives_the_room_back_and_is_decided_anew(
+async def test_rejected_binding_forgets_the_assumed_pod_and_retries(
     fake: FakeObjects,
 ) -> None:
     fake.put(Node, node_tree("node-0", cpu="1"))
     fake.fail("Create", errors.Forbidden("not now"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web", requests={"cpu": "1"}))
-        await until(fake, lambda: place(fake, "web") == "node-0")
+        await until(fake, lambda: node_of(fake, "web") == "node-0")
         await until(fake, lambda: bool(messages(fake, "Scheduled")))
     assert messages(fake, "FailedScheduling") == ["binding rejected: not now"]
 
 
-async def test_room_is_not_given_away_twice(fake: FakeObjects) -> None:
+async def test_assumed_pods_prevent_overcommitting_a_node(fake: FakeObjects) -> None:
     fake.put(Node, node_tree("node-0", cpu="3"))
     async with scheduling(fake):
         for i in range(8):
@@ -254,7 +254,7 @@ async def test_room_is_not_given_away_twice(fake: FakeObjects) -> None:
     assert sum(bool(pod.spec.node_name) for pod in fake.list(Pod)) == 3
 
 
-async def test_a_scheduler_killed_at_any_moment_is_continued_by_the_next(
+async def test_restarted_scheduler_continues_after_a_kill_at_any_point(
     fake: FakeObjects,
 ) -> None:
     for i in range(2):
@@ -271,18 +271,18 @@ async def test_a_scheduler_killed_at_any_moment_is_continued_by_the_next(
     assert Counter(pod.spec.node_name for pod in fake.list(Pod)) == {"node-0": 10, "node-1": 10}
 
 
-async def test_an_absent_api_server_only_delays(fake: FakeObjects) -> None:
+async def test_scheduling_resumes_after_an_api_server_restart(fake: FakeObjects) -> None:
     fake.put(Node, node_tree("node-0"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("first"))
-        await until(fake, lambda: place(fake, "first") == "node-0")
+        await until(fake, lambda: node_of(fake, "first") == "node-0")
         await fake.stop()
         fake.put(Pod, pod_tree("second"))
         await fake.start()
-        await until(fake, lambda: place(fake, "second") == "node-0")
+        await until(fake, lambda: node_of(fake, "second") == "node-0")
 
 
-async def test_an_important_pod_takes_the_place_of_another_that_leaves_gracefully(
+async def test_high_priority_pod_preempts_a_pod_gracefully(
     fake: FakeObjects,
 ) -> None:
     fake.put(Node, node_tree("node-0", cpu="1"))
@@ -300,12 +300,14 @@ async def test_an_important_pod_takes_the_place_of_another_that_leaves_gracefull
         fake.put(Pod, pod_tree("late", requests={"cpu": "1"}))
         await until(fake, lambda: len(messages(fake, "FailedScheduling")) == 2)
         fake.remove(Pod, "old", "default")
-        await until(fake, lambda: place(fake, "new") == "node-0")
-        assert place(fake, "late") == ""
+        await until(fake, lambda: node_of(fake, "new") == "node-0")
+        assert node_of(fake, "late") == ""
 
 
-@pytest.mark.parametrize("is_gone", [True, False])
-async def test_room_that_is_promised_no_more_is_free(fake: FakeObjects, is_gone: bool) -> None:
+@pytest.mark.parametrize("is_deleted", [True, False])
+async def test_cleared_nomination_frees_the_reserved_resources(
+    fake: FakeObjects, is_deleted: bool
+) -> None:
     fake.put(Node, node_tree("node-0", cpu="1"))
     first = pod_tree("first", requests={"cpu": "1"}, priority=5, schedulingGates=[{"name": "x"}])
     first["status"]["nominatedNodeName"] = "node-0"
@@ -313,39 +315,39 @@ async def test_room_that_is_promised_no_more_is_free(fake: FakeObjects, is_gone:
     async with scheduling(fake):
         fake.put(Pod, pod_tree("late", requests={"cpu": "1"}))
         await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
-        if is_gone:
+        if is_deleted:
             fake.remove(Pod, "first", "default")
         else:
             fake.put(Pod, first | {"status": {"phase": "Pending"}})
-        await until(fake, lambda: place(fake, "late") == "node-0")
+        await until(fake, lambda: node_of(fake, "late") == "node-0")
 
 
-async def test_while_victims_leave_no_others_have_to_and_the_next_scheduler_knows(
+async def test_restarted_scheduler_preempts_no_more_while_victims_terminate(
     fake: FakeObjects,
 ) -> None:
     for name in ("node-0", "node-1"):
         fake.put(Node, node_tree(name, cpu="1"))
         fake.put(Pod, pod_tree(f"on-{name}", requests={"cpu": "1"}, node=name))
 
-    def leaving() -> list[str]:
+    def terminating() -> list[str]:
         pods = [pod.metadata for pod in fake.list(Pod)]
         return [meta.name for meta in pods if meta.deletion_timestamp is not None]
 
     async with scheduling(fake):
         fake.put(Pod, pod_tree("new", requests={"cpu": "1"}, priority=5))
         await until(fake, lambda: bool(messages(fake, "Preempted")))
-    (victim,) = leaving()
-    promised = victim.removeprefix("on-")
+    (victim,) = terminating()
+    nominated = victim.removeprefix("on-")
     async with scheduling(fake):
-        waits = "not eligible due to a terminating pod on the nominated node."
-        await until(fake, lambda: waits in str(fake.get(Pod, "new", "default").status.conditions))
-        assert leaving() == [victim]
+        message = "not eligible due to a terminating pod on the nominated node."
+        await until(fake, lambda: message in str(fake.get(Pod, "new", "default").status.conditions))
+        assert terminating() == [victim]
         fake.remove(Pod, victim, "default")
-        await until(fake, lambda: place(fake, "new") == promised)
-    assert leaving() == []
+        await until(fake, lambda: node_of(fake, "new") == nominated)
+    assert terminating() == []
 
 
-async def test_a_pod_waits_until_its_device_is_ready_and_gets_another_if_it_never_is(
+async def test_binding_conditions_delay_binding_and_a_failure_reallocates(
     fake: FakeObjects,
 ) -> None:
     fake.put(Node, node_tree("node-0"))
@@ -361,9 +363,9 @@ async def test_a_pod_waits_until_its_device_is_ready_and_gets_another_if_it_neve
     def claim() -> ResourceClaim:
         return fake.get(ResourceClaim, "c", "default")
 
-    def tell(condition: str) -> None:
-        said = {"type": condition, "status": "True", "reason": "Checked", "message": "it is so"}
-        device = {"driver": "d", "pool": "p", "device": "a", "conditions": [said]}
+    def report_condition(condition: str) -> None:
+        status = {"type": condition, "status": "True", "reason": "Checked", "message": "it is so"}
+        device = {"driver": "d", "pool": "p", "device": "a", "conditions": [status]}
         tree = msgspec.to_builtins(claim())
         tree["status"]["devices"] = [device]
         fake.put(ResourceClaim, tree)
@@ -372,11 +374,11 @@ async def test_a_pod_waits_until_its_device_is_ready_and_gets_another_if_it_neve
         entry = {"name": "gpu", "resourceClaimName": "c"}
         fake.put(Pod, pod_tree("web", resourceClaims=[entry]))
         await until(fake, lambda: bool(claim().status.reserved_for))
-        tell("Broken")
+        report_condition("Broken")
         await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
-        why = 'device binding failed: claim=c, reason=Checked, message="it is so"'
-        assert messages(fake, "FailedScheduling") == [why]
+        message = 'device binding failed: claim=c, reason=Checked, message="it is so"'
+        assert messages(fake, "FailedScheduling") == [message]
         await until(fake, lambda: bool(claim().status.reserved_for))
-        assert place(fake, "web") == ""
-        tell("Attached")
-        await until(fake, lambda: place(fake, "web") == "node-0")
+        assert node_of(fake, "web") == ""
+        report_condition("Attached")
+        await until(fake, lambda: node_of(fake, "web") == "node-0")

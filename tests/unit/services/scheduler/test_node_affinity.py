@@ -28,13 +28,13 @@ def fits(info: PodInfo) -> bool:
 def test_a_node_selector_needs_every_label() -> None:
     assert fits(PodInfo.of(pod(nodeSelector={"zone": "a"})))
     assert not fits(PodInfo.of(pod(nodeSelector={"zone": "a", "disk": "ssd"})))
-    why = NodeAffinity().filter(PodInfo.of(pod(nodeSelector={"zone": "b"})), NODE)
-    assert why is not None
-    assert why.reasons == ("node(s) didn't match Pod's node affinity/selector",)
+    rejection = NodeAffinity().filter(PodInfo.of(pod(nodeSelector={"zone": "b"})), NODE)
+    assert rejection is not None
+    assert rejection.reasons == ("node(s) didn't match Pod's node affinity/selector",)
 
 
 @pytest.mark.parametrize(
-    ("term", "holds"),
+    ("term", "matches"),
     [
         (expression("zone", "In", "a", "b"), True),
         (expression("zone", "In", "b"), False),
@@ -54,8 +54,8 @@ def test_a_node_selector_needs_every_label() -> None:
         ({}, False),
     ],
 )
-def test_every_operator_of_a_required_term(term: dict[str, Any], holds: bool) -> None:
-    assert fits(required(term)) is holds
+def test_every_operator_of_a_required_term(term: dict[str, Any], matches: bool) -> None:
+    assert fits(required(term)) is matches
 
 
 def test_one_of_several_required_terms_is_enough() -> None:

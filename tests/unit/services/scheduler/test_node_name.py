@@ -6,9 +6,9 @@ from tests.support.builders import node, pod
 
 
 def test_a_pod_that_names_its_node_fits_no_other() -> None:
-    here = NodeInfo("node-1", node("node-1"))
-    assert NodeName().filter(PodInfo.of(pod()), here) is None
-    assert NodeName().filter(PodInfo.of(pod(node="node-1")), here) is None
-    why = NodeName().filter(PodInfo.of(pod(node="node-2")), here)
-    assert why is not None
-    assert why.reasons == ("node(s) didn't match the requested node name",)
+    node_info = NodeInfo("node-1", node("node-1"))
+    assert NodeName().filter(PodInfo.of(pod()), node_info) is None
+    assert NodeName().filter(PodInfo.of(pod(node="node-1")), node_info) is None
+    rejection = NodeName().filter(PodInfo.of(pod(node="node-2")), node_info)
+    assert rejection is not None
+    assert rejection.reasons == ("node(s) didn't match the requested node name",)

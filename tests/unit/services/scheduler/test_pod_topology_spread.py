@@ -22,35 +22,37 @@ ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 WEB = {"matchLabels": {"app": "web"}}
 
 
-def cluster(*places: str, **more: Any) -> Cluster:
+def cluster(*node_names: str, **more: Any) -> Cluster:
     """Nodes a1 and a2 in zone a, b1 in zone b; a `web` pod on each of `node_names`."""
-    made = Cluster()
+    cache = Cluster()
     for name in ("a1", "a2", "b1"):
-        made.set_node(node(name, labels={HOST: name, ZONE: name[0]}, **more.get(name, {})))
-    for number, place in enumerate(places):
-        made.set_pod(pod(f"web-{number}", labels={"app": "web"}, node=place))
-    return made
+        cache.set_node(node(name, labels={HOST: name, ZONE: name[0]}, **more.get(name, {})))
+    for number, node_name in enumerate(node_names):
+        cache.set_pod(pod(f"web-{number}", labels={"app": "web"}, node=node_name))
+    return cache
 
 
 def web(*constraints: dict[str, Any], **fields: Any) -> Pod:
-    said = {"maxSkew": 1, "labelSelector": WEB, "whenUnsatisfiable": "DoNotSchedule"}
-    spread = [said | each for each in constraints]
+    defaults = {"maxSkew": 1, "labelSelector": WEB, "whenUnsatisfiable": "DoNotSchedule"}
+    spread = [defaults | each for each in constraints]
     return pod("new", labels={"app": "web"}, topologySpreadConstraints=spread, **fields)
 
 
-def reasons(of: Cluster, wanted: Pod) -> dict[str, str]:
-    plugin, info = PodTopologySpread(of), PodInfo.of(wanted)
-    found = {each.name: plugin.filter(info, each) for each in of.snapshot()}
-    return {name: why.reasons[0] for name, why in found.items() if why is not None}
+def reasons(cache: Cluster, incoming: Pod) -> dict[str, str]:
+    plugin, info = PodTopologySpread(cache), PodInfo.of(incoming)
+    found = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
+    return {
+        name: rejection.reasons[0] for name, rejection in found.items() if rejection is not None
+    }
 
 
-def scores(of: Cluster, wanted: Pod) -> dict[str, int]:
-    plugin, info, nodes = PodTopologySpread(of), PodInfo.of(wanted), of.snapshot()
+def scores(cache: Cluster, incoming: Pod) -> dict[str, int]:
+    plugin, info, nodes = PodTopologySpread(cache), PodInfo.of(incoming), cache.snapshot()
     plugin.prescore(info, nodes)
     return dict(plugin.normalise({each.name: plugin.score(info, each) for each in nodes}))
 
 
-def test_zones_differ_by_no_more_than_the_skew() -> None:
+def test_zone_counts_differ_by_at_most_max_skew() -> None:
     zone = {"topologyKey": ZONE}
     assert reasons(cluster(), web(zone)) == {}
     assert reasons(cluster("a1"), web(zone)) == {"a1": UNEVEN, "a2": UNEVEN}
@@ -58,24 +60,24 @@ def test_zones_differ_by_no_more_than_the_skew() -> None:
     assert reasons(cluster("a1", "b1"), web(zone)) == {}
 
 
-def test_all_constraints_must_hold_and_all_labels_must_be_there() -> None:
-    made = cluster("a1", "b1")
-    made.set_node(node("c1", labels={HOST: "c1"}))
-    why = reasons(made, web({"topologyKey": ZONE}, {"topologyKey": HOST}))
-    assert why == {"a1": UNEVEN, "b1": UNEVEN, "c1": NO_LABEL}
+def test_all_constraints_apply_and_nodes_need_all_topology_keys() -> None:
+    cache = cluster("a1", "b1")
+    cache.set_node(node("c1", labels={HOST: "c1"}))
+    rejected = reasons(cache, web({"topologyKey": ZONE}, {"topologyKey": HOST}))
+    assert rejected == {"a1": UNEVEN, "b1": UNEVEN, "c1": NO_LABEL}
 
 
-def test_with_too_few_domains_the_least_is_zero() -> None:
-    wanted = web({"topologyKey": ZONE, "minDomains": 3})
-    assert set(reasons(cluster("a1", "b1"), wanted)) == {"a1", "a2", "b1"}
+def test_global_minimum_is_zero_below_min_domains() -> None:
+    incoming = web({"topologyKey": ZONE, "minDomains": 3})
+    assert set(reasons(cluster("a1", "b1"), incoming)) == {"a1", "a2", "b1"}
 
 
-def test_places_that_the_pod_cannot_go_to_count_only_if_asked() -> None:
-    made = cluster("a1")
+def test_node_affinity_and_taints_policies_select_the_eligible_domains() -> None:
+    cache = cluster("a1")
     zone = {"topologyKey": ZONE}
     pinned = {"nodeSelector": {ZONE: "a"}}
-    assert reasons(made, web(zone, **pinned)) == {}
-    assert set(reasons(made, web(zone | {"nodeAffinityPolicy": "Ignore"}, **pinned))) == {
+    assert reasons(cache, web(zone, **pinned)) == {}
+    assert set(reasons(cache, web(zone | {"nodeAffinityPolicy": "Ignore"}, **pinned))) == {
         *("a1", "a2")
     }
     tainted = cluster("a1", b1={"taints": ["gpu=yes:NoSchedule"]})
@@ -83,41 +85,41 @@ def test_places_that_the_pod_cannot_go_to_count_only_if_asked() -> None:
     assert reasons(tainted, web(zone | {"nodeTaintsPolicy": "Honor"})) == {}
 
 
-def test_leaving_pods_other_namespaces_and_nodes_that_went_do_not_count() -> None:
-    made = cluster("a1")
-    wanted = web({"topologyKey": ZONE})
-    leaving = pod("web-0", labels={"app": "web"}, node="a1")
+def test_terminating_pods_other_namespaces_and_removed_nodes_are_ignored() -> None:
+    cache = cluster("a1")
+    incoming = web({"topologyKey": ZONE})
+    terminating = pod("web-0", labels={"app": "web"}, node="a1")
     meta = msgspec.structs.replace(
-        leaving.metadata, deletion_timestamp=datetime(2026, 1, 1, tzinfo=UTC)
+        terminating.metadata, deletion_timestamp=datetime(2026, 1, 1, tzinfo=UTC)
     )
-    made.set_pod(msgspec.structs.replace(leaving, metadata=meta))
-    made.set_pod(pod("far", labels={"app": "web"}, namespace="other", node="a1"))
-    assert reasons(made, wanted) == {}
-    made.set_pod(pod("web-1", labels={"app": "web"}, node="a1"))
-    assert set(reasons(made, wanted)) == {"a1", "a2"}
-    made.remove_node("b1")
-    assert reasons(made, wanted) == {}
+    cache.set_pod(msgspec.structs.replace(terminating, metadata=meta))
+    cache.set_pod(pod("far", labels={"app": "web"}, namespace="other", node="a1"))
+    assert reasons(cache, incoming) == {}
+    cache.set_pod(pod("web-1", labels={"app": "web"}, node="a1"))
+    assert set(reasons(cache, incoming)) == {"a1", "a2"}
+    cache.remove_node("b1")
+    assert reasons(cache, incoming) == {}
 
 
-def test_what_should_be_even_is_only_preferred() -> None:
+def test_schedule_anyway_constraint_scores_but_does_not_filter() -> None:
     soft = {"topologyKey": ZONE, "whenUnsatisfiable": "ScheduleAnyway"}
-    made = cluster("a1", "a2", "a2", "b1")
-    assert reasons(made, web(soft)) == {}
-    assert scores(made, web(soft)) == {"a1": 25, "a2": 25, "b1": 100}
-    made.set_node(node("c1"))
-    assert scores(made, web(soft))["c1"] == 0
-    assert scores(made, web()) == dict.fromkeys(("a1", "a2", "b1", "c1"), 0)
+    cache = cluster("a1", "a2", "a2", "b1")
+    assert reasons(cache, web(soft)) == {}
+    assert scores(cache, web(soft)) == {"a1": 25, "a2": 25, "b1": 100}
+    cache.set_node(node("c1"))
+    assert scores(cache, web(soft))["c1"] == 0
+    assert scores(cache, web()) == dict.fromkeys(("a1", "a2", "b1", "c1"), 0)
 
 
 @pytest.mark.parametrize("by", ["service", "controller"])
-def test_pods_that_say_nothing_are_spread_if_they_belong_together(by: str) -> None:
-    made, wanted = cluster("a1", "a1"), pod("new", labels={"app": "web"})
+def test_default_constraints_spread_pods_of_a_service_or_controller(by: str) -> None:
+    cache, incoming = cluster("a1", "a1"), pod("new", labels={"app": "web"})
     if by == "service":
-        made.owners.set_service("default", "web", {"app": "web"})
+        cache.owners.set_service("default", "web", {"app": "web"})
     else:
-        made.owners.set_controller("ReplicaSet", "default", "web", labels.from_label_selector(WEB))
+        cache.owners.set_controller("ReplicaSet", "default", "web", labels.from_label_selector(WEB))
         owner = OwnerReference(kind="ReplicaSet", name="web", controller=True)
-        meta = msgspec.structs.replace(wanted.metadata, owner_references=(owner,))
-        wanted = msgspec.structs.replace(wanted, metadata=meta)
-    found = scores(made, wanted)
+        meta = msgspec.structs.replace(incoming.metadata, owner_references=(owner,))
+        incoming = msgspec.structs.replace(incoming, metadata=meta)
+    found = scores(cache, incoming)
     assert found["b1"] == 100 > found["a2"] > found["a1"]

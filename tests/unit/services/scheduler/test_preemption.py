@@ -28,28 +28,28 @@ class World:
             self.cluster.set_node(node(name, labels={"host": name}))
         self.nominations = Nominations(self.cluster)
         self.profile, rng = default_profile(self.cluster), random.Random(1)
-        self.preempting = PreemptionEvaluator(self.cluster, self.nominations, rng)
+        self.evaluator = PreemptionEvaluator(self.cluster, self.nominations, rng)
 
     def run(self, name: str, on: str, priority: int = 0, cpu: str = "1", **fields: Any) -> None:
-        self.cluster.set_pod(wanting(name, priority, cpu, node=on, **fields).pod)
+        self.cluster.set_pod(pod_info(name, priority, cpu, node=on, **fields).pod)
 
     def leave(self, name: str) -> None:
         """Mark a pod as terminating."""
-        held = self.cluster.pod(name)
-        assert held is not None
-        meta = msgspec.structs.replace(held.pod.metadata, deletion_timestamp=NOW)
-        self.cluster.set_pod(msgspec.structs.replace(held.pod, metadata=meta))
+        cached = self.cluster.pod(name)
+        assert cached is not None
+        meta = msgspec.structs.replace(cached.pod.metadata, deletion_timestamp=NOW)
+        self.cluster.set_pod(msgspec.structs.replace(cached.pod, metadata=meta))
 
-    def place(self, info: PodInfo) -> Assigned | Unschedulable:
-        judge = self.nominations.rejection
+    def schedule(self, info: PodInfo) -> Assigned | Unschedulable:
+        run_filters = self.nominations.rejection
         nodes = self.cluster.snapshot()
-        return schedule(info, nodes, self.profile, random.Random(1), judge)
+        return schedule(info, nodes, self.profile, random.Random(1), run_filters)
 
     def choose(self, info: PodInfo) -> Preemption | Declined:
-        why = self.place(info)
-        assert isinstance(why, Unschedulable)
+        result = self.schedule(info)
+        assert isinstance(result, Unschedulable)
         before = {each.name: (each.requested, set(each.pods)) for each in self.cluster.snapshot()}
-        found = self.preempting.choose(info, why, self.profile)
+        found = self.evaluator.choose(info, result, self.profile)
         after = {each.name: (each.requested, set(each.pods)) for each in self.cluster.snapshot()}
         assert before == after
         return found
@@ -59,114 +59,114 @@ class World:
         assert isinstance(found, Preemption)
         return found.node, {each.uid for each in found.victims}
 
-    def why_not(self, info: PodInfo) -> str:
+    def decline_reason(self, info: PodInfo) -> str:
         found = self.choose(info)
         assert isinstance(found, Declined)
         return found.message
 
 
-def wanting(name: str, priority: int, cpu: str = "1", **fields: Any) -> PodInfo:
+def pod_info(name: str, priority: int, cpu: str = "1", **fields: Any) -> PodInfo:
     return PodInfo.of(pod(name, requests={"cpu": cpu}, priority=priority, **fields))
 
 
-def test_the_fewest_and_least_important_have_to_go() -> None:
+def test_fewest_and_lowest_priority_victims_are_selected() -> None:
     world = World("a")
     for name, priority in (("low", 1), ("lower", 0), ("high", 5), ("same", 9)):
         world.run(name, "a", priority)
-    assert world.victims(wanting("new", 9)) == ("a", {"lower"})
-    assert world.victims(wanting("new", 9, "2")) == ("a", {"lower", "low"})
+    assert world.victims(pod_info("new", 9)) == ("a", {"lower"})
+    assert world.victims(pod_info("new", 9, "2")) == ("a", {"lower", "low"})
     world = World("a")
     world.run("small", "a", 0, "1")
     world.run("large", "a", 0, "3")
-    assert world.victims(wanting("new", 1, "3")) == ("a", {"large"})
+    assert world.victims(pod_info("new", 1, "3")) == ("a", {"large"})
 
 
-def test_the_node_is_chosen_where_the_least_is_lost() -> None:
+def test_node_with_the_lowest_preemption_cost_is_chosen() -> None:
     world = World("a", "b", "c")
     world.run("high", "a", 5, "4")
     for number in range(4):
         world.run(f"low-{number}", "b", 1)
     world.run("one", "c", 1, "4")
-    assert world.victims(wanting("new", 9, "4")) == ("c", {"one"})
+    assert world.victims(pod_info("new", 9, "4")) == ("c", {"one"})
 
 
-def test_nobody_is_evicted_in_vain() -> None:
+def test_no_pod_is_preempted_if_it_would_not_help() -> None:
     world = World("a", "b")
     world.run("low", "a", 0, "2")
     world.run("same", "a", 9, "2")
     world.run("high", "b", 10, "4")
-    assert world.why_not(wanting("new", 9, "3")) == (
+    assert world.decline_reason(pod_info("new", 9, "3")) == (
         "0/2 nodes are available: 1 Insufficient cpu, "
         "1 No preemption victims found for incoming pod."
     )
-    assert world.why_not(wanting("huge", 9, "5")) == (
+    assert world.decline_reason(pod_info("huge", 9, "5")) == (
         "0/2 nodes are available: 2 Preemption is not helpful for scheduling."
     )
-    never = wanting("never", 9, "2", preemptionPolicy="Never")
-    assert world.why_not(never) == "not eligible due to preemptionPolicy=Never."
+    never = pod_info("never", 9, "2", preemptionPolicy="Never")
+    assert world.decline_reason(never) == "not eligible due to preemptionPolicy=Never."
 
 
-def test_budgets_are_kept_where_they_can_be() -> None:
+def test_preemption_avoids_pdb_violations_where_possible() -> None:
     world = World("a", "b")
     world.run("guarded", "a", 0, "4", labels={"app": "db"})
     world.run("free", "b", 5, "4")
-    budget = {
+    pdb = {
         "metadata": {"namespace": "default", "name": "db"},
         "spec": {"selector": {"matchLabels": {"app": "db"}}},
     }
-    world.preempting.pdbs["default/db"] = msgspec.convert(budget, PodDisruptionBudget)
-    assert world.victims(wanting("new", 9, "4")) == ("b", {"free"})
-    found = world.choose(wanting("pinned", 9, "4", nodeSelector={"host": "a"}))
+    world.evaluator.pdbs["default/db"] = msgspec.convert(pdb, PodDisruptionBudget)
+    assert world.victims(pod_info("new", 9, "4")) == ("b", {"free"})
+    found = world.choose(pod_info("pinned", 9, "4", nodeSelector={"host": "a"}))
     assert isinstance(found, Preemption)
     assert (found.node, found.violations) == ("a", 1)
 
 
-def test_rules_between_pods_count_too() -> None:
-    apart = [{"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "host"}]
-    rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": apart}}
+def test_anti_affinity_conflict_selects_the_matching_victim() -> None:
+    terms = [{"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "host"}]
+    rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
     world = World("a")
     world.run("web", "a", 0, labels={"app": "web"})
     world.run("else", "a", 0)
-    assert world.victims(wanting("new", 1, affinity=rule)) == ("a", {"web"})
+    assert world.victims(pod_info("new", 1, affinity=rule)) == ("a", {"web"})
 
 
-def test_promised_room_is_kept_from_pods_of_no_higher_priority() -> None:
+def test_nomination_blocks_pods_of_equal_or_lower_priority() -> None:
     world = World("a")
-    promised = wanting("promised", 5, "4")
-    world.nominations.set(promised, "a")
-    assert isinstance(world.place(wanting("same", 5)), Unschedulable)
-    assert isinstance(world.place(wanting("higher", 6)), Assigned)
-    assert isinstance(world.place(promised), Assigned)
+    nominated = pod_info("promised", 5, "4")
+    world.nominations.set(nominated, "a")
+    assert isinstance(world.schedule(pod_info("same", 5)), Unschedulable)
+    assert isinstance(world.schedule(pod_info("higher", 6)), Assigned)
+    assert isinstance(world.schedule(nominated), Assigned)
     world.nominations.remove("promised")
-    assert isinstance(world.place(wanting("same", 5)), Assigned)
+    assert isinstance(world.schedule(pod_info("same", 5)), Assigned)
 
 
-def test_a_pod_waits_for_its_victims_and_takes_those_first_who_leave_anyway() -> None:
+def test_terminating_pods_are_the_first_victims_and_are_waited_for() -> None:
     world = World("a")
     world.run("old", "a", 0, "2")
     world.run("leaving", "a", 3, "2")
     world.leave("leaving")
-    new = wanting("new", 9, "2")
+    new = pod_info("new", 9, "2")
     assert world.victims(new) == ("a", set())
     world.nominations.set(new, "a")
-    world.preempting.evicted.add("leaving")
+    world.evaluator.evicted.add("leaving")
     found = world.choose(new)
     assert isinstance(found, Declined)
     assert found.keeps_nomination
     assert found.message == "not eligible due to a terminating pod on the nominated node."
 
 
-def test_a_promise_that_is_heard_late_takes_no_pod_off_its_node() -> None:
+def test_late_nomination_does_not_unassign_an_assumed_pod() -> None:
     world = World("a")
-    promised = wanting("promised", 5, "4")
-    world.cluster.assume(promised, "a")
-    world.nominations.set(promised, "a")
-    assert isinstance(world.place(wanting("other", 0)), Unschedulable)
+    nominated = pod_info("promised", 5, "4")
+    world.cluster.assume(nominated, "a")
+    world.nominations.set(nominated, "a")
+    assert isinstance(world.schedule(pod_info("other", 0)), Unschedulable)
     assert world.cluster.node_of("promised") == "a"
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_whoever_preempts_fits_then_and_not_with_one_victim_less(seed: int) -> None:
+def test_victim_set_is_sufficient_and_minimal(seed: int) -> None:
     rng = random.Random(seed)
     world = World("a", "b", "c")
     preemptions = 0
@@ -175,8 +175,8 @@ def test_whoever_preempts_fits_then_and_not_with_one_victim_less(seed: int) -> N
         term = {"labelSelector": {"matchLabels": {"app": "x"}}, "topologyKey": "host"}
         rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
         affinity = {"affinity": rule} if rng.random() < 0.2 else {}
-        info = wanting(str(number), rng.randrange(9), cpu, labels=labels, **affinity)
-        found = world.place(info)
+        info = pod_info(str(number), rng.randrange(9), cpu, labels=labels, **affinity)
+        found = world.schedule(info)
         if isinstance(found, Unschedulable):
             chosen = world.choose(info)
             if isinstance(chosen, Declined):

@@ -25,12 +25,12 @@ def popped(queue: SchedulingQueue, now_s: float = 0.0) -> str | None:
     return queued.pod.uid if queued is not None else None
 
 
-def test_priority_goes_first_then_age() -> None:
+def test_pods_are_popped_by_priority_then_age() -> None:
     queue = queue_of(info("old"), info("new"), info("urgent", priority=10))
     assert [popped(queue) for _ in range(4)] == ["urgent", "old", "new", None]
 
 
-def test_a_refused_pod_waits_for_a_change_that_may_help() -> None:
+def test_unschedulable_pod_wakes_only_on_a_hinted_event() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
@@ -40,7 +40,7 @@ def test_a_refused_pod_waits_for_a_change_that_may_help() -> None:
     assert popped(queue, 100.0) == "a"
 
 
-def test_a_pod_that_leaves_helps_those_for_whom_there_is_room_then() -> None:
+def test_pod_removal_wakes_only_pods_that_may_fit_or_preempt() -> None:
     cluster = Cluster()
     cluster.set_node(node("a", cpu="4"))
     for name, cpu in (("one", "1"), ("three", "3")):
@@ -56,7 +56,7 @@ def test_a_pod_that_leaves_helps_those_for_whom_there_is_room_then() -> None:
     assert [popped(queue, 100.0) for _ in range(3)] == ["important", "small", None]
 
 
-def test_only_refused_pods_have_nothing_left_to_do() -> None:
+def test_pending_work_excludes_unschedulable_pods() -> None:
     queue = queue_of(info("active"), info("refused"), info("failed"))
     assert [popped(queue) for _ in range(3)] == ["active", "refused", "failed"]
     queue.mark_unschedulable("refused", frozenset({"Fit"}), 0.0)
@@ -64,7 +64,7 @@ def test_only_refused_pods_have_nothing_left_to_do() -> None:
     assert [found.uid for found in queue.left()] == ["active", "failed"]
 
 
-def test_a_pod_refused_by_an_empty_cluster_waits_for_a_node() -> None:
+def test_pod_in_a_cluster_without_nodes_wakes_on_node_added() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.mark_unschedulable("a", frozenset(), 0.0)
@@ -72,7 +72,7 @@ def test_a_pod_refused_by_an_empty_cluster_waits_for_a_node() -> None:
     assert popped(queue, 50.0) == "a"
 
 
-def test_a_pod_woken_early_backs_off_longer_each_time() -> None:
+def test_backoff_doubles_with_each_attempt() -> None:
     queue = queue_of(info("a"))
     now_s, waits = 0.0, []
     for _ in range(8):
@@ -87,7 +87,7 @@ def test_a_pod_woken_early_backs_off_longer_each_time() -> None:
     assert waits == [0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10.0, 10.0]
 
 
-def test_a_refused_pod_is_tried_again_in_the_end_without_any_change() -> None:
+def test_unschedulable_pod_is_retried_after_the_maximum_wait() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
@@ -96,7 +96,7 @@ def test_a_refused_pod_is_tried_again_in_the_end_without_any_change() -> None:
     assert popped(queue, UNSCHEDULABLE_MAX_S) == "a"
 
 
-def test_a_new_spec_wakes_a_refused_pod_and_a_new_status_does_not() -> None:
+def test_spec_change_wakes_an_unschedulable_pod_but_status_does_not() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
@@ -108,7 +108,7 @@ def test_a_new_spec_wakes_a_refused_pod_and_a_new_status_does_not() -> None:
     assert queued.pod.pod.spec.tolerations
 
 
-def test_a_removed_pod_is_handed_out_no_more_and_its_failure_is_ignored() -> None:
+def test_removed_pod_is_not_popped_or_requeued() -> None:
     queue = queue_of(info("a"), info("b"))
     queue.remove("a")
     assert popped(queue) == "b"
@@ -125,15 +125,15 @@ def test_a_failed_pod_comes_back_after_its_backoff() -> None:
     assert popped(queue, 5.3) == "a"
 
 
-def test_it_knows_how_many_pods_wait_where_and_because_of_whom() -> None:
+def test_queue_counts_pods_by_state_plugin_and_event() -> None:
     queue = queue_of(info("a"), info("b"), info("c"), info("d"))
     for uid, plugins in (("a", {"Fit"}), ("b", {"Fit", "Taint"})):
         popped(queue)
         queue.mark_unschedulable(uid, frozenset(plugins), 0.0)
     popped(queue)
     assert queue.counts() == {State.UNSCHEDULABLE: 2, State.IN_FLIGHT: 1, State.ACTIVE: 1}
-    of = "default-scheduler"
-    assert queue.unschedulable_counts() == {("Fit", of): 2, ("Taint", of): 1}
+    profile = "default-scheduler"
+    assert queue.unschedulable_counts() == {("Fit", profile): 2, ("Taint", profile): 1}
     queue.wake(frozenset({Change.POD_REMOVED}), 100.0)
     assert queue.incoming == {
         ("active", "PodAdd"): 4,

@@ -10,50 +10,50 @@ from tests.support.builders import node, pod
 
 
 def info(name: str, **fields: object) -> NodeInfo:
-    made = NodeInfo(name)
-    made.set_node(node(name, **fields))
-    return made
+    node_info = NodeInfo(name)
+    node_info.set_node(node(name, **fields))
+    return node_info
 
 
-def decide(wanted: PodInfo, *nodes: NodeInfo, seed: int = 1) -> Assigned | Unschedulable:
-    return schedule(wanted, nodes, default_profile(Cluster()), random.Random(seed))
+def decide(incoming: PodInfo, *nodes: NodeInfo, seed: int = 1) -> Assigned | Unschedulable:
+    return schedule(incoming, nodes, default_profile(Cluster()), random.Random(seed))
 
 
-def test_why_not_is_told_as_kubernetes_tells_it() -> None:
-    why = decide(
+def test_fit_error_message_matches_kubernetes() -> None:
+    result = decide(
         PodInfo.of(pod(requests={"cpu": "6"})),
         info("a", taints=["node.kubernetes.io/not-ready=:NoSchedule"]),
         info("b"),
         info("c", cpu="2", pods="0"),
     )
-    assert isinstance(why, Unschedulable)
-    assert why.message == (
+    assert isinstance(result, Unschedulable)
+    assert result.message == (
         "0/3 nodes are available: 1 Too many pods, "
         "1 node(s) had untolerated taint(s), 2 Insufficient cpu."
     )
-    assert why.plugins == {"TaintToleration", "NodeResourcesFit"}
+    assert result.plugins == {"TaintToleration", "NodeResourcesFit"}
 
 
-def test_without_nodes_there_is_nobody_to_ask() -> None:
-    why = decide(PodInfo.of(pod()))
-    assert isinstance(why, Unschedulable)
-    assert why.message == "no nodes available to schedule pods"
+def test_empty_cluster_reports_no_nodes_available() -> None:
+    result = decide(PodInfo.of(pod()))
+    assert isinstance(result, Unschedulable)
+    assert result.message == "no nodes available to schedule pods"
 
 
 def test_twenty_equal_pods_spread_evenly_over_equal_nodes() -> None:
     nodes = [info(f"node-{i}") for i in range(4)]
     for i in range(20):
-        wanted = PodInfo.of(pod(f"web-{i}"))
-        chosen = decide(wanted, *nodes, seed=i)
+        incoming = PodInfo.of(pod(f"web-{i}"))
+        chosen = decide(incoming, *nodes, seed=i)
         assert isinstance(chosen, Assigned)
-        next(n for n in nodes if n.name == chosen.node).add(wanted)
+        next(n for n in nodes if n.name == chosen.node).add(incoming)
     assert [len(n.pods) for n in nodes] == [5, 5, 5, 5]
 
 
-def test_ties_are_drawn() -> None:
+def test_ties_are_broken_randomly() -> None:
     nodes = [info("a"), info("b")]
-    drawn = [decide(PodInfo.of(pod()), *nodes, seed=seed) for seed in range(40)]
-    assert {chosen.node for chosen in drawn if isinstance(chosen, Assigned)} == {"a", "b"}
+    results = [decide(PodInfo.of(pod()), *nodes, seed=seed) for seed in range(40)]
+    assert {chosen.node for chosen in results if isinstance(chosen, Assigned)} == {"a", "b"}
 
 
 def test_a_preferred_label_outweighs_an_emptier_node() -> None:

@@ -23,19 +23,19 @@ def configured(plugin: str, args: Any, **more: Any) -> dict[str, Any]:
     return {**FILE, "profiles": [{"pluginConfig": [{"name": plugin, "args": args}]}], **more}
 
 
-def profile(cluster: Cluster, **said: Any) -> Profile:
-    settings, _ = settings_of({**FILE, "profiles": [said]})
+def profile(cluster: Cluster, **fields: Any) -> Profile:
+    settings, _ = settings_of({**FILE, "profiles": [fields]})
     return profile_of(cluster, settings.profiles[0])
 
 
 def plugin(cluster: Cluster, name: str, args: Any) -> Any:
     """Return a plugin configured with these pluginConfig args."""
-    made = profile(cluster, pluginConfig=[{"name": name, "args": args}])
-    scores = (each for each, _ in made.scores)
-    return next(each for each in (*made.filters, *scores) if each.name == name)
+    built = profile(cluster, pluginConfig=[{"name": name, "args": args}])
+    scores = (each for each, _ in built.scores)
+    return next(each for each in (*built.filters, *scores) if each.name == name)
 
 
-def carrying(cpu: int, *pods: PodInfo, **more: Any) -> NodeInfo:
+def node_with(cpu: int, *pods: PodInfo, **more: Any) -> NodeInfo:
     info = NodeInfo("a")
     info.set_node(node("a", cpu=str(cpu), **more))
     for each in pods:
@@ -43,18 +43,18 @@ def carrying(cpu: int, *pods: PodInfo, **more: Any) -> NodeInfo:
     return info
 
 
-def asking(name: str = "web", **requests: str) -> PodInfo:
+def pod_requesting(name: str = "web", **requests: str) -> PodInfo:
     return PodInfo.of(pod(name, requests=requests))
 
 
 def scores(strategy: dict[str, Any], *used: int) -> list[int]:
     """Score ten-core nodes with `used` cores taken, for a pod that requests one core."""
     fit = plugin(Cluster(), "NodeResourcesFit", {"scoringStrategy": strategy})
-    nodes = [carrying(10, asking("other", cpu=str(cores))) for cores in used]
-    return [fit.score(asking(cpu="1"), each) for each in nodes]
+    nodes = [node_with(10, pod_requesting("other", cpu=str(cores))) for cores in used]
+    return [fit.score(pod_requesting(cpu="1"), each) for each in nodes]
 
 
-def test_nodes_are_filled_evenly_or_one_after_the_other_or_as_a_shape_says() -> None:
+def test_scoring_strategy_selects_least_most_or_ratio_allocation() -> None:
     cpu = {"resources": [{"name": "cpu", "weight": 3}]}
     assert scores({"type": "LeastAllocated", **cpu}, 1, 5, 9) == [80, 40, 0]
     assert scores({"type": "MostAllocated", **cpu}, 1, 5, 9) == [20, 60, 100]
@@ -64,12 +64,12 @@ def test_nodes_are_filled_evenly_or_one_after_the_other_or_as_a_shape_says() -> 
     assert scores({**ratio, **cpu}, 2, 5, 9) == [50, 100, 50]
 
 
-def test_nodes_need_not_have_enough_of_ignored_resources() -> None:
-    wanted = asking(cpu="3", **{"example.com/gpu": "1", "other.org/disk": "1"})
-    here = carrying(2)
+def test_ignored_resources_are_not_checked_for_fit() -> None:
+    incoming = pod_requesting(cpu="3", **{"example.com/gpu": "1", "other.org/disk": "1"})
+    node_info = node_with(2)
 
     def reasons(**args: Any) -> tuple[str, ...]:
-        found = plugin(Cluster(), "NodeResourcesFit", args).filter(wanted, here)
+        found = plugin(Cluster(), "NodeResourcesFit", args).filter(incoming, node_info)
         assert found is not None
         return tuple(found.reasons)
 
@@ -80,28 +80,28 @@ def test_nodes_need_not_have_enough_of_ignored_resources() -> None:
     assert reasons(ignoredResourceGroups=["example.com", "other.org"]) == ("Insufficient cpu",)
 
 
-def test_default_constraints_may_be_ones_own_and_strict() -> None:
-    said = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
-    args = {"defaultConstraints": [said], "defaultingType": "List"}
+def test_list_defaulting_applies_the_configured_spread_constraints() -> None:
+    constraint = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
+    args = {"defaultConstraints": [constraint], "defaultingType": "List"}
     cluster = Cluster()
     for name in ("a", "b"):
         cluster.set_node(node(name, labels={"zone": name}))
     cluster.set_pod(pod("web-0", labels={"app": "web"}, node="a"))
     spread = plugin(cluster, "PodTopologySpread", args)
-    wanted = PodInfo.of(pod("web-1", labels={"app": "web"}))
+    incoming = PodInfo.of(pod("web-1", labels={"app": "web"}))
 
-    def refused() -> set[str]:
-        return {each.name for each in cluster.snapshot() if spread.filter(wanted, each)}
+    def rejected_nodes() -> set[str]:
+        return {each.name for each in cluster.snapshot() if spread.filter(incoming, each)}
 
-    assert refused() == set()
+    assert rejected_nodes() == set()
     assert cluster.owners.set_service("default", "web", {"app": "web"})
-    assert refused() == {"a"}
+    assert rejected_nodes() == {"a"}
     assert not cluster.owners.set_service("default", "web", {"app": "web"})
     assert Change.OWNERS in spread.wakes_on
     assert Change.OWNERS not in plugin(cluster, "PodTopologySpread", {}).wakes_on
 
 
-def test_an_affinity_may_be_added_to_all_pods() -> None:
+def test_added_affinity_applies_to_all_pods() -> None:
     def term(value: str) -> dict[str, Any]:
         return {"matchExpressions": [{"key": "disk", "operator": "In", "values": [value]}]}
 
@@ -111,51 +111,57 @@ def test_an_affinity_may_be_added_to_all_pods() -> None:
         rules("preferred"): [{"weight": 7, "preference": term("nvme")}],
     }
     affinity = plugin(Cluster(), "NodeAffinity", {"addedAffinity": added})
-    nodes = [carrying(1, labels={"disk": kind}) for kind in ("tape", "ssd", "nvme")]
-    refused = [affinity.filter(asking(), each) for each in nodes]
-    assert [each and each.reasons for each in refused] == [
+    nodes = [node_with(1, labels={"disk": kind}) for kind in ("tape", "ssd", "nvme")]
+    rejections = [affinity.filter(pod_requesting(), each) for each in nodes]
+    assert [each and each.reasons for each in rejections] == [
         ("node(s) didn't match scheduler-enforced node affinity",),
         None,
         None,
     ]
-    assert [affinity.score(asking(), each) for each in nodes] == [0, 0, 7]
+    assert [affinity.score(pod_requesting(), each) for each in nodes] == [0, 0, 7]
 
 
-def test_what_those_who_are_there_wish_counts_as_the_file_says() -> None:
+def test_inter_pod_affinity_args_weight_the_terms_of_existing_pods() -> None:
     cluster = Cluster()
     cluster.set_node(node("a", labels={"zone": "a"}))
     term = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "zone"}
     rules = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
     cluster.set_pod(pod("cache", affinity={"podAffinity": rules}, node="a"))
-    wanted, (here,) = PodInfo.of(pod("web", labels={"app": "web"})), cluster.snapshot()
+    incoming, (node_info,) = PodInfo.of(pod("web", labels={"app": "web"})), cluster.snapshot()
 
     def score(**args: Any) -> int:
-        found: int = plugin(cluster, "InterPodAffinity", args).score(wanted, here)
+        found: int = plugin(cluster, "InterPodAffinity", args).score(incoming, node_info)
         return found
 
     assert [score(), score(hardPodAffinityWeight=9), score(hardPodAffinityWeight=0)] == [1, 9, 0]
     assert score(ignorePreferredTermsOfExistingPods=True) == 0
 
 
-def test_more_than_two_resources_can_be_kept_in_proportion() -> None:
+def test_balanced_allocation_supports_more_than_two_resources() -> None:
     names = ("cpu", "memory", "example.com/gpu")
     args = {"resources": [{"name": name} for name in names]}
     balance = plugin(Cluster(), "NodeResourcesBalancedAllocation", args)
-    here = carrying(4, memory="4Gi", **{"example.com/gpu": "4"})
-    assert balance.score(asking(cpu="1", memory="1Gi", **{"example.com/gpu": "1"}), here) == 100
-    assert balance.score(asking(cpu="1", memory="1Gi", **{"example.com/gpu": "4"}), here) == 64
+    node_info = node_with(4, memory="4Gi", **{"example.com/gpu": "4"})
+    assert (
+        balance.score(pod_requesting(cpu="1", memory="1Gi", **{"example.com/gpu": "1"}), node_info)
+        == 100
+    )
+    assert (
+        balance.score(pod_requesting(cpu="1", memory="1Gi", **{"example.com/gpu": "4"}), node_info)
+        == 64
+    )
 
 
-def named(profile: Profile) -> tuple[list[str], dict[str, int]]:
+def plugin_names(profile: Profile) -> tuple[list[str], dict[str, int]]:
     return [each.name for each in profile.filters], {each.name: w for each, w in profile.scores}
 
 
-def test_plugins_are_chosen_for_all_extension_points_or_one() -> None:
-    usual, weights = named(profile(Cluster()))
+def test_plugins_are_configured_by_multi_point_or_per_extension_point() -> None:
+    default_filters, weights = plugin_names(profile(Cluster()))
     assert weights["TaintToleration"] == 3
     only = {"disabled": [{"name": "*"}], "enabled": [{"name": "NodePorts"}, {"name": "NodeName"}]}
     score = {"enabled": [{"name": "ImageLocality", "weight": 9}, {"name": "NodeAffinity"}]}
-    filters, weights = named(profile(Cluster(), plugins={"filter": only, "score": score}))
+    filters, weights = plugin_names(profile(Cluster(), plugins={"filter": only, "score": score}))
     assert filters == ["NodePorts", "NodeName"]
     assert [*weights.items()][:3] == [
         ("ImageLocality", 9),
@@ -163,36 +169,36 @@ def test_plugins_are_chosen_for_all_extension_points_or_one() -> None:
         ("TaintToleration", 3),
     ]
     off = {"disabled": [{"name": "TaintToleration"}, {"name": "DefaultPreemption"}]}
-    made = profile(Cluster(), plugins={"multiPoint": off})
-    assert named(made)[0] == [name for name in usual if name != "TaintToleration"]
-    assert "TaintToleration" not in named(made)[1]
-    assert made.preemption is None
+    built = profile(Cluster(), plugins={"multiPoint": off})
+    assert plugin_names(built)[0] == [name for name in default_filters if name != "TaintToleration"]
+    assert "TaintToleration" not in plugin_names(built)[1]
+    assert built.preemption is None
 
 
-def test_all_that_a_plugin_can_do_has_its_extension_point() -> None:
-    made = profile(Cluster())
-    every = {*made.preenqueues, *made.prefilters, *made.filters, *made.prescores}
-    for each in every | {plugin for plugin, _ in made.scores}:
-        there = {point for point, method in METHODS.items() if hasattr(each, method)}
-        assert there <= {*POINTS[each.name].split()}, each.name
+def test_every_plugin_method_has_a_declared_extension_point() -> None:
+    built = profile(Cluster())
+    every = {*built.preenqueues, *built.prefilters, *built.filters, *built.prescores}
+    for each in every | {plugin for plugin, _ in built.scores}:
+        implemented = {point for point, method in METHODS.items() if hasattr(each, method)}
+        assert implemented <= {*POINTS[each.name].split()}, each.name
 
 
-def test_everything_can_be_replaced_by_name() -> None:
+def test_multi_point_can_replace_all_default_plugins() -> None:
     names = ("SchedulingGates", "PrioritySort", "DefaultPreemption", "DefaultBinder", "NodeName")
     all_ = {"disabled": [{"name": "*"}], "enabled": [{"name": name} for name in names]}
-    made = profile(Cluster(), plugins={"multiPoint": all_})
-    assert named(made) == (["NodeName"], {})
-    assert made.volumes is None
-    held = pod(schedulingGates=[{"name": "a"}, {"name": "b"}])
-    assert made.delay(held) == ("SchedulingGates", "waiting for scheduling gates: [a b]")
+    built = profile(Cluster(), plugins={"multiPoint": all_})
+    assert plugin_names(built) == (["NodeName"], {})
+    assert built.volumes is None
+    gated = pod(schedulingGates=[{"name": "a"}, {"name": "b"}])
+    assert built.delay(gated) == ("SchedulingGates", "waiting for scheduling gates: [a b]")
 
 
-def test_each_profile_has_its_name_and_pods_back_off_as_the_file_says() -> None:
+def test_profile_names_backoff_and_ignored_fields_are_parsed() -> None:
     profiles: list[Any] = [{"schedulerName": "one"}, {"schedulerName": "two"}]
     profiles[1]["pluginConfig"] = [{"name": "DynamicResources", "args": {"filterTimeout": "1s"}}]
     tree = {**FILE, "profiles": profiles, "podInitialBackoffSeconds": 3, "leaderElection": {}}
-    settings, idle = settings_of(tree)
-    assert idle == ("leaderElection", "profiles[1].pluginConfig[0].args.filterTimeout")
+    settings, ignored = settings_of(tree)
+    assert ignored == ("leaderElection", "profiles[1].pluginConfig[0].args.filterTimeout")
     assert [each.name for each in profiles_of(Config(), settings, Cluster())] == ["one", "two"]
     assert [settings.backoff.after(attempts) for attempts in (1, 2, 3)] == [3, 6, 10]
 
@@ -201,7 +207,7 @@ ARGS = "profiles[0].pluginConfig[0].args"
 
 
 @pytest.mark.parametrize(
-    ("tree", "told"),
+    ("tree", "message"),
     [
         ({**FILE, "kind": "Pod"}, "kind: must be KubeSchedulerConfiguration, got 'Pod'"),
         ({**FILE, "profile": []}, "Object contains unknown field `profile`"),
@@ -229,13 +235,13 @@ ARGS = "profiles[0].pluginConfig[0].args"
         ),
     ],
 )
-def test_what_cannot_be_honoured_is_refused_by_its_path(tree: Any, told: str) -> None:
-    with pytest.raises(ValueError, match=re.escape(told)):
+def test_invalid_configuration_is_rejected_with_its_field_path(tree: Any, message: str) -> None:
+    with pytest.raises(ValueError, match=re.escape(message)):
         settings_of(tree)
 
 
 @pytest.mark.parametrize(
-    ("plugins", "told"),
+    ("plugins", "message"),
     [
         (
             {"score": {"enabled": [{"name": "NodeName"}]}},
@@ -245,12 +251,12 @@ def test_what_cannot_be_honoured_is_refused_by_its_path(tree: Any, told: str) ->
         ({"queueSort": {"disabled": [{"name": "*"}]}}, "plugins.queueSort: Required value"),
     ],
 )
-def test_a_profile_that_cannot_work_is_refused(plugins: Any, told: str) -> None:
+def test_invalid_profile_plugins_are_rejected(plugins: Any, message: str) -> None:
     settings, _ = settings_of({**FILE, "profiles": [{"plugins": plugins}]})
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as caught:
         profiles_of(Config(), settings, Cluster())
-    assert "profiles[0].plugins" in str(refused.value)
-    assert told in str(refused.value)
+    assert "profiles[0].plugins" in str(caught.value)
+    assert message in str(caught.value)
 
 
 def test_a_file_is_yaml_and_none_means_the_defaults(tmp_path: Path) -> None:

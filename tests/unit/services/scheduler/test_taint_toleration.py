@@ -24,17 +24,17 @@ def tainted(*taints: str) -> NodeInfo:
         ({"value": "db"}, False),
     ],
 )
-def test_a_toleration_covers_key_value_and_effect(toleration: dict[str, str], fits: bool) -> None:
+def test_toleration_matches_by_key_value_and_effect(toleration: dict[str, str], fits: bool) -> None:
     tolerant = PodInfo.of(pod(tolerations=[toleration]))
     assert (TaintToleration().filter(tolerant, tainted("dedicated=db:NoSchedule")) is None) is fits
 
 
-def test_the_reason_names_the_first_untolerated_taint() -> None:
-    why = TaintToleration().filter(
+def test_untolerated_taint_is_rejected_with_the_kubernetes_message() -> None:
+    rejection = TaintToleration().filter(
         PodInfo.of(pod()), tainted("a=:PreferNoSchedule", "b=c:NoExecute")
     )
-    assert why is not None
-    assert why.reasons == ("node(s) had untolerated taint(s)",)
+    assert rejection is not None
+    assert rejection.reasons == ("node(s) had untolerated taint(s)",)
 
 
 def test_a_prefer_no_schedule_taint_only_lowers_the_score() -> None:

@@ -17,24 +17,24 @@ from pybernetes.services.scheduler.core.plugins.volume_zone import VolumeZone
 from pybernetes.services.scheduler.core.volumes import NO_MATCH, NO_VOLUME, NODE_CONFLICT, Plan
 from tests.support.builders import node, pod
 
-DONE = {words.BIND_COMPLETED: "yes"}
+BIND_COMPLETED = {words.BIND_COMPLETED: "yes"}
 
 
 def cluster(*objects: Any) -> Cluster:
     """Two nodes, StorageClasses with and without a provisioner, and the given PVs and PVCs."""
-    made = Cluster()
+    cache = Cluster()
     for name in ("a", "b"):
-        made.set_node(node(name, labels={"kubernetes.io/hostname": name}))
+        cache.set_node(node(name, labels={"kubernetes.io/hostname": name}))
     for name, provisioner in (("standard", "disk"), ("manual", words.NO_PROVISIONER)):
         tree = {"metadata": {"name": name}, "provisioner": provisioner}
         delayed = {**tree, "volumeBindingMode": words.WAIT_FOR_FIRST_CONSUMER}
-        made.volumes.classes[name] = msgspec.convert(delayed, StorageClass)
+        cache.volumes.classes[name] = msgspec.convert(delayed, StorageClass)
     for each in objects:
         if isinstance(each, PersistentVolume):
-            made.volumes.set_volume(each)
+            cache.volumes.set_volume(each)
         else:
-            made.volumes.set_claim(each)
-    return made
+            cache.volumes.set_claim(each)
+    return cache
 
 
 def claim(name: str = "data", of: str = "standard", **fields: Any) -> PersistentVolumeClaim:
@@ -45,13 +45,15 @@ def claim(name: str = "data", of: str = "standard", **fields: Any) -> Persistent
     return msgspec.convert({"metadata": meta, "spec": spec, **fields}, PersistentVolumeClaim)
 
 
-def volume(name: str, at: str, of: str = "manual", ref: str = "") -> PersistentVolume:
-    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [at]}
+def volume(
+    name: str, node_name: str, storage_class: str = "manual", ref: str = ""
+) -> PersistentVolume:
+    on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node_name]}
     spec: dict[str, Any] = {
         "accessModes": ["ReadWriteOnce"],
         "capacity": {"storage": "1Gi"},
-        "storageClassName": of,
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+        "storageClassName": storage_class,
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
     }
     if ref:
         spec["claimRef"] = {"namespace": "default", "name": ref, "uid": ref}
@@ -65,19 +67,19 @@ def using(*claims: str, name: str = "web") -> PodInfo:
     return PodInfo.of(pod(name, volumes=named))
 
 
-def at(within: Cluster, name: str) -> NodeInfo:
-    return next(each for each in within.snapshot() if each.name == name)
+def node_info(cache: Cluster, name: str) -> NodeInfo:
+    return next(each for each in cache.snapshot() if each.name == name)
 
 
-def plans(within: Cluster, wanted: PodInfo) -> dict[str, Plan | str]:
-    return {each.name: within.volumes.plan(wanted.pod, each) for each in within.snapshot()}
+def plans(cache: Cluster, pod_info: PodInfo) -> dict[str, Plan | str]:
+    return {each.name: cache.volumes.plan(pod_info.pod, each) for each in cache.snapshot()}
 
 
 BOUND = {"volumeName": "disk"}
 
 
 @pytest.mark.parametrize(
-    ("there", "why"),
+    ("objects", "reason"),
     [
         ((), 'persistentvolumeclaim "data" not found'),
         ((claim(of="unknown"),), "pod has unbound immediate PersistentVolumeClaims"),
@@ -92,120 +94,124 @@ BOUND = {"volumeName": "disk"}
         ((claim(),), None),
     ],
 )
-def test_a_pod_is_told_what_its_claims_wait_for(there: tuple[Any, ...], why: str | None) -> None:
-    said = VolumeBinding(cluster(*there).volumes).prefilter(using("data"))
-    assert (said.reasons if said else None) == ((why,) if why else None)
+def test_prefilter_rejects_pods_with_unusable_pvcs(
+    objects: tuple[Any, ...], reason: str | None
+) -> None:
+    rejection = VolumeBinding(cluster(*objects).volumes).prefilter(using("data"))
+    assert (rejection.reasons if rejection else None) == ((reason,) if reason else None)
 
 
-def test_a_pod_goes_where_its_volume_is() -> None:
-    bound = claim(spec=BOUND, metadata={"annotations": DONE})
+def test_bound_pv_restricts_the_pod_by_node_affinity() -> None:
+    bound = claim(spec=BOUND, metadata={"annotations": BIND_COMPLETED})
     assert plans(cluster(bound), using("data")) == {"a": NO_VOLUME, "b": NO_VOLUME}
-    within = cluster(bound, volume("disk", "b", ref="data"))
-    assert plans(within, using("data")) == {"a": NODE_CONFLICT, "b": Plan("b")}
+    cache = cluster(bound, volume("disk", "b", ref="data"))
+    assert plans(cache, using("data")) == {"a": NODE_CONFLICT, "b": Plan("b")}
 
 
-def test_a_volume_that_is_there_is_taken_before_one_is_made() -> None:
-    wanted, disk = claim(), volume("disk", "b", "standard")
-    assert plans(cluster(wanted, disk), using("data")) == {
-        "a": Plan("a", provisions=(wanted,)),
-        "b": Plan("b", bindings=((disk, wanted),)),
+def test_existing_pv_is_preferred_over_provisioning() -> None:
+    pvc, disk = claim(), volume("disk", "b", "standard")
+    assert plans(cluster(pvc, disk), using("data")) == {
+        "a": Plan("a", provisions=(pvc,)),
+        "b": Plan("b", bindings=((disk, pvc),)),
     }
 
 
-def test_two_claims_of_a_pod_take_two_volumes() -> None:
-    within = cluster(claim("x", "manual"), claim("y", "manual"), volume("one", "a", "manual"))
-    assert plans(within, using("x", "y")) == {"a": NO_MATCH, "b": NO_MATCH}
-    within.volumes.set_volume(volume("two", "a"))
-    plan = plans(within, using("x", "y"))["a"]
+def test_two_pvcs_of_one_pod_need_two_pvs() -> None:
+    cache = cluster(claim("x", "manual"), claim("y", "manual"), volume("one", "a", "manual"))
+    assert plans(cache, using("x", "y")) == {"a": NO_MATCH, "b": NO_MATCH}
+    cache.volumes.set_volume(volume("two", "a"))
+    plan = plans(cache, using("x", "y"))["a"]
     assert isinstance(plan, Plan)
-    assert {has.metadata.name for has, _ in plan.bindings} == {"one", "two"}
+    assert {pv.metadata.name for pv, _ in plan.bindings} == {"one", "two"}
 
 
-def test_what_is_promised_to_one_pod_is_not_another_ones() -> None:
-    within = cluster(claim("x", "manual"), claim("y", "manual"), volume("disk", "a", "manual"))
-    plan = within.assume(using("x", name="first"), "a")
-    assert plans(within, using("y", name="second"))["a"] == NO_MATCH
-    within.volumes.forget(plan)
-    assert plans(within, using("y", name="second"))["a"] != NO_MATCH
+def test_assumed_pv_is_unavailable_to_other_pods() -> None:
+    cache = cluster(claim("x", "manual"), claim("y", "manual"), volume("disk", "a", "manual"))
+    plan = cache.assume(using("x", name="first"), "a")
+    assert plans(cache, using("y", name="second"))["a"] == NO_MATCH
+    cache.volumes.forget(plan)
+    assert plans(cache, using("y", name="second"))["a"] != NO_MATCH
 
 
-def test_pods_that_share_a_claim_follow_the_first_one() -> None:
-    wanted = claim()
-    within = cluster(wanted)
-    within.assume(using("data", name="first"), "a")
-    there = Plan("a", provisions=(wanted,))
-    assert plans(within, using("data", name="second")) == {"a": there, "b": NO_MATCH}
+def test_pods_sharing_a_pvc_follow_its_selected_node() -> None:
+    pvc = claim()
+    cache = cluster(pvc)
+    cache.assume(using("data", name="first"), "a")
+    expected = Plan("a", provisions=(pvc,))
+    assert plans(cache, using("data", name="second")) == {"a": expected, "b": NO_MATCH}
 
 
-def test_a_plan_is_done_when_its_claims_are_bound_and_fails_when_the_node_is_taken_back() -> None:
-    wanted = claim()
-    within = cluster(wanted)
-    plan = Plan("a", provisions=(wanted,))
+def test_plan_completes_on_binding_and_fails_if_selected_node_is_removed() -> None:
+    pvc = claim()
+    cache = cluster(pvc)
+    plan = Plan("a", provisions=(pvc,))
     written = {"default/data": 5}
 
-    def becomes(version: str, annotations: dict[str, str], **spec: str) -> str | None:
+    def outcome_after(version: str, annotations: dict[str, str], **spec: str) -> str | None:
         meta = {"resourceVersion": version, "annotations": annotations}
-        within.volumes.set_claim(claim(metadata=meta, spec=spec))
-        return within.volumes.outcome(plan, written)
+        cache.volumes.set_claim(claim(metadata=meta, spec=spec))
+        return cache.volumes.outcome(plan, written)
 
     selected = {words.SELECTED_NODE: "a"}
-    assert becomes("4", {}) is None  # older than the scheduler's write
-    assert becomes("5", selected) is None
-    assert becomes("6", {}) == 'provisioning failed for PVC "data"'
-    assert becomes("7", selected | DONE, volumeName="disk") == ""
+    assert outcome_after("4", {}) is None  # older than the scheduler's write
+    assert outcome_after("5", selected) is None
+    assert outcome_after("6", {}) == 'provisioning failed for PVC "data"'
+    assert outcome_after("7", selected | BIND_COMPLETED, volumeName="disk") == ""
 
 
-def test_a_claim_for_one_pod_keeps_the_second_one_waiting() -> None:
-    alone = claim(spec={"accessModes": ["ReadWriteOncePod"]})
-    within = cluster(alone)
-    plugin = VolumeRestrictions(within)
-    assert plugin.filter(using("data"), at(within, "a")) is None
-    within.assume(using("data", name="first"), "a")
-    why = plugin.filter(using("data", name="second"), at(within, "a"))
-    assert why is not None
-    assert "ReadWriteOncePod access mode" in why.reasons[0]
-    within.forget("first")
-    assert plugin.filter(using("data", name="second"), at(within, "a")) is None
+def test_read_write_once_pod_pvc_rejects_a_second_pod() -> None:
+    exclusive = claim(spec={"accessModes": ["ReadWriteOncePod"]})
+    cache = cluster(exclusive)
+    plugin = VolumeRestrictions(cache)
+    assert plugin.filter(using("data"), node_info(cache, "a")) is None
+    cache.assume(using("data", name="first"), "a")
+    rejection = plugin.filter(using("data", name="second"), node_info(cache, "a"))
+    assert rejection is not None
+    assert "ReadWriteOncePod access mode" in rejection.reasons[0]
+    cache.forget("first")
+    assert plugin.filter(using("data", name="second"), node_info(cache, "a")) is None
 
 
-def test_a_volume_of_some_zones_is_not_to_be_had_in_others() -> None:
+def test_zonal_pv_rejects_nodes_in_other_zones() -> None:
     zone = "topology.kubernetes.io/zone"
     disk = volume("disk", "a")
     meta = msgspec.structs.replace(disk.metadata, labels={zone: "x__y"})
-    within = cluster(claim(spec={"volumeName": "disk"}))
-    within.volumes.set_volume(msgspec.structs.replace(disk, metadata=meta))
-    within.set_node(node("a", labels={zone: "y"}))
-    within.set_node(node("c", labels={"failure-domain.beta.kubernetes.io/zone": "z"}))
-    plugin = VolumeZone(within.volumes)
-    found = {each.name: plugin.filter(using("data"), each) for each in within.snapshot()}
-    refused = {name: why.reasons for name, why in found.items() if why is not None}
-    assert refused == {"c": ("node(s) had no available volume zone",)}
+    cache = cluster(claim(spec={"volumeName": "disk"}))
+    cache.volumes.set_volume(msgspec.structs.replace(disk, metadata=meta))
+    cache.set_node(node("a", labels={zone: "y"}))
+    cache.set_node(node("c", labels={"failure-domain.beta.kubernetes.io/zone": "z"}))
+    plugin = VolumeZone(cache.volumes)
+    found = {each.name: plugin.filter(using("data"), each) for each in cache.snapshot()}
+    rejected = {
+        name: rejection.reasons for name, rejection in found.items() if rejection is not None
+    }
+    assert rejected == {"c": ("node(s) had no available volume zone",)}
 
 
-def test_a_node_has_only_so_many_volumes_of_a_driver() -> None:
-    within = cluster(*(claim(name) for name in ("one", "two", "three")))
+def test_csi_volume_limit_rejects_a_full_node() -> None:
+    cache = cluster(*(claim(name) for name in ("one", "two", "three")))
     driver = {"name": "disk", "allocatable": {"count": 2}}
     node_a = {"metadata": {"name": "a"}, "spec": {"drivers": [driver]}}
-    assert within.attachments.set_limits(msgspec.convert(node_a, CSINode))
-    plugin = NodeVolumeLimits(within.volumes, within.attachments)
+    assert cache.attachments.set_limits(msgspec.convert(node_a, CSINode))
+    plugin = NodeVolumeLimits(cache.volumes, cache.attachments)
 
-    def refused(name: str) -> set[str]:
-        nodes = within.snapshot()
+    def rejected_nodes(name: str) -> set[str]:
+        nodes = cache.snapshot()
         return {each.name for each in nodes if plugin.filter(using(name, name="new"), each)}
 
-    within.assume(using("one", name="first"), "a")
-    assert refused("two") == set()
-    within.assume(using("two", name="second"), "a")
-    assert (refused("three"), refused("two")) == ({"a"}, set())
-    within.forget("second")
+    cache.assume(using("one", name="first"), "a")
+    assert rejected_nodes("two") == set()
+    cache.assume(using("two", name="second"), "a")
+    assert (rejected_nodes("three"), rejected_nodes("two")) == ({"a"}, set())
+    cache.forget("second")
     csi = {"csi": {"driver": "disk", "volumeHandle": "7"}}
-    within.volumes.set_volume(
+    cache.volumes.set_volume(
         msgspec.convert({"metadata": {"name": "left"}, "spec": csi}, PersistentVolume)
     )
     source = {"persistentVolumeName": "left"}
-    left = {"metadata": {"name": "x"}, "spec": {"nodeName": "a", "source": source}}
-    attachment = msgspec.convert(left, VolumeAttachment)
-    within.attachments.attach(attachment)
-    assert refused("three") == {"a"}
-    within.attachments.detach(attachment)
-    assert refused("three") == set()
+    tree = {"metadata": {"name": "x"}, "spec": {"nodeName": "a", "source": source}}
+    attachment = msgspec.convert(tree, VolumeAttachment)
+    cache.attachments.attach(attachment)
+    assert rejected_nodes("three") == {"a"}
+    cache.attachments.detach(attachment)
+    assert rejected_nodes("three") == set()
