@@ -28,8 +28,8 @@ def concerns(plugin: object, pod: PodInfo) -> bool:
 class ByKind(Protocol):
     """Optional: nodes of one kind get one result, which large clusters cache for later pods.
 
-    Results depend only on `pod_key` and `node_key`. `normalise` depends on the set of scores, not on
-    how many nodes have each.
+    Results depend only on `pod_key` and `node_key`. `normalise` depends on the set of scores, not
+    on how many nodes have each one.
     """
 
     wakes_on: frozenset[Change]

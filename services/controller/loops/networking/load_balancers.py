@@ -15,7 +15,9 @@ from ..parts import ControllerContext, Loop
 INDEX = "load-balancer"
 PENDING = "pending"
 REMOVALS_MAX = 3
-"""Of a Service's address by somebody else. Then we stop until the Service's spec changes."""
+"""How often another client may remove a Service's address before the controller stops restoring it,
+until the spec changes.
+"""
 
 
 def load_balancers(context: ControllerContext, config: Config) -> Loop:
