@@ -24,5 +24,5 @@ LOOPS: ControllerFactories = {
     **AUTOSCALING,
     **POLICY,
     **CERTIFICATES,
-    "garbage-collector": lambda parts, _: GarbageCollector(parts),
+    "garbage-collector": lambda context, _: GarbageCollector(context),
 }

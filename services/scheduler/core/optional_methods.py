@@ -21,8 +21,8 @@ class Concerned(Protocol):
 
 def concerns(plugin: object, pod: PodInfo) -> bool:
     """Whether a filter may reject any node for a pod; true if it cannot tell."""
-    asked = getattr(plugin, "concerns", None)
-    return asked is None or asked(pod)
+    method = getattr(plugin, "concerns", None)
+    return method is None or method(pod)
 
 
 class ByKind(Protocol):
@@ -53,7 +53,7 @@ class Excess:
     """The amount that would have to be freed."""
     held: Callable[[PodInfo], int]
     """Returns the amount that a pod on the node holds."""
-    is_told_with_others: bool = False
+    is_reported_with_others: bool = False
     """Whether all such reasons of the plugin are reported, not only the first."""
 
 

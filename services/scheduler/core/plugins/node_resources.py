@@ -97,12 +97,17 @@ class NodeResourcesFit:
         """Yield each insufficient resource, with the missing amount."""
         missing = len(node.pods) + 1 - node.allocatable.get(PODS, 0)
         if missing > 0:
-            yield Excess(_insufficient(PODS), missing, lambda other: 1, is_told_with_others=True)
+            yield Excess(
+                _insufficient(PODS), missing, lambda other: 1, is_reported_with_others=True
+            )
         for name, amount in pod.requests.items():
             missing = amount + node.requested.get(name, 0) - node.allocatable.get(name, 0)
             if missing > 0 and amount > 0 and self._is_checked(name, node):
                 yield Excess(
-                    _insufficient(name), missing, _request_getter(name), is_told_with_others=True
+                    _insufficient(name),
+                    missing,
+                    _request_getter(name),
+                    is_reported_with_others=True,
                 )
 
     def _is_checked(self, name: str, node: NodeInfo) -> bool:

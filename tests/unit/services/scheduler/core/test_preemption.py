@@ -33,7 +33,7 @@ class World:
     def run(self, name: str, on: str, priority: int = 0, cpu: str = "1", **fields: Any) -> None:
         self.cluster.set_pod(pod_info(name, priority, cpu, node=on, **fields).pod)
 
-    def leave(self, name: str) -> None:
+    def terminate(self, name: str) -> None:
         """Mark a pod as terminating."""
         cached = self.cluster.pod(name)
         assert cached is not None
@@ -145,7 +145,7 @@ def test_terminating_pods_are_the_first_victims_and_are_waited_for() -> None:
     world = World("a")
     world.run("old", "a", 0, "2")
     world.run("leaving", "a", 3, "2")
-    world.leave("leaving")
+    world.terminate("leaving")
     new = pod_info("new", 9, "2")
     assert world.victims(new) == ("a", set())
     world.nominations.set(new, "a")
