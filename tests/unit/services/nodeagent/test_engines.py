@@ -1,4 +1,4 @@
-"""What Docker and CRI runtimes are told, and what they tell."""
+"""Requests to and responses from Docker and CRI runtimes."""
 
 import json
 from dataclasses import replace

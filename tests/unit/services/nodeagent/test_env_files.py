@@ -1,4 +1,4 @@
-"""Files of variables, as init containers write them."""
+"""Env files, as init containers write them."""
 
 import pytest
 

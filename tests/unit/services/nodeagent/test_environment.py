@@ -1,4 +1,4 @@
-"""A container's variables."""
+"""A container's environment variables and hostname."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""When pods have to go, which one goes first, and what is said of it."""
+"""Eviction: thresholds, the ranking of pods, and the messages."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -76,7 +76,8 @@ def test_signals_are_what_is_left_of_the_node() -> None:
     assert observe(node) == {
         "memory.available": Availability(30, 100),
         "allocatableMemory.available": Availability(30, 100),
-        "nodefs.available": Availability(1, 10),  # a file system without inodes has enough of them
+        # no inode signal if the file system reports no inodes
+        "nodefs.available": Availability(1, 10),
         "pid.available": Availability(60, 100),
     }
 
@@ -92,7 +93,7 @@ def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> Non
     relieved = evaluate(
         first, (SOFT,), {"memory.available": Availability(999 * MIB, 1000 * MIB)}, 10.0, 300.0
     )
-    assert evaluate(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # its time begins anew
+    assert evaluate(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # the grace period restarts
 
 
 def test_a_condition_is_told_for_a_while_after_it_is_over() -> None:

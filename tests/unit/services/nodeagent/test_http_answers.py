@@ -1,4 +1,4 @@
-"""What a node's own API says, from values."""
+"""Responses of the kubelet API, computed from plain values."""
 
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Images that nobody uses go when there is a reason."""
+"""Garbage collection of unused images."""
 
 from datetime import timedelta
 from pathlib import Path
@@ -39,7 +39,7 @@ async def test_images_go_when_they_are_too_old_or_the_disk_is_full(
     settings = Settings(image_gc_high=100, image_gc_age_max=Seconds(age_max_s))
     garbage = ImageGarbageCollector(config, settings, runtime, clock)
     await garbage.remove_unused()
-    assert len(runtime.held) == 3  # they have only just come
+    assert len(runtime.held) == 3  # younger than the minimum age
     clock.advance(timedelta(hours=2).total_seconds())
     await garbage.collect()
     assert set(runtime.held) == left

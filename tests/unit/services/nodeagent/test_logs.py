@@ -1,4 +1,4 @@
-"""Which log lines a caller gets."""
+"""Log selection by timestamps, sinceTime and limitBytes."""
 
 from datetime import UTC, datetime, timedelta
 

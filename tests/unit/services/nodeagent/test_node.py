@@ -1,4 +1,4 @@
-"""What a node says of itself."""
+"""Node status and registration."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -21,7 +21,7 @@ from pybernetes.services.nodeagent.core.pods.observed import Handler, Image
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 ALL = Settings(eviction_hard={})
-"""Nothing is kept from pods."""
+"""Settings without reservations or eviction thresholds."""
 
 
 def machine(**values: Any) -> Machine:

@@ -1,4 +1,4 @@
-"""The sandbox's program, as a file."""
+"""The generated pause executable and image."""
 
 import io
 import tarfile

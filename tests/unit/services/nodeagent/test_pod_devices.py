@@ -1,4 +1,4 @@
-"""Devices are prepared once for all pods with a claim, and given back when the last one is gone."""
+"""DRA claims are prepared once for all their pods, and unprepared after the last one."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -36,7 +36,7 @@ class _End(Exception):
 
 
 class Bench:
-    """The devices of a node; a new agent begins with what the one before has left."""
+    """A node's devices; `restart` simulates a new agent on the same data directory."""
 
     def __init__(self, api: FakeObjects, client: ObjectsClient, folder: Path) -> None:
         self.api = api
@@ -113,7 +113,7 @@ async def test_pods_share_what_is_prepared_and_the_last_gives_it_back(bench: Ben
 
 @asynccontextmanager
 async def following(bench: Bench) -> AsyncIterator[None]:
-    """Run the node's devices and the driver, once pod `web` waits for it."""
+    """Run the device manager and the driver, after pod `web` has started waiting for it."""
     with pytest.raises(ConfigError, match="is not registered"):
         await bench.names(pod("web"))
     plugins = Plugins(bench.config, {TYPE: bench.devices.drivers})
@@ -164,7 +164,7 @@ async def test_the_newer_instance_of_a_driver_is_used_while_it_runs(bench: Bench
     newer, changed = NameDriver(NAME, bench.config.data_dir / "newer"), asyncio.Queue[str]()
     async with following(bench):
         bench.devices.drivers.on_driver = changed.put_nowait
-        with short_path(bench.socket.parent) as near:  # the whole path is too long for a socket
+        with short_path(bench.socket.parent) as near:  # the full path is too long for a socket
             async with dra_driver.running(newer, Path(near, "a" * 80)):
                 await changed.get()
                 await bench.names(pod("web"))

@@ -1,4 +1,4 @@
-"""What probes ask of real servers, and what they make of the answers."""
+"""HTTP and gRPC probes against real local servers."""
 
 import asyncio
 import ssl
@@ -27,7 +27,7 @@ EMPTY = b"Content-Length: 0\r\n\r\n"
 async def answering(
     *answers: bytes, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[int, list[str]]]:
-    """Give one answer after the other; yield the port, and what was asked."""
+    """Serve the responses in order; yield the port and the received requests."""
     asked: list[str] = []
     left = iter(answers)
 

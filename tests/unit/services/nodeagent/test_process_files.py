@@ -1,4 +1,4 @@
-"""What the process runtime finds of its pods, whatever has become of the machine."""
+"""Recovering the process runtime's pod state after a reboot or power failure."""
 
 import json
 import os

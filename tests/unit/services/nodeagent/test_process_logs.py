@@ -7,7 +7,7 @@ from pybernetes.services.nodeagent.runtime.process.logs import CHUNK_BYTES, LogR
 
 
 class Writer:
-    """Writes and moves a log as the shim does; every line is a number."""
+    """Writes and rotates a log as the shim does; every line is a number."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -16,14 +16,14 @@ pytestmark = pytest.mark.needs("root")
 
 BRIDGE, NODE = "br0", IPv4Interface("10.0.1.1/16")
 PODS = 20
-"""So many, that the lowest of their MAC addresses would surely change."""
+"""Enough pods that the lowest of their MAC addresses is sure to change."""
 ANSWER_S = 5
-"""Longer than a lost packet costs, shorter than a neighbour is believed to be where it was."""
+"""Longer than a retransmission, shorter than the lifetime of an ARP entry."""
 
 
 @pytest.fixture
 def pods(tmp_path: Path) -> Iterator[list[Path]]:
-    """Yield where the namespaces of some pods may be; they are gone afterwards."""
+    """Yield paths for pod network namespaces, and remove the namespaces afterwards."""
     paths = [tmp_path / f"pod{number}" for number in range(PODS)]
     with own_network():
         try:
@@ -44,7 +44,7 @@ def mac() -> bytes:
 
 
 def refuses(address: str) -> bool:
-    """Say whether somebody at an address answers that nothing listens there."""
+    """Return whether the address is reachable, as shown by a refused connection."""
     try:
         socket.create_connection((address, 7000), ANSWER_S).close()
     except ConnectionRefusedError:
@@ -80,7 +80,7 @@ def test_a_bridge_that_was_never_given_an_address_keeps_the_one_it_has(pods: lis
 
 def test_who_gets_the_address_of_a_pod_that_is_gone_is_reached_at_once(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
-    make(pods[0], "10.0.1.3")  # a bridge without anybody forgets its neighbours
+    make(pods[0], "10.0.1.3")  # a bridge without ports flushes its ARP entries
     for path in pods[1:4]:
         make(path, "10.0.1.2")
         assert refuses("10.0.1.2")
@@ -99,7 +99,7 @@ def test_what_is_left_of_a_namespace_is_no_obstacle(pods: list[Path]) -> None:
 def test_no_crash_during_removal_leaves_a_mounted_namespace_without_its_link(
     pods: list[Path],
 ) -> None:
-    """The next agent would take it for a working sandbox, and start containers in it."""
+    """The next agent would mistake it for a working sandbox and start containers in it."""
     path, states = pods[0], set()
     network.ensure_bridge(BRIDGE, NODE)
     make(path, "10.0.1.2")

@@ -1,4 +1,4 @@
-"""Resizes and ephemeral containers, as decisions."""
+"""Decisions about in-place resize and ephemeral containers."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -175,7 +175,7 @@ LACK = "Node didn't have enough resource: cpu, requested: 200, used: 0, capacity
 
 
 def given_less() -> Pod:
-    """Return a pod that has less than it wants."""
+    """Return a pod whose allocated resources are below its desired ones."""
     tree = msgspec.to_builtins(pod(MORE, told={"requests": {"cpu": "100m"}}))
     tree["status"]["containerStatuses"][0]["allocatedResources"] = {"cpu": "100m"}
     return msgspec.convert(tree, Pod)
@@ -198,7 +198,7 @@ def test_what_the_node_has_not_is_waited_for_and_the_old_kept() -> None:
 
 
 def growing(uid: str, **spec: Any) -> Pod:
-    """A pod that has 100m of CPU and wants 600m."""
+    """Return a pod that is resizing from 100m to 600m of CPU."""
     tree = msgspec.to_builtins(given_less())
     tree["metadata"]["uid"] = uid
     tree["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "600m"}}

@@ -1,4 +1,4 @@
-"""Which name servers a pod asks."""
+"""A pod's DNS configuration."""
 
 from pathlib import Path
 from typing import Any

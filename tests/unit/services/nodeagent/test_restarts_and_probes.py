@@ -1,4 +1,4 @@
-"""Back-off after crashes, and what probe results amount to."""
+"""Restart policies, CrashLoopBackOff and probe verdicts."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""A KubeletConfiguration: what a node takes from it, and how it refuses what is wrong."""
+"""Parsing and validating a KubeletConfiguration."""
 
 import re
 from pathlib import Path
