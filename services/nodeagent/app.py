@@ -95,7 +95,7 @@ async def start(
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
     images = ImageGarbageCollector(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
-    manager.host = partial(evictions.host, keeps_strict_groups=runtime.keeps_strict_groups)
+    manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await serve(
         settings, actions, manager, statistics, evictions, credentials, server, client, clock, tasks
     )

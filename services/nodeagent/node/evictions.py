@@ -77,13 +77,13 @@ class Evictions:
         self.on_change: Callable[[], None] = lambda: None
         """Called when the node's pressure conditions change."""
 
-    def host(self, *, keeps_strict_groups: bool = True) -> Host:
+    def host(self, *, supports_strict_groups: bool = True) -> Host:
         """Return the node state for pod admission."""
         return Host(
             allocatable=self._allocatable,
             pressures=self.pressures,
             sysctls=self._settings.allowed_unsafe_sysctls,
-            keeps_strict_groups=keeps_strict_groups,
+            supports_strict_groups=supports_strict_groups,
         )
 
     @property

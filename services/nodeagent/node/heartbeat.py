@@ -210,7 +210,7 @@ class Heartbeat:
         return status | {
             "images": await self._node_images(),
             "runtimeHandlers": report.handlers_of(runtime.handlers),
-            "features": {"supplementalGroupsPolicy": runtime.keeps_strict_groups},
+            "features": {"supplementalGroupsPolicy": runtime.supports_strict_groups},
             "volumesInUse": volumes,
             "volumesAttached": [{"name": each, "devicePath": ""} for each in volumes],
         }

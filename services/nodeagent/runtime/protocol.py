@@ -186,7 +186,7 @@ class ContainerRuntime(Protocol):
     version: str = ""
     handlers: Sequence[Handler] = (Handler(),)
     """The supported runtime handlers, the default first."""
-    keeps_strict_groups: bool = False
+    supports_strict_groups: bool = False
     """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
     shares_network: bool = False
     """Whether all pods use the host's network namespace."""

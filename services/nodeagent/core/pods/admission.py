@@ -43,7 +43,7 @@ class Host:
     """The pressure conditions that are true, such as `MemoryPressure`."""
     sysctls: Sequence[str] = ()
     """Sysctls allowed in addition to the safe ones."""
-    keeps_strict_groups: bool = True
+    supports_strict_groups: bool = True
     """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
 
 
@@ -110,7 +110,7 @@ def _check_pressure(pod: Pod, host: Host) -> Refusal | None:
 def _check_security(pod: Pod, host: Host) -> Refusal | None:
     if message := forbidden(pod, host.sysctls):
         return Refusal("SysctlForbidden", message)
-    if is_strict(pod) and not host.keeps_strict_groups:
+    if is_strict(pod) and not host.supports_strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return Refusal("SupplementalGroupsPolicyNotSupported", text)
     return None

@@ -74,7 +74,7 @@ class CriRuntime(ContainerRuntime):
         self.version = await self._client.version()
         self.name = self._client.runtime
         status = await self._client.status()
-        self.keeps_strict_groups = status.features.supplemental_groups_policy
+        self.supports_strict_groups = status.features.supplemental_groups_policy
         handlers = status.runtime_handlers or [pb.RuntimeHandler()]
         self.handlers = tuple(
             Handler(each.name, each.features.recursive_read_only_mounts) for each in handlers

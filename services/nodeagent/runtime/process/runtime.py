@@ -65,7 +65,7 @@ class ProcessRuntime(ContainerRuntime):
         Handler("", recursive_read_only_mounts=True, user_namespaces=True),
         Handler("process", recursive_read_only_mounts=True, user_namespaces=True),
     )
-    keeps_strict_groups = True
+    supports_strict_groups = True
 
     def __init__(
         self,
@@ -340,7 +340,7 @@ class ProcessRuntime(ContainerRuntime):
         if tty:
             root = "/" if running.spec()["mode"] == "plain" else f"/proc/{state['pid']}/root"
             terminals = Path(root, "dev/ptmx")
-        start = partial(self._shims.ask, ENTER, running.path, argv=list(command), tty=tty)
+        start = partial(self._shims.request, ENTER, running.path, argv=list(command), tty=tty)
         return await start_exec(start, terminals=terminals, stdin=stdin)
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:

@@ -56,7 +56,7 @@ class ShimServer:
         self._control = agent_socket
         return agent_socket
 
-    async def ask(
+    async def request(
         self, verb: str, directory: Path, descriptors: Sequence[int] = (), **fields: object
     ) -> Connection:
         """Request a forked process; return the streams of its connection."""
@@ -95,7 +95,7 @@ class ShimServer:
         return found
 
     async def _call(self, verb: str, directory: Path, **fields: int) -> str:
-        reader, writer = await self.ask(verb, directory, (), **fields)
+        reader, writer = await self.request(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")
         finally:
@@ -103,7 +103,7 @@ class ShimServer:
 
     async def pause(self, pod: Path) -> dict[str, object]:
         """Start a pod's pause process; return the PIDs of the process and its shim."""
-        reader, writer = await self.ask(PAUSE, pod)
+        reader, writer = await self.request(PAUSE, pod)
         try:
             response = json.loads(await reader.read())
         finally:

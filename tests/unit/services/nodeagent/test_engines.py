@@ -29,7 +29,7 @@ RUN = ContainerConfig(name="main", attempt=2, image="app:1")
 IMAGE = Image("sha256:1", (), 0, user="100:200")
 
 
-def test_docker_is_told_what_a_pod_may_and_nothing_else() -> None:
+def test_security_context_maps_to_docker_host_config() -> None:
     assert privileges(Security(), "") == {
         "Privileged": False,
         "CapAdd": [],
@@ -38,13 +38,13 @@ def test_docker_is_told_what_a_pod_may_and_nothing_else() -> None:
         "ReadonlyRootfs": False,
     }
     strict = Security(no_new_privileges=True, seccomp="own.json", apparmor="web", masked_proc=False)
-    told = privileges(strict, "{}")
-    assert told["SecurityOpt"] == ["no-new-privileges", "seccomp={}", "apparmor=web"]
-    assert (told["MaskedPaths"], told["ReadonlyPaths"]) == ([], [])
+    config = privileges(strict, "{}")
+    assert config["SecurityOpt"] == ["no-new-privileges", "seccomp={}", "apparmor=web"]
+    assert (config["MaskedPaths"], config["ReadonlyPaths"]) == ([], [])
     assert privileges(Security(seccomp="RuntimeDefault"), "")["SecurityOpt"] == []
 
 
-def test_limits_may_be_more_than_the_machine_has() -> None:
+def test_docker_cpu_limit_may_exceed_the_hosts_cpus() -> None:
     assert limits_of(Limits(64_000, 1 << 20, 500)) == {
         "CpuShares": 512,
         "CpuQuota": 6_400_000,
@@ -54,15 +54,15 @@ def test_limits_may_be_more_than_the_machine_has() -> None:
     }
 
 
-def test_a_pods_own_hosts_go_before_the_shared_ones(tmp_path: Path) -> None:
+def test_container_mount_overrides_the_sandboxs_etc_file(tmp_path: Path) -> None:
     files = SandboxFiles(tmp_path)
     files.save(POD)
     assert files.load("u1") == POD
-    own = ContainerConfig(
+    with_mount = ContainerConfig(
         name="main", attempt=0, image="x", mounts=[BoundMount("/here", "/etc/hostname/")]
     )
     assert [each.target for each in files.mounts("u1", RUN)] == ["/etc/hostname"]
-    assert [each.source for each in files.mounts("u1", own)] == ["/here"]
+    assert [each.source for each in files.mounts("u1", with_mount)] == ["/here"]
     assert files.load("unknown").name == ""
 
 
@@ -75,30 +75,30 @@ def test_a_pods_own_hosts_go_before_the_shared_ones(tmp_path: Path) -> None:
         ({"host_network": True, "host_pid": True, "host_ipc": True}, "", (pb.NODE,) * 3),
     ],
 )
-def test_a_cri_runtime_is_told_who_shares_what(
+def test_cri_namespace_options_follow_the_pod_spec(
     pod: dict[str, bool], target: str, expected: tuple[int, ...]
 ) -> None:
-    shared = SandboxConfig(uid="u", name="w", namespace="n", hostname="w", ip="", **pod)
-    told = messages.container_config(NODE, shared, RUN, [], IMAGE, "", target)
-    options = told.linux.security_context.namespace_options
+    sandbox = SandboxConfig(uid="u", name="w", namespace="n", hostname="w", ip="", **pod)
+    config = messages.container_config(NODE, sandbox, RUN, [], IMAGE, "", target)
+    options = config.linux.security_context.namespace_options
     assert (options.network, options.pid, options.ipc) == expected
     assert options.target_id == target
 
 
-def test_a_cri_runtime_is_told_the_images_user_if_the_pod_names_but_a_group() -> None:
+def test_cri_gets_the_images_user_if_only_run_as_group_is_set() -> None:
     in_group = replace(RUN, group=7)
     named = Image("sha256:1", (), 0, user="web")
-    nobody = Image("sha256:1", (), 0)
+    no_user = Image("sha256:1", (), 0)
     found = []
-    for run, image in ((RUN, IMAGE), (in_group, IMAGE), (in_group, named), (in_group, nobody)):
-        told = messages.container_config(NODE, POD, run, [], image, "", "").linux.security_context
-        user = told.run_as_user.value if told.HasField("run_as_user") else None
-        found.append((user, told.run_as_username, told.run_as_group.value))
+    for run, image in ((RUN, IMAGE), (in_group, IMAGE), (in_group, named), (in_group, no_user)):
+        config = messages.container_config(NODE, POD, run, [], image, "", "").linux.security_context
+        user = config.run_as_user.value if config.HasField("run_as_user") else None
+        found.append((user, config.run_as_username, config.run_as_group.value))
     assert found == [(None, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
 
 
-def test_what_a_cri_runtime_tells_of_a_run_is_understood() -> None:
-    told = pb.ContainerStatus(
+def test_cri_container_status_is_parsed() -> None:
+    config = pb.ContainerStatus(
         id="abc",
         metadata=pb.ContainerMetadata(name="main", attempt=3),
         state=pb.CONTAINER_EXITED,
@@ -107,17 +107,17 @@ def test_what_a_cri_runtime_tells_of_a_run_is_understood() -> None:
         exit_code=137,
         reason="OOMKilled",
     )
-    run = messages.run_of(told, "containerd", 0, Limits())
+    run = messages.run_of(config, "containerd", 0, Limits())
     assert (run.id, run.attempt, run.phase) == ("containerd://abc", 3, Phase.EXITED)
     assert (run.exit_code, run.reason) == (137, "OOMKilled")
     assert run.finished_at is not None
     assert (run.finished_at - run.started_at).total_seconds() == 1
 
 
-def test_limits_come_back_from_a_cri_runtime_as_they_went() -> None:
+def test_cri_resource_limits_round_trip() -> None:
     for limits in (Limits(), Limits(1500, 1 << 30, 250), Limits(10, 0, 1)):
-        back = messages.limits_of(messages.resources_of(limits))
-        assert messages.resources_of(back) == messages.resources_of(limits)
+        parsed = messages.limits_of(messages.resources_of(limits))
+        assert messages.resources_of(parsed) == messages.resources_of(limits)
 
 
 @pytest.mark.parametrize(
@@ -129,24 +129,24 @@ def test_limits_come_back_from_a_cri_runtime_as_they_went() -> None:
         (None, 126),
     ],
 )
-def test_how_a_command_ended_is_read_from_the_runtimes_status(
+def test_exec_exit_code_is_parsed_from_the_status(
     status: dict[str, object] | None, code: int
 ) -> None:
     assert exit_code(json.dumps(status).encode() if status else b"") == code
 
 
-def test_our_network_is_used_unless_another_one_comes_first(tmp_path: Path) -> None:
-    told = {"PluginDirs": [f"{tmp_path}/bin"], "PluginConfDir": f"{tmp_path}/net.d"}
-    where = network.cni_dirs({"cniconfig": json.dumps(told)})
+def test_cni_config_is_active_unless_another_sorts_first(tmp_path: Path) -> None:
+    config = {"PluginDirs": [f"{tmp_path}/bin"], "PluginConfDir": f"{tmp_path}/net.d"}
+    dirs = network.cni_dirs({"cniconfig": json.dumps(config)})
     assert network.cni_dirs({}).plugins == Path("/opt/cni/bin")
-    assert not network.is_active(where)
-    network.install(where)
-    assert network.is_active(where)
-    (where.configurations / "05-other.conflist").touch()
-    assert not network.is_active(where)
+    assert not network.is_active(dirs)
+    network.install(dirs)
+    assert network.is_active(dirs)
+    (dirs.configurations / "05-other.conflist").touch()
+    assert not network.is_active(dirs)
 
 
-def test_no_more_files_of_a_log_are_kept_than_wanted(tmp_path: Path) -> None:
+def test_log_rotation_keeps_at_most_the_configured_files(tmp_path: Path) -> None:
     log = tmp_path / "log"
     for number in range(4):
         log.write_text(str(number))
@@ -167,18 +167,20 @@ def test_no_more_files_of_a_log_are_kept_than_wanted(tmp_path: Path) -> None:
         (None, "0:5", "container has runAsNonRoot and image will run as root"),
     ],
 )
-def test_root_is_refused_whoever_wants_it(user: int | None, image_user: str, text: str) -> None:
+def test_run_as_non_root_rejects_root_from_the_pod_or_the_image(
+    user: int | None, image_user: str, text: str
+) -> None:
     assert non_root_violation(user, image_user) == text
 
 
 @pytest.mark.parametrize(
-    ("oldest", "newest", "asked"),
+    ("oldest", "newest", "expected"),
     [("1.12", "1.41", "v1.41"), ("1.44", "1.52", "v1.45"), ("1.50", "1.60", "v1.50")],
 )
-def test_docker_is_asked_for_the_api_version_closest_to_the_tested_one(
-    oldest: str, newest: str, asked: str
+def test_docker_api_version_is_the_closest_to_the_tested_one(
+    oldest: str, newest: str, expected: str
 ) -> None:
-    assert api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == asked
+    assert api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == expected
 
 
 def test_a_pull_error_is_found_in_the_old_and_the_new_field() -> None:

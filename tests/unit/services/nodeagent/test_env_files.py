@@ -19,12 +19,12 @@ two # three
     ("name", "value"),
     [("NAME", "shop"), ("EMPTY", ""), ("LATER", ""), ("LINES", "one\ntwo # three\n"), ("X", None)],
 )
-def test_a_value_stands_between_single_quotes(name: str, value: str | None) -> None:
+def test_values_are_single_quoted(name: str, value: str | None) -> None:
     assert value_of(TEXT, name) == value
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ("\nNAME", "line 2: missing '='"),
         ("NAME ='a'", "whitespace before '='"),
@@ -33,6 +33,6 @@ def test_a_value_stands_between_single_quotes(name: str, value: str | None) -> N
         ("NAME='a", "single quotes"),
     ],
 )
-def test_what_is_wrong_is_named_with_its_line(text: str, why: str) -> None:
-    with pytest.raises(ValueError, match=why):
+def test_syntax_error_is_reported_with_its_line(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         value_of(text, "OTHER")

@@ -27,16 +27,16 @@ def pod(container: dict[str, Any] | None = None, **spec: Any) -> Pod:
     return msgspec.convert(pod_tree(uid="u", containers=[each], **spec), Pod)
 
 
-def variables(it: Pod, references: References = OBJECTS) -> dict[str, str]:
-    return environment(it, it.spec.containers[0], references, "10.0.0.1", "10.0.0.2")
+def variables(subject: Pod, references: References = OBJECTS) -> dict[str, str]:
+    return environment(subject, subject.spec.containers[0], references, "10.0.0.1", "10.0.0.2")
 
 
-def test_references_are_expanded_escaped_or_left_alone() -> None:
+def test_variable_references_are_expanded_escaped_or_kept() -> None:
     assert expand("$(A)-$(B)-$$(A)", {"A": "1"}) == "1-$(B)-$(A)"
 
 
-def test_variables_come_from_objects_and_fields() -> None:
-    it = pod(
+def test_variables_come_from_config_maps_secrets_and_field_refs() -> None:
+    subject = pod(
         {
             "envFrom": [{"prefix": "P_", "configMapRef": {"name": "settings"}}],
             "env": [
@@ -46,21 +46,21 @@ def test_variables_come_from_objects_and_fields() -> None:
             ],
         }
     )
-    found = variables(it)
+    found = variables(subject)
     assert found["P_A"] == "b"
     assert found["BOTH"] == "10.0.0.2/secret"
 
 
 def test_a_missing_object_is_an_error_unless_optional() -> None:
-    def wants(**more: bool) -> Pod:
-        return pod({"envFrom": [{"configMapRef": {"name": "gone", **more}}]})
+    def with_env_from(**options: bool) -> Pod:
+        return pod({"envFrom": [{"configMapRef": {"name": "gone", **options}}]})
 
     with pytest.raises(ConfigError, match='configmap "gone" not found'):
-        variables(wants())
-    assert variables(wants(optional=True)) == {}
+        variables(with_env_from())
+    assert variables(with_env_from(optional=True)) == {}
 
 
-def test_services_of_the_namespace_are_found_in_the_environment() -> None:
+def test_service_links_are_added_to_the_environment() -> None:
     tree = {
         "metadata": {"name": "my-db", "namespace": "default"},
         "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]},
@@ -72,7 +72,7 @@ def test_services_of_the_namespace_are_found_in_the_environment() -> None:
 
 
 @pytest.mark.parametrize(
-    ("own", "of_pod", "wanted", "value"),
+    ("resources", "pod_level", "selector", "value"),
     [
         ({"limits": {"cpu": "1500m"}}, None, ("limits.cpu", "0"), "2"),
         ({"limits": {"cpu": "1500m"}}, None, ("limits.cpu", "1m"), "1500"),
@@ -81,25 +81,25 @@ def test_services_of_the_namespace_are_found_in_the_environment() -> None:
         ({}, None, ("requests.memory", "1Mi"), "0"),
     ],
 )
-def test_a_limit_that_is_not_set_reads_as_all_that_there_is(
-    own: Any, of_pod: Any, wanted: tuple[str, str], value: str
+def test_unset_limit_defaults_to_the_pod_limit_or_node_allocatable(
+    resources: Any, pod_level: Any, selector: tuple[str, str], value: str
 ) -> None:
-    spec = {"resources": of_pod} if of_pod else {}
-    ref = ResourceFieldSelector(resource=wanted[0], divisor=wanted[1], container_name="main")
-    it = pod({"resources": own}, **spec)
-    assert resource_value(it, None, ref, {"cpu": "8", "memory": "1Gi"}) == value
+    spec = {"resources": pod_level} if pod_level else {}
+    ref = ResourceFieldSelector(resource=selector[0], divisor=selector[1], container_name="main")
+    subject = pod({"resources": resources}, **spec)
+    assert resource_value(subject, None, ref, {"cpu": "8", "memory": "1Gi"}) == value
 
 
-def test_a_variable_that_no_program_can_have_is_refused() -> None:
+def test_variable_with_a_nul_byte_is_rejected() -> None:
     with pytest.raises(ConfigError, match="'A' holds a NUL byte"):
         variables(pod({"env": [{"name": "A", "value": "a\0b"}]}))
 
 
-def test_a_pod_is_called_as_it_says() -> None:
+def test_hostname_follows_hostname_subdomain_and_fqdn_settings() -> None:
     def names(**spec: Any) -> tuple[str, str]:
-        it = pod(**spec)
-        name = name_of(it, "cluster.local")
-        return kernel_name(it, name), name.full
+        subject = pod(**spec)
+        name = name_of(subject, "cluster.local")
+        return kernel_name(subject, name), name.full
 
     full = "web.db.default.svc.cluster.local"
     assert names() == ("web", "web")
@@ -111,7 +111,7 @@ def test_a_pod_is_called_as_it_says() -> None:
         names(hostname="a" * 40, subdomain="db", setHostnameAsFQDN=True)
 
 
-def test_nested_references_are_refused_before_they_exhaust_memory() -> None:
+def test_nested_references_are_rejected_before_they_exhaust_memory() -> None:
     env = [{"name": "V0", "value": "x"}]
     env += [{"name": f"V{i}", "value": f"$(V{i - 1})" * 2} for i in range(1, 64)]
     assert len(variables(pod({"env": env[:18]}))["V17"]) == 128 << 10
@@ -123,12 +123,12 @@ def test_nested_references_are_refused_before_they_exhaust_memory() -> None:
 
 
 @pytest.mark.parametrize(
-    ("args", "why"),
+    ("args", "message"),
     [
         (["-c", "$(BIG)x"], r"args\[1\] expands to more than 128 KiB"),
         (["$(BIG)"] * 50, "elements of args expand to more than 6 MiB"),
     ],
 )
-def test_arguments_have_the_same_limits(args: list[str], why: str) -> None:
-    with pytest.raises(ConfigError, match=why):
+def test_arguments_have_the_same_expansion_limits(args: list[str], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         command(pod({"args": args}).spec.containers[0], {"BIG": "x" * (128 << 10)})

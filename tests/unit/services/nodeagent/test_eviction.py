@@ -58,12 +58,16 @@ def stats(name: str, mib: int = 0, pids: int = 0, disk_mib: int = 0, inodes: int
     )
 
 
-def going(threshold: Threshold, pods: list[Pod], seen: list[PodStats], grace_s: int = 0) -> Any:
-    left = {threshold.signal: Availability(50 * MIB, 1000 * MIB)}
-    return for_pressure([threshold], left, pods, {each.pod_ref.uid: each for each in seen}, grace_s)
+def select_eviction(
+    threshold: Threshold, pods: list[Pod], usage: list[PodStats], grace_s: int = 0
+) -> Any:
+    availability = {threshold.signal: Availability(50 * MIB, 1000 * MIB)}
+    return for_pressure(
+        [threshold], availability, pods, {each.pod_ref.uid: each for each in usage}, grace_s
+    )
 
 
-def test_signals_are_what_is_left_of_the_node() -> None:
+def test_eviction_signals_are_derived_from_node_stats() -> None:
     memory = MemoryStats(time=NOW, available_bytes=30, working_set_bytes=70)
     node = NodeStats(
         node_name="n",
@@ -82,7 +86,7 @@ def test_signals_are_what_is_left_of_the_node() -> None:
     }
 
 
-def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> None:
+def test_hard_threshold_is_due_at_once_and_soft_after_its_grace_period() -> None:
     low = {"memory.available": Availability(90 * MIB, 1000 * MIB)}
     hard = evaluate(Pressure(), (SOFT, HARD), low, 0.0, 300.0)
     assert (hard.due, hard.conditions) == ((HARD,), {"MemoryPressure"})
@@ -96,20 +100,23 @@ def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> Non
     assert evaluate(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # the grace period restarts
 
 
-def test_a_condition_is_told_for_a_while_after_it_is_over() -> None:
-    under = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0)
+def test_pressure_condition_persists_for_the_transition_period() -> None:
+    pressure = evaluate(
+        Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0
+    )
     enough = {"nodefs.available": Availability(500, 1000)}
-    assert evaluate(under, (DISK,), enough, 299.0, 300.0).conditions == {"DiskPressure"}
-    assert evaluate(under, (DISK,), enough, 300.0, 300.0).conditions == frozenset()
+    assert evaluate(pressure, (DISK,), enough, 299.0, 300.0).conditions == {"DiskPressure"}
+    assert evaluate(pressure, (DISK,), enough, 300.0, 300.0).conditions == frozenset()
 
 
-def test_pods_go_until_as_much_is_available_as_is_to_be_reclaimed() -> None:
-    under = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 0.0)
+def test_eviction_continues_until_the_minimum_reclaim_is_reached() -> None:
+    pressure = evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 0.0)
     assert evaluate(
-        under, (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0
+        pressure, (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0
     ).due == (DISK,)
     assert (
-        evaluate(under, (DISK,), {"nodefs.available": Availability(150, 1000)}, 1.0, 0.0).due == ()
+        evaluate(pressure, (DISK,), {"nodefs.available": Availability(150, 1000)}, 1.0, 0.0).due
+        == ()
     )
     assert (
         evaluate(Pressure(), (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due
@@ -122,34 +129,32 @@ def test_memory_is_reclaimed_first() -> None:
     assert evaluate(Pressure(), (DISK, HARD), low, 0.0, 0.0).due == (HARD, DISK)
 
 
-def test_who_takes_more_than_requested_goes_first_then_the_least_important_then_the_largest() -> (
-    None
-):
-    asked = {"requests": {"memory": "500Mi"}}
-    modest = pod("modest", asked)
+def test_pods_are_ranked_by_exceeded_requests_priority_and_usage() -> None:
+    resources = {"requests": {"memory": "500Mi"}}
+    modest = pod("modest", resources)
     important, greedy = pod("important", priority=10), pod("greedy")
     small = pod("small")
-    seen = [stats("modest", 400), stats("important", 900), stats("greedy", 60), stats("small", 50)]
-    every = [modest, important, small, greedy]
+    usage = [stats("modest", 400), stats("important", 900), stats("greedy", 60), stats("small", 50)]
+    remaining = [modest, important, small, greedy]
     order = []
-    while every:
-        order.append(going(HARD, every, seen).pod)
-        every.remove(order[-1])
+    while remaining:
+        order.append(select_eviction(HARD, remaining, usage).pod)
+        remaining.remove(order[-1])
     assert order == [greedy, small, important, modest]
 
 
-def test_of_processes_only_priority_and_number_count() -> None:
+def test_pid_pressure_ranks_by_priority_and_process_count() -> None:
     signal = Threshold("pid.available", Amount(100))
     pods = [pod("few"), pod("many"), pod("vital", priority=1)]
-    seen = [stats("few", pids=2), stats("many", pids=9), stats("vital", pids=99)]
-    assert going(signal, pods, seen).pod == pods[1]
+    usage = [stats("few", pids=2), stats("many", pids=9), stats("vital", pids=99)]
+    assert select_eviction(signal, pods, usage).pod == pods[1]
 
 
-def test_of_a_full_disk_files_count_and_of_its_inodes_their_number() -> None:
+def test_disk_pressure_ranks_by_bytes_or_by_inodes() -> None:
     pods = [pod("large"), pod("many")]
-    seen = [stats("large", disk_mib=9, inodes=1), stats("many", disk_mib=1, inodes=99)]
-    assert going(DISK, pods, seen).pod == pods[0]
-    assert going(Threshold("nodefs.inodesFree", Amount(5)), pods, seen).pod == pods[1]
+    usage = [stats("large", disk_mib=9, inodes=1), stats("many", disk_mib=1, inodes=99)]
+    assert select_eviction(DISK, pods, usage).pod == pods[0]
+    assert select_eviction(Threshold("nodefs.inodesFree", Amount(5)), pods, usage).pod == pods[1]
 
 
 @pytest.mark.parametrize(
@@ -160,19 +165,21 @@ def test_of_a_full_disk_files_count_and_of_its_inodes_their_number() -> None:
         ({}, {"kubernetes.io/config.mirror": "x"}),
     ],
 )
-def test_static_and_critical_pods_never_go(
+def test_static_and_critical_pods_are_never_evicted(
     fields: dict[str, Any], annotations: dict[str, str]
 ) -> None:
     tree = msgspec.to_builtins(pod("vital", **fields))
     tree["metadata"]["annotations"] = annotations
     vital = msgspec.convert(tree, Pod)
     assert is_critical(vital)
-    assert going(HARD, [vital], [stats("vital", 900)]) is None
+    assert select_eviction(HARD, [vital], [stats("vital", 900)]) is None
     assert not is_critical(pod("usual", priority=1))
 
 
-def test_the_message_says_what_was_low_and_who_took_more_than_requested() -> None:
-    found = going(HARD, [pod("greedy", {"requests": {"memory": "1Mi"}})], [stats("greedy", 60)])
+def test_message_names_the_resource_and_containers_over_their_requests() -> None:
+    found = select_eviction(
+        HARD, [pod("greedy", {"requests": {"memory": "1Mi"}})], [stats("greedy", 60)]
+    )
     assert found.message == (
         "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. "
         "Container main was using 60Mi, request is 1Mi, has larger consumption of memory. "
@@ -180,28 +187,32 @@ def test_the_message_says_what_was_low_and_who_took_more_than_requested() -> Non
     assert (found.grace_s, found.is_disruption) == (1, True)
 
 
-def test_a_soft_threshold_leaves_time_to_end_but_no_more_than_the_pod_wants() -> None:
-    seen = [stats("a", 9)]
-    assert going(SOFT, [pod("a", terminationGracePeriodSeconds=90)], seen, 60).grace_s == 60
-    assert going(SOFT, [pod("a", terminationGracePeriodSeconds=5)], seen, 60).grace_s == 5
+def test_soft_eviction_grace_period_is_capped_by_the_pods_own() -> None:
+    usage = [stats("a", 9)]
+    assert (
+        select_eviction(SOFT, [pod("a", terminationGracePeriodSeconds=90)], usage, 60).grace_s == 60
+    )
+    assert (
+        select_eviction(SOFT, [pod("a", terminationGracePeriodSeconds=5)], usage, 60).grace_s == 5
+    )
 
 
-def test_limits_of_storage_are_those_of_volumes_of_the_pod_and_of_each_container() -> None:
+def test_empty_dir_pod_and_container_storage_limits_cause_eviction() -> None:
     volumes = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]
     full = VolumeStats(name="v", time=NOW, used_bytes=2 * MIB)
-    seen = msgspec.structs.replace(stats("a", disk_mib=3), volumes=(full,))
-    found = for_limits(pod("a", volumes=volumes), seen)
+    usage = msgspec.structs.replace(stats("a", disk_mib=3), volumes=(full,))
+    found = for_limits(pod("a", volumes=volumes), usage)
     assert found is not None
     assert found.message == 'Usage of EmptyDir volume "v" exceeds the limit "1Mi". '
     limited = {"limits": {"ephemeral-storage": "2Mi"}}
-    found = for_limits(pod("a", limited), seen)
+    found = for_limits(pod("a", limited), usage)
     assert found is not None
     assert found.message == (
         "Pod ephemeral local storage usage exceeds the total limit of containers 2Mi. "
     )
-    of_container = msgspec.structs.replace(seen, ephemeral_storage=None)
-    found = for_limits(pod("a", limited), of_container)
+    container_only = msgspec.structs.replace(usage, ephemeral_storage=None)
+    found = for_limits(pod("a", limited), container_only)
     assert found is not None
     assert found.message == 'Container main exceeded its local ephemeral storage limit "2Mi". '
     assert not found.is_disruption
-    assert for_limits(pod("a", {"limits": {"ephemeral-storage": "3Mi"}}), seen) is None
+    assert for_limits(pod("a", {"limits": {"ephemeral-storage": "3Mi"}}), usage) is None

@@ -38,7 +38,7 @@ from pybernetes.services.nodeagent.node.settings import overlaid
 from tests.support.builders import pod_tree
 
 AT = datetime(2026, 1, 2, tzinfo=UTC)
-WAITED = "some avg10=1.50 avg60=0.00 avg300=0.00 total=7\n"
+PSI_TEXT = "some avg10=1.50 avg60=0.00 avg300=0.00 total=7\n"
 BOOTED = datetime(2026, 1, 1, tzinfo=UTC)
 
 
@@ -60,11 +60,11 @@ BOOTED = datetime(2026, 1, 1, tzinfo=UTC)
         ("/", ("proxy",)),
     ],
 )
-def test_each_path_needs_a_right(path: str, needed: tuple[str, ...]) -> None:
+def test_each_path_maps_to_its_rbac_subresources(path: str, needed: tuple[str, ...]) -> None:
     assert subresources(path) == needed
 
 
-def test_health_withholds_reasons_but_of_a_single_check() -> None:
+def test_healthz_withholds_reasons_except_for_a_single_check() -> None:
     checks = {"ping": "", "syncloop": "it is stuck"}
     failed = "[+]ping ok\n[-]syncloop failed: reason withheld\nhealthz check failed\n"
     assert healthz.format_checks("healthz", checks, (), verbose=False) == (500, failed)
@@ -79,11 +79,16 @@ def test_health_withholds_reasons_but_of_a_single_check() -> None:
     assert healthz.format_check("it is stuck") == (500, "internal server error: it is stuck\n")
 
 
-def counted(cpu_s: float, held: int, **more: int) -> Usage:
-    return Usage(cpu_ns=round(cpu_s * 1e9), memory_bytes=held, working_set_bytes=held, **more)
+def usage_of(cpu_s: float, memory_bytes: int, **fields: int) -> Usage:
+    return Usage(
+        cpu_ns=round(cpu_s * 1e9),
+        memory_bytes=memory_bytes,
+        working_set_bytes=memory_bytes,
+        **fields,
+    )
 
 
-def seen() -> Summary:
+def summary() -> Summary:
     containers = [{"name": name, "image": "x"} for name in ("a", "b")]
     web = pod_tree("web", uid="u", containers=containers, volumes=[{"name": "v", "emptyDir": {}}])
     web["status"] = {"startTime": "2026-01-01T11:00:00Z"}
@@ -92,17 +97,17 @@ def seen() -> Summary:
     traffic = "eth1: 1 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0\neth0: 2 0 0 0 0 0 0 0 3 0 0 0 0 0 0 0\n"
     measures = PodMeasurements(
         containers=(
-            Container(name="a", started_at=BOOTED, usage=counted(1.5, 10, pids=1), nanocores=2),
+            Container(name="a", started_at=BOOTED, usage=usage_of(1.5, 10, pids=1), nanocores=2),
             Container(
                 name="b",
                 started_at=BOOTED,
-                usage=counted(0.5, 20, memory_limit_bytes=50),
+                usage=usage_of(0.5, 20, memory_limit_bytes=50),
                 nanocores=1,
                 storage=storage,
             ),
         ),
         network=network_of(head + traffic, AT),
-        stalls=stalls_of({"io": WAITED, "memory": ""}),
+        stalls=stalls_of({"io": PSI_TEXT, "memory": ""}),
         volumes={"v": DiskUsage(100, 2)},
     )
     disk = Disk(1000, 600, 10, 4)
@@ -113,7 +118,7 @@ def seen() -> Summary:
         pids=3,
         pids_max=9,
         disk=disk,
-        pods=counted(2, 30),
+        pods=usage_of(2, 30),
         pods_memory_bytes=90,
     )
     return Summary(
@@ -132,8 +137,8 @@ def pods() -> list[Pod]:
     return [msgspec.convert(each, Pod) for each in (web, pod_tree("idle", uid="i"))]
 
 
-def test_a_summary_has_what_runs_and_what_it_uses() -> None:
-    found = msgspec.to_builtins(seen())
+def test_summary_reports_node_pod_and_container_usage() -> None:
+    found = msgspec.to_builtins(summary())
     node = found["node"]
     assert node["startTime"] == "2026-01-01T00:00:00Z"
     assert (node["memory"]["availableBytes"], node["memory"]["workingSetBytes"]) == (7168, 3072)
@@ -152,31 +157,31 @@ def test_a_summary_has_what_runs_and_what_it_uses() -> None:
     assert web["process_stats"] == {"process_count": 1}
     assert (web["network"]["name"], web["network"]["txBytes"]) == ("eth0", 3)
     assert len(web["network"]["interfaces"]) == 2
-    waited = {"total": 7000, "avg10": 1.5, "avg60": 0.0, "avg300": 0.0}
-    assert web["io"]["psi"]["some"] == waited
+    psi = {"total": 7000, "avg10": 1.5, "avg60": 0.0, "avg300": 0.0}
+    assert web["io"]["psi"]["some"] == psi
     assert "psi" not in web["memory"]
-    short = msgspec.to_builtins(cpu_and_memory(seen()))["pods"][0]
+    short = msgspec.to_builtins(cpu_and_memory(summary()))["pods"][0]
     assert short.keys() == {"podRef", "startTime", "containers", "cpu", "memory", "swap"}
 
 
-def test_metrics_of_resources_tell_when_they_were_measured() -> None:
-    found = {each.name: each for each in resource_metrics(seen())}
+def test_resource_metrics_carry_their_timestamps() -> None:
+    found = {each.name: each for each in resource_metrics(summary())}
     assert found["node_cpu_usage_seconds_total"].values == [((), 60.0, AT.timestamp())]
-    of_containers = found["container_memory_working_set_bytes"]
-    assert of_containers.labels == ("container", "pod", "namespace")
-    assert of_containers.values[0] == (("a", "web", "default"), 10, AT.timestamp())
+    container_memory = found["container_memory_working_set_bytes"]
+    assert container_memory.labels == ("container", "pod", "namespace")
+    assert container_memory.values[0] == (("a", "web", "default"), 10, AT.timestamp())
     assert found["pod_cpu_usage_seconds_total"].values == [
         (("web", "default"), 2.0, AT.timestamp())
     ]
 
 
-def test_traffic_is_read_for_interfaces_that_lead_out() -> None:
-    counted = "  1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16"
-    text = f"head\nhead\n    lo:{counted}\n  eth0:{counted}\nveth12:{counted}\n"
+def test_traffic_ignores_loopback_and_veth_interfaces() -> None:
+    counters = "  1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16"
+    text = f"head\nhead\n    lo:{counters}\n  eth0:{counters}\nveth12:{counters}\n"
     assert traffic_of(text) == [Traffic("eth0", 1, 2, 3, 4, 9, 10, 11, 12)]
 
 
-def test_a_configuration_is_one_that_a_node_takes() -> None:
+def test_configz_is_a_valid_kubelet_configuration() -> None:
     settings, _ = settings_of(
         {
             "kind": "KubeletConfiguration",
@@ -187,16 +192,16 @@ def test_a_configuration_is_one_that_a_node_takes() -> None:
         }
     )
     config = Config(data_dir=Path("/d"), listen="10.0.0.1:10250")
-    told = configuration(config, settings)
-    assert (told["address"], told["port"], told["maxPods"]) == ("10.0.0.1", 10250, 7)
-    assert told["imageMinimumGCAge"] == "1m30s"
-    again = settings_of(told)[0]
+    result = configuration(config, settings)
+    assert (result["address"], result["port"], result["maxPods"]) == ("10.0.0.1", 10250, 7)
+    assert result["imageMinimumGCAge"] == "1m30s"
+    again = settings_of(result)[0]
     assert overlaid(config, again) == config
-    assert configuration(config, again) == told
+    assert configuration(config, again) == result
     assert configuration(Config(), Settings())["evictionHard"]["memory.available"] == "100Mi"
 
 
-def test_control_groups_are_told_as_cadvisor_does() -> None:
+def test_cgroup_metrics_match_cadvisor() -> None:
     usage = Usage(cpu_ns=3 * 10**9, memory_bytes=9, working_set_bytes=7, throttled_periods=2)
     web = pods()[0]
     found = list(groups_of(web, {"a": usage}, total([usage, usage]), [Traffic("eth0", 5)], AT))
@@ -205,23 +210,27 @@ def test_control_groups_are_told_as_cadvisor_does() -> None:
         ("a", f"{path}/1", "x:latest", "1", "default", "web"),
         ("", path, "", "", "default", "web"),
     ]
-    told = {each.name: each.values for each in cadvisor_metrics(found, AT.timestamp())}
-    assert told["container_cpu_usage_seconds_total"] == [
+    result = {each.name: each.values for each in cadvisor_metrics(found, AT.timestamp())}
+    assert result["container_cpu_usage_seconds_total"] == [
         ((*found[0].labels, "total"), 3.0, None),
         ((*found[1].labels, "total"), 6.0, None),
     ]
-    assert told["container_memory_working_set_bytes"][0][1] == 7
-    assert told["container_spec_memory_limit_bytes"] == [(found[0].labels, 0, None)]
-    assert told["container_spec_cpu_quota"] == []  # it has no limit, so it is never throttled
-    assert [value for _, value, _ in told["container_cpu_cfs_throttled_periods_total"]] == [4]
-    assert told["container_network_receive_bytes_total"] == [((*found[1].labels, "eth0"), 5, None)]
+    assert result["container_memory_working_set_bytes"][0][1] == 7
+    assert result["container_spec_memory_limit_bytes"] == [(found[0].labels, 0, None)]
+    assert result["container_spec_cpu_quota"] == []  # it has no limit, so it is never throttled
+    assert [value for _, value, _ in result["container_cpu_cfs_throttled_periods_total"]] == [4]
+    assert result["container_network_receive_bytes_total"] == [
+        ((*found[1].labels, "eth0"), 5, None)
+    ]
 
 
 def test_disk_io_is_labelled_with_the_path_of_its_device() -> None:
     usage = Usage(disks=(DiskIo("8:0", 4096, 8192, 1, 2), DiskIo("0:99", 1, 1, 1, 1)))
     [group] = groups_of(pods()[0], {"a": usage}, None, [], AT)
     labels = (*group.labels, "/dev/sda")
-    assert {it.name: it.values for it in disk_metrics([group], {"8:0": "/dev/sda"})} == {
+    assert {
+        family.name: family.values for family in disk_metrics([group], {"8:0": "/dev/sda"})
+    } == {
         "container_fs_reads_bytes_total": [(labels, 4096, None)],
         "container_fs_writes_bytes_total": [(labels, 8192, None)],
         "container_fs_reads_total": [(labels, 1, None)],
@@ -229,16 +238,16 @@ def test_disk_io_is_labelled_with_the_path_of_its_device() -> None:
     }
 
 
-def test_claims_are_told_with_what_is_left_of_them() -> None:
-    told = {
+def test_pvc_volume_stats_are_exported() -> None:
+    result = {
         each.name: each.values
         for each in volume_metrics({("ns", "data"): VolumeCapacity(9, 3, 5, 8, 6)})
     }
-    assert told["kubelet_volume_stats_available_bytes"] == [(("ns", "data"), 3.0, None)]
-    assert told["kubelet_volume_stats_inodes_used"] == [(("ns", "data"), 2.0, None)]
+    assert result["kubelet_volume_stats_available_bytes"] == [(("ns", "data"), 3.0, None)]
+    assert result["kubelet_volume_stats_inodes_used"] == [(("ns", "data"), 2.0, None)]
 
 
-def test_metrics_are_written_as_prometheus_reads_them() -> None:
+def test_metrics_use_the_prometheus_text_format() -> None:
     odd = 'a "b"\\ \n'
     values = [((odd, "n"), 1.5, None), (("x", "n"), float("inf"), 2.5)]
     family = Family("seen_total", "How often.", ("pod", "namespace"), values)

@@ -13,35 +13,37 @@ from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 
 
-class Pretending(FakeRuntime):
+class RuntimeWithImages(FakeRuntime):
     """A runtime with images, one of which a container uses."""
 
     def __init__(self, config: Config, clock: FakeClock) -> None:
         super().__init__(config, clock)
-        self.held = {
+        self.stored = {
             name: Image(name, (name,), 1, used_at=clock.now()) for name in ("used", "idle", "old")
         }
 
     async def images(self) -> list[Image]:
-        return list(self.held.values())
+        return list(self.stored.values())
 
     async def remove_image(self, id: str) -> None:
         if id != "used":
-            self.held.pop(id, None)
+            self.stored.pop(id, None)
 
 
-@pytest.mark.parametrize(("age_max_s", "left"), [(0, {"used", "idle", "old"}), (3600, {"used"})])
-async def test_images_go_when_they_are_too_old_or_the_disk_is_full(
-    tmp_path: Path, age_max_s: int, left: set[str]
+@pytest.mark.parametrize(
+    ("age_max_s", "remaining"), [(0, {"used", "idle", "old"}), (3600, {"used"})]
+)
+async def test_images_are_removed_by_maximum_age_or_under_disk_pressure(
+    tmp_path: Path, age_max_s: int, remaining: set[str]
 ) -> None:
     config, clock = Config(data_dir=tmp_path), FakeClock()
-    runtime = Pretending(config, clock)
+    runtime = RuntimeWithImages(config, clock)
     settings = Settings(image_gc_high=100, image_gc_age_max=Seconds(age_max_s))
-    garbage = ImageGarbageCollector(config, settings, runtime, clock)
-    await garbage.remove_unused()
-    assert len(runtime.held) == 3  # younger than the minimum age
+    collector = ImageGarbageCollector(config, settings, runtime, clock)
+    await collector.remove_unused()
+    assert len(runtime.stored) == 3  # younger than the minimum age
     clock.advance(timedelta(hours=2).total_seconds())
-    await garbage.collect()
-    assert set(runtime.held) == left
-    await garbage.remove_unused()
-    assert set(runtime.held) == {"used"}
+    await collector.collect()
+    assert set(runtime.stored) == remaining
+    await collector.remove_unused()
+    assert set(runtime.stored) == {"used"}

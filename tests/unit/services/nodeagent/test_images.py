@@ -34,7 +34,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
-    ("text", "meant"),
+    ("text", "expected"),
     [
         ("nginx", "docker.io/library/nginx:latest"),
         ("nginx:1.27", "docker.io/library/nginx:1.27"),
@@ -50,12 +50,12 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
         ("a__b/c-d--e.f", "docker.io/a__b/c-d--e.f:latest"),
     ],
 )
-def test_every_spelling_of_a_name_means_one_full_name(text: str, meant: str | None) -> None:
-    assert str(parse(text)) == (meant or text)
+def test_image_references_are_normalized(text: str, expected: str | None) -> None:
+    assert str(parse(text)) == (expected or text)
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ("NGINX", r"repository name \(library/NGINX\) must be lowercase"),
         ("", "invalid reference format"),
@@ -69,23 +69,23 @@ def test_every_spelling_of_a_name_means_one_full_name(text: str, meant: str | No
         ("a" * 250, "must not be more than 255 characters"),
     ],
 )
-def test_what_is_no_name_is_refused_in_dockers_words(text: str, why: str) -> None:
-    with pytest.raises(ValueError, match=why):
+def test_invalid_reference_is_rejected_with_dockers_message(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         parse(text)
 
 
-def listed(digit: str, **platform: str) -> dict[str, Any]:
+def index_entry(digit: str, **platform: str) -> dict[str, Any]:
     return {"digest": f"sha256:{digit * 64}", "size": 7, "platform": {"os": "linux", **platform}}
 
 
-def test_of_several_manifests_the_machines_own_is_taken() -> None:
+def test_index_resolves_to_the_manifest_for_the_hosts_platform() -> None:
     listing = {
         "manifests": [
-            listed("0", architecture="unknown", os="unknown"),
-            listed("1", architecture="amd64"),
-            listed("2", architecture="arm", variant="v6"),
-            listed("3", architecture="arm", variant="v7"),
-            listed("4", architecture="arm64", variant="v8"),
+            index_entry("0", architecture="unknown", os="unknown"),
+            index_entry("1", architecture="amd64"),
+            index_entry("2", architecture="arm", variant="v6"),
+            index_entry("3", architecture="arm", variant="v7"),
+            index_entry("4", architecture="arm64", variant="v8"),
         ]
     }
     for machine, digit in (("x86_64", "1"), ("armv7l", "3"), ("armv6l", "2"), ("aarch64", "4")):
@@ -106,13 +106,15 @@ def test_of_several_manifests_the_machines_own_is_taken() -> None:
     ],
 )
 def test_platforms_are_normalised_as_in_containerd(machine, architecture, baseline, newer) -> None:
-    too_new = listed("1", architecture=architecture, variant=newer)
-    listing = {"manifests": [too_new, listed("2", architecture=architecture, variant=baseline)]}
+    too_new = index_entry("1", architecture=architecture, variant=newer)
+    listing = {
+        "manifests": [too_new, index_entry("2", architecture=architecture, variant=baseline)]
+    }
     assert manifests.choose(listing, machine) == Blob(f"sha256:{'2' * 64}", 7)
 
 
 @pytest.mark.parametrize(
-    ("document", "why"),
+    ("document", "message"),
     [
         ([], "manifest is malformed"),
         ({"schemaVersion": 1}, "schema version 1"),
@@ -128,12 +130,12 @@ def test_platforms_are_normalised_as_in_containerd(machine, architecture, baseli
         ),
     ],
 )
-def test_a_manifest_that_cannot_be_says_what_is_wrong(document: Any, why: str) -> None:
-    with pytest.raises(ImageError, match=why):
+def test_invalid_manifest_raises_a_descriptive_error(document: Any, message: str) -> None:
+    with pytest.raises(ImageError, match=message):
         manifests.parse(document)
 
 
-def test_a_layer_is_called_by_all_that_is_below_it() -> None:
+def test_layer_name_is_derived_from_its_chain_id() -> None:
     one, two = f"sha256:{'1' * 64}", f"sha256:{'2' * 64}"
     both = manifests.layer_names([one, two])
     assert both[0] == manifests.layer_names([one])[0] == "1" * 24
@@ -142,7 +144,7 @@ def test_a_layer_is_called_by_all_that_is_below_it() -> None:
         manifests.diff_ids({"rootfs": {"diff_ids": [one]}}, 2)
 
 
-def test_a_pod_overrides_an_images_command_as_with_docker() -> None:
+def test_command_and_args_override_entrypoint_and_cmd() -> None:
     image = configuration(
         {"config": {"Entrypoint": ["run"], "Cmd": ["it"], "Env": ["A=b=c"], "StopSignal": "quit"}}
     )
@@ -154,7 +156,7 @@ def test_a_pod_overrides_an_images_command_as_with_docker() -> None:
     assert configuration({"config": None}) == configuration([])
 
 
-def test_an_images_volumes_give_way_to_the_pods() -> None:
+def test_pod_mounts_override_the_images_volumes() -> None:
     image = configuration({"config": {"Volumes": {"/data/": {}, "/log": {}, "/": {}}}})
     assert anonymous_volumes(image, ["/log/", "/other"]) == ["/data"]
 
@@ -164,9 +166,9 @@ def secret(**auths: Any) -> dict[str, bytes]:
     return {".dockerconfigjson": json.dumps({"auths": named}).encode()}
 
 
-def test_logins_of_all_pull_secrets_are_tried_the_longest_path_first() -> None:
-    packed = base64.b64encode(b"ann:a:b").decode()
-    old = {".dockercfg": json.dumps({"https://index.docker.io/v1/": {"auth": packed}}).encode()}
+def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
+    encoded = base64.b64encode(b"ann:a:b").decode()
+    old = {".dockercfg": json.dumps({"https://index.docker.io/v1/": {"auth": encoded}}).encode()}
     found = logins_of(
         [
             secret(quay_io={"username": "one", "password": "1"}),
@@ -185,7 +187,7 @@ def test_logins_of_all_pull_secrets_are_tried_the_longest_path_first() -> None:
     assert matching(parse("nginx"), found) == (Login("ann", "a:b"),)
 
 
-def test_who_could_not_have_pulled_an_image_may_not_use_it() -> None:
+def test_cached_image_requires_credentials_that_pulled_it() -> None:
     ann, bob = Login("ann", "a"), Login("bob", "b")
     assert may_use([key_of(ann)], [bob, ann])
     assert not may_use([key_of(ann)], [bob])
@@ -194,30 +196,30 @@ def test_who_could_not_have_pulled_an_image_may_not_use_it() -> None:
     assert "ann" not in key_of(ann)
 
 
-def test_mirrors_are_pairs_of_hosts() -> None:
+def test_registry_mirrors_are_parsed_as_host_pairs() -> None:
     assert mirrors(["docker.io=a:5000", "quay.io=b"]) == [("docker.io", "a:5000"), ("quay.io", "b")]
     with pytest.raises(ValueError, match='--registry-mirrors: Invalid value: "https://a"'):
         mirrors(["docker.io=a", "https://a"])
 
 
-def test_auto_pulls_only_what_would_not_start_without() -> None:
-    here = {"is_here": True, "has_program": True}
-    assert wants_image("auto", ["sh"], **here)
+def test_auto_mode_pulls_only_if_the_host_lacks_the_command() -> None:
+    present = {"is_present": True, "has_program": True}
+    assert wants_image("auto", ["sh"], **present)
     assert not wants_image("auto", ["sh"], is_present=False, has_program=True)
     assert wants_image("auto", ["nginx"], is_present=False, has_program=False)
     assert wants_image("auto", [], is_present=False, has_program=False)
     assert wants_image("always", ["sh"], is_present=False, has_program=True)
-    assert not wants_image("never", [], **here)
+    assert not wants_image("never", [], **present)
 
 
-def test_images_go_between_the_thresholds_those_unused_for_longest_first() -> None:
+def test_image_gc_uses_thresholds_and_removes_least_recently_used_first() -> None:
     policy = Policy()
     assert surplus_bytes(Disk(1000, 160), policy) == 0
     assert surplus_bytes(Disk(1000, 150), policy) == 50
     images = [Image(name, (), 1, used_at=NOW - timedelta(hours=age)) for name, age in
               (("used", 9), ("young", 8), ("old", 3), ("older", 5))]  # fmt: skip
     images.append(Image("never-used", (), 1))
-    seen = {each.id: NOW - timedelta(hours=4) for each in images}
-    seen["young"] = NOW - timedelta(minutes=1)
-    went = removable([*images, Image("new", (), 1)], ["used"], seen, policy, NOW)
-    assert [each.id for each in went] == ["older", "never-used", "old"]
+    first_seen = {each.id: NOW - timedelta(hours=4) for each in images}
+    first_seen["young"] = NOW - timedelta(minutes=1)
+    removed = removable([*images, Image("new", (), 1)], ["used"], first_seen, policy, NOW)
+    assert [each.id for each in removed] == ["older", "never-used", "old"]

@@ -15,11 +15,11 @@ def take(selection: Selection, *texts: bytes) -> bytes:
     return b"".join(selection.take(piece) for piece in pieces(*texts))
 
 
-def test_times_stand_at_the_beginning_of_a_line_only() -> None:
+def test_timestamps_are_added_only_at_the_start_of_a_line() -> None:
     assert take(Selection(with_times=True), b"a", b"b\n") == b"2026-01-01T00:00:00.000000000Z ab\n"
 
 
-def test_old_lines_are_left_out_and_the_size_is_kept() -> None:
+def test_since_time_and_limit_bytes_are_applied() -> None:
     since = NOW + timedelta(seconds=1)
     assert take(Selection(since=since), b"a\n", b"b\n", b"c\n") == b"b\nc\n"
     limited = Selection(bytes_left=3)

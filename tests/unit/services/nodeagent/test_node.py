@@ -20,12 +20,12 @@ from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.core.pods.observed import Handler, Image
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-ALL = Settings(eviction_hard={})
+NO_RESERVATIONS = Settings(eviction_hard={})
 """Settings without reservations or eviction thresholds."""
 
 
 def machine(**values: Any) -> Machine:
-    usual = {
+    defaults = {
         "cpus": 2,
         "memory_kib": 8 << 20,
         "disk_bytes": 100 << 10,
@@ -36,28 +36,30 @@ def machine(**values: Any) -> Machine:
         "boot_id": "b",
         "architecture": "x86_64",
     }
-    return Machine(**usual | values)
+    return Machine(**defaults | values)
 
 
-def said(it: Machine, node: Node | None = None, settings: Settings = ALL) -> Json:
-    room = report.with_extended(report.capacity_of(it, settings), node or Node())
+def status_of(
+    host: Machine, node: Node | None = None, settings: Settings = NO_RESERVATIONS
+) -> Json:
+    resources = report.with_extended(report.capacity_of(host, settings), node or Node())
     status = report.status(
-        it, room, node_name="n", node_ip="10.0.0.1", port=10250, runtime_version="fake://1"
+        host, resources, node_name="n", node_ip="10.0.0.1", port=10250, runtime_version="fake://1"
     )
     return status | {"runtimeHandlers": report.handlers_of([Handler(), Handler("runc")])}
 
 
-def judged(it: Machine, node: Node | None = None, now: datetime = NOW) -> list[Json]:
+def conditions_of(host: Machine, node: Node | None = None, now: datetime = NOW) -> list[Json]:
     return conditions(report.health_of(()), node or Node(), now)
 
 
-def reported(it: Machine) -> Node:
-    return msgspec.convert({"status": said(it) | {"conditions": judged(it)}}, Node)
+def reported(host: Machine) -> Node:
+    return msgspec.convert({"status": status_of(host) | {"conditions": conditions_of(host)}}, Node)
 
 
-def test_a_node_says_what_it_has() -> None:
-    it = machine(swap_kib=1024, huge_pages={2048: 3, 1 << 20: 0})
-    status = said(it)
+def test_status_reports_capacity_addresses_and_node_info() -> None:
+    host = machine(swap_kib=1024, huge_pages={2048: 3, 1 << 20: 0})
+    status = status_of(host)
     assert status["capacity"] == status["allocatable"]
     assert status["capacity"] == {
         "cpu": "2",
@@ -76,14 +78,14 @@ def test_a_node_says_what_it_has() -> None:
     assert status["nodeInfo"]["swap"] == {"capacity": 1 << 20}
 
 
-def test_what_is_reserved_or_has_to_stay_free_is_not_for_pods() -> None:
+def test_allocatable_excludes_reservations_and_eviction_thresholds() -> None:
     settings = Settings(
         max_pods=7,
         kube_reserved={"cpu": "100m", "memory": "1Gi"},
         system_reserved={"cpu": "400m", "pid": "1000"},
         eviction_hard={"memory.available": "1Gi", "nodefs.available": "10%"},
     )
-    status = said(machine(), settings=settings)
+    status = status_of(machine(), settings=settings)
     assert status["capacity"]["memory"] == "8388608Ki"
     assert status["allocatable"] == {
         "cpu": "1500m",
@@ -93,9 +95,9 @@ def test_what_is_reserved_or_has_to_stay_free_is_not_for_pods() -> None:
     }
 
 
-def test_pressure_is_told() -> None:
-    under = report.health_of({"MemoryPressure", "PIDPressure"})
-    assert {each["type"]: each["status"] for each in conditions(under, Node(), NOW)} == {
+def test_pressure_conditions_are_reported() -> None:
+    health = report.health_of({"MemoryPressure", "PIDPressure"})
+    assert {each["type"]: each["status"] for each in conditions(health, Node(), NOW)} == {
         "MemoryPressure": "True",
         "DiskPressure": "False",
         "PIDPressure": "True",
@@ -103,7 +105,7 @@ def test_pressure_is_told() -> None:
     }
 
 
-def test_a_node_that_cannot_run_pods_says_why() -> None:
+def test_not_ready_condition_lists_the_faults() -> None:
     one, two = (
         ("container runtime is down",),
         ("container runtime is down", "node is shutting down"),
@@ -114,27 +116,27 @@ def test_a_node_that_cannot_run_pods_says_why() -> None:
         assert ready["message"] == message
 
 
-def test_events_tell_what_has_turned() -> None:
-    it = machine()
-    assert list(events(Node(), judged(it))) == [
+def test_condition_transitions_produce_events() -> None:
+    host = machine()
+    assert list(events(Node(), conditions_of(host))) == [
         "NodeHasSufficientMemory",
         "NodeHasNoDiskPressure",
         "NodeHasSufficientPID",
     ]
-    node = reported(it)
-    assert list(events(node, judged(it, node))) == []
+    node = reported(host)
+    assert list(events(node, conditions_of(host, node))) == []
     worse = conditions(Health(memory_pressure=True, faults=("x",)), node, NOW)
     assert list(events(node, worse)) == ["NodeHasInsufficientMemory", "NodeNotReady"]
-    was_down = reported(it).status.conditions[-1]
+    was_down = reported(host).status.conditions[-1]
     status = msgspec.structs.replace(
         node.status, conditions=(msgspec.structs.replace(was_down, status="Unknown"),)
     )
-    assert "NodeReady" in events(msgspec.structs.replace(node, status=status), judged(it))
+    assert "NodeReady" in events(msgspec.structs.replace(node, status=status), conditions_of(host))
 
 
-def test_an_unchanged_node_is_reported_once_a_minute_only() -> None:
-    node, it = reported(machine()), machine()
-    again = said(it, node), judged(it, node)
+def test_unchanged_status_is_reported_only_once_a_minute() -> None:
+    node, host = reported(machine()), machine()
+    again = status_of(host, node), conditions_of(host, node)
     assert not report.needs_report(node, *again, NOW, NOW + timedelta(seconds=59))
     assert report.needs_report(node, *again, NOW, NOW + timedelta(seconds=60))
     assert report.needs_report(node, *again, None, NOW)
@@ -142,29 +144,31 @@ def test_an_unchanged_node_is_reported_once_a_minute_only() -> None:
     assert report.needs_report(node, images, again[1], NOW, NOW)
 
 
-def test_a_node_that_somebody_called_unknown_speaks_up_at_once() -> None:
+def test_unknown_conditions_trigger_an_immediate_report() -> None:
     tree = msgspec.to_builtins(reported(machine()))
     for each in tree["status"]["conditions"]:
         each["status"] = "Unknown"
     node = msgspec.convert(tree, Node)
     later = NOW + timedelta(seconds=1)
-    again = judged(machine(), node, later)
-    assert report.needs_report(node, said(machine()), again, NOW, later)
+    again = conditions_of(machine(), node, later)
+    assert report.needs_report(node, status_of(machine()), again, NOW, later)
     assert {each["lastTransitionTime"] for each in again} == {"2026-01-01T00:00:01Z"}
 
 
-def test_what_others_have_added_to_a_node_may_be_taken_until_it_is_gone() -> None:
-    it, tree = machine(), msgspec.to_builtins(reported(machine()))
+def test_extended_resources_are_allocatable_until_they_are_removed() -> None:
+    host, tree = machine(), msgspec.to_builtins(reported(machine()))
     tree["status"]["capacity"]["example.com/dongle"] = "4"
     node = msgspec.convert(tree, Node)
-    wanted = said(it, node)
-    assert wanted["allocatable"]["example.com/dongle"] == "4"
-    assert report.needs_report(node, wanted, judged(it, node), NOW, NOW)
+    desired = status_of(host, node)
+    assert desired["allocatable"]["example.com/dongle"] == "4"
+    assert report.needs_report(node, desired, conditions_of(host, node), NOW, NOW)
     tree["status"]["allocatable"]["example.com/dongle"] = "4"
-    assert not report.needs_report(msgspec.convert(tree, Node), wanted, judged(it, node), NOW, NOW)
+    assert not report.needs_report(
+        msgspec.convert(tree, Node), desired, conditions_of(host, node), NOW, NOW
+    )
     del tree["status"]["capacity"]["example.com/dongle"]
     node = msgspec.convert(tree, Node)
-    patch = report.patch(node, said(it, node), judged(it, node))
+    patch = report.patch(node, status_of(host, node), conditions_of(host, node))
     assert patch["status"]["allocatable"]["example.com/dongle"] is None
 
 
@@ -178,20 +182,20 @@ def test_the_largest_images_are_listed_by_digest_and_tag() -> None:
     assert len(report.images_of(images, -1)) == 3
 
 
-def joining(**given: Any) -> Registration:
-    usual = {
+def new_registration(**overrides: Any) -> Registration:
+    defaults = {
         "name": "n",
         "architecture": "aarch64",
         "pod_cidr": "10.244.1.0/24",
         "annotations": {"a": "b"},
         "labels": {"disk": "ssd", "topology.kubernetes.io/zone": "z1"},
     }
-    return Registration(**usual | given)
+    return Registration(**defaults | overrides)
 
 
-def test_labels_and_taints_count_when_a_node_joins_and_what_it_is_always() -> None:
+def test_registration_sets_labels_and_taints_and_repairs_default_labels() -> None:
     taint = {"key": "gpu", "effect": "NoSchedule"}
-    tree = joining(taints=(taint,), provider_id="x://1").tree()
+    tree = new_registration(taints=(taint,), provider_id="x://1").tree()
     assert tree["metadata"]["labels"]["disk"] == "ssd"
     assert tree["metadata"]["labels"]["kubernetes.io/arch"] == "arm64"
     assert tree["spec"] == {
@@ -200,10 +204,10 @@ def test_labels_and_taints_count_when_a_node_joins_and_what_it_is_always() -> No
         "providerID": "x://1",
         "taints": [taint],
     }
-    assert joining().repair_patch(msgspec.convert(tree, Node), {"b": None}) == {}
+    assert new_registration().repair_patch(msgspec.convert(tree, Node), {"b": None}) == {}
     changed = {"disk": "hdd", "kubernetes.io/arch": "arm64", "kubernetes.io/os": "plan9"}
     node = msgspec.convert({"metadata": {"labels": changed}}, Node)
-    patch = joining().repair_patch(node, {"c": "d"})["metadata"]
+    patch = new_registration().repair_patch(node, {"c": "d"})["metadata"]
     assert patch["annotations"] == {"a": "b", "c": "d"}
     assert patch["labels"].keys() == {
         "beta.kubernetes.io/arch",
@@ -214,7 +218,7 @@ def test_labels_and_taints_count_when_a_node_joins_and_what_it_is_always() -> No
     }
 
 
-def test_taints_are_written_as_kubectl_writes_them() -> None:
+def test_taints_are_parsed_in_kubectl_syntax() -> None:
     assert registration.taints(["a=b:NoExecute", "c:NoSchedule"]) == (
         {"key": "a", "value": "b", "effect": "NoExecute"},
         {"key": "c", "effect": "NoSchedule"},
@@ -222,7 +226,7 @@ def test_taints_are_written_as_kubectl_writes_them() -> None:
 
 
 @pytest.mark.parametrize(
-    ("flag", "why"),
+    ("flag", "message"),
     [
         ("--node-labels=node-role.kubernetes.io/control-plane=", "must begin with one of"),
         ("--node-labels=node-restriction.kubernetes.io/x=y", "must begin with one of"),
@@ -233,17 +237,17 @@ def test_taints_are_written_as_kubectl_writes_them() -> None:
         ("--register-with-taints=a:NoSchedule,a=b:NoSchedule", "duplicate taint key and effect"),
     ],
 )
-def test_what_a_node_may_not_call_itself_is_refused(flag: str, why: str) -> None:
-    with pytest.raises(ConfigError, match=why):
+def test_invalid_node_flags_are_rejected(flag: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         parse(Config, "pybernetes-nodeagent", [flag], {})
 
 
-def test_host_ports_are_those_of_pods_with_addresses_of_their_own() -> None:
+def test_host_ports_are_forwarded_only_for_pods_with_their_own_ip() -> None:
     ports = [{"containerPort": 80, "hostPort": 8080}, {"containerPort": 53, "protocol": "UDP"}]
-    own = {"containerPort": 81, "hostPort": 81, "hostIP": "127.0.0.1", "protocol": "UDP"}
+    same_port = {"containerPort": 81, "hostPort": 81, "hostIP": "127.0.0.1", "protocol": "UDP"}
 
     def pod(uid: str, phase: str = "Running", **spec: Any) -> Pod:
-        containers = [{"name": "web", "ports": ports}, {"name": "own", "ports": [own]}]
+        containers = [{"name": "web", "ports": ports}, {"name": "own", "ports": [same_port]}]
         tree = {
             "metadata": {"name": uid, "namespace": "shop", "uid": uid},
             "spec": {"containers": containers} | spec,
@@ -263,17 +267,17 @@ def test_host_ports_are_those_of_pods_with_addresses_of_their_own() -> None:
     assert list(claims(pods, addresses, shares_network=True)) == found[:1]
 
 
-def test_the_annotations_of_a_cloud_provider_follow_the_flag() -> None:
+def test_cloud_provider_annotations_follow_the_flag() -> None:
     cloud = CloudNode(node_ip="10.244.1.1", machine_ip="", port=10250)
-    node = msgspec.convert(joining(cloud=cloud).tree(), Node)
-    assert joining(cloud=cloud).repair_patch(node, {}) == {}
-    assert joining(provider_id="x://1").repair_patch(node, {}) == {
+    node = msgspec.convert(new_registration(cloud=cloud).tree(), Node)
+    assert new_registration(cloud=cloud).repair_patch(node, {}) == {}
+    assert new_registration(provider_id="x://1").repair_patch(node, {}) == {
         "metadata": {"annotations": {"pybernetes.io/node-ip": None, "pybernetes.io/agent": None}},
         "spec": {"providerID": "x://1"},
     }
 
 
 @pytest.mark.parametrize("flag", ["cloud-provider", "vxlan"])
-def test_an_unknown_mode_is_refused(flag: str) -> None:
+def test_unsupported_mode_is_rejected(flag: str) -> None:
     with pytest.raises(ValueError, match=f'--{flag}: Unsupported value: "aws"'):
         Config(**{flag.replace("-", "_"): "aws"})

@@ -45,12 +45,12 @@ class Bench:
         self.socket = registry_dir(self.config) / "names.sock"
         self.socket.parent.mkdir()
         self._client = client
-        self.begin()
+        self.restart()
 
-    def begin(self) -> None:
+    def restart(self) -> None:
         self.devices = PodDevices(self._client, self.config)
-        self.came: asyncio.Queue[str] = asyncio.Queue()
-        self.devices.on_change = self.came.put_nowait
+        self.woken: asyncio.Queue[str] = asyncio.Queue()
+        self.devices.on_change = self.woken.put_nowait
 
     async def names(self, pod: Pod) -> list[str]:
         names, _ = await self.devices.edits(pod, pod.spec.containers[0])
@@ -76,7 +76,7 @@ def pod(name: str) -> Pod:
     return builders.pod(name, uid=name, containers=[container], resourceClaims=[entry])
 
 
-async def test_pods_share_what_is_prepared_and_the_last_gives_it_back(bench: Bench) -> None:
+async def test_shared_claim_is_prepared_once_and_unprepared_by_the_last_pod(bench: Bench) -> None:
     web, db = pod("web"), pod("db")
     with pytest.raises(ConfigError, match=f"DRA driver {NAME} is not registered"):
         await bench.names(web)
@@ -87,23 +87,23 @@ async def test_pods_share_what_is_prepared_and_the_last_gives_it_back(bench: Ben
 
     try:
         async with asyncio.TaskGroup() as tasks, dra_driver.running(bench.driver, bench.socket):
-            following = tasks.create_task(follow())
-            assert await bench.came.get() == "web"
+            watcher = tasks.create_task(follow())
+            assert await bench.woken.get() == "web"
             assert await bench.names(web) == await bench.names(db) == [f"{NAME}/claim=c"]
             with pytest.raises(ConfigError, match="is not allowed to use ResourceClaim shared"):
                 await bench.names(pod("stranger"))
             await bench.devices.release("web")
             assert [*bench.driver.prepared] == ["c"]
 
-            following.cancel()
-            bench.begin()
+            watcher.cancel()
+            bench.restart()
             assert bench.devices.pods() == {"db"}
             with pytest.raises(ConfigError, match="is not registered"):
                 await bench.devices.release("db")
             tasks.create_task(follow())
             with pytest.raises(ConfigError, match="is not registered"):
                 await bench.names(db)
-            assert await bench.came.get() == "db"
+            assert await bench.woken.get() == "db"
             await bench.devices.release("db")
             assert (bench.driver.prepared, bench.devices.pods()) == ({}, set())
             raise _End
@@ -112,40 +112,40 @@ async def test_pods_share_what_is_prepared_and_the_last_gives_it_back(bench: Ben
 
 
 @asynccontextmanager
-async def following(bench: Bench) -> AsyncIterator[None]:
+async def running_driver(bench: Bench) -> AsyncIterator[None]:
     """Run the device manager and the driver, after pod `web` has started waiting for it."""
     with pytest.raises(ConfigError, match="is not registered"):
         await bench.names(pod("web"))
     plugins = Plugins(bench.config, {TYPE: bench.devices.drivers})
     async with asyncio.TaskGroup() as tasks, dra_driver.running(bench.driver, bench.socket):
         running = [tasks.create_task(each) for each in (bench.devices.run(), plugins.run())]
-        assert await bench.came.get() == "web"
+        assert await bench.woken.get() == "web"
         yield
         for task in running:
             task.cancel()
 
 
-async def test_a_container_shows_the_health_of_its_devices_until_it_expires(bench: Bench) -> None:
-    def shown() -> list[tuple[str, str, str, str | None]]:
+async def test_container_status_shows_device_health_until_it_expires(bench: Bench) -> None:
+    def health() -> list[tuple[str, str, str, str | None]]:
         [(container, status)] = bench.devices.health(pod("web"))
         return [(container, status.name, each.health, each.message) for each in status.resources]
 
-    async with following(bench):
+    async with running_driver(bench):
         await bench.names(pod("web"))
-        assert shown() == [("main", "claim:gpu", "Unknown", None)]
+        assert health() == [("main", "claim:gpu", "Unknown", None)]
         report = DeviceHealth(health=UNHEALTHY, message="é" * 600, health_check_timeout_seconds=1)
         report.device.pool_name, report.device.device_name = "names", "shared"
         bench.driver.health.put_nowait(report)
-        assert await bench.came.get() == "web"
-        assert shown() == [("main", "claim:gpu", "Unhealthy", "é" * 510 + "...")]
-        assert await bench.came.get() == "web"
-        assert shown() == [("main", "claim:gpu", "Unknown", None)]
-    bench.begin()
-    assert shown() == [("main", "claim:gpu", "Unknown", None)]
+        assert await bench.woken.get() == "web"
+        assert health() == [("main", "claim:gpu", "Unhealthy", "é" * 510 + "...")]
+        assert await bench.woken.get() == "web"
+        assert health() == [("main", "claim:gpu", "Unknown", None)]
+    bench.restart()
+    assert health() == [("main", "claim:gpu", "Unknown", None)]
 
 
 async def test_a_recreated_claim_waits_until_the_old_one_is_unprepared(bench: Bench) -> None:
-    async with following(bench):
+    async with running_driver(bench):
         await bench.names(pod("web"))
         tree = msgspec.to_builtins(bench.api.get(ResourceClaim, "shared", "default"))
         bench.api.store.delete(
@@ -156,16 +156,16 @@ async def test_a_recreated_claim_waits_until_the_old_one_is_unprepared(bench: Be
         with pytest.raises(ConfigError, match="same name shared and different UID c still exists"):
             await bench.names(pod("db"))
         await bench.devices.release("web")
-        assert await bench.came.get() == "db"
+        assert await bench.woken.get() == "db"
         assert await bench.names(pod("db")) == [f"{NAME}/claim=new"]
 
 
-async def test_the_newer_instance_of_a_driver_is_used_while_it_runs(bench: Bench) -> None:
+async def test_newest_driver_instance_is_used_during_a_rolling_update(bench: Bench) -> None:
     newer, changed = NameDriver(NAME, bench.config.data_dir / "newer"), asyncio.Queue[str]()
-    async with following(bench):
+    async with running_driver(bench):
         bench.devices.drivers.on_driver = changed.put_nowait
-        with short_path(bench.socket.parent) as near:  # the full path is too long for a socket
-            async with dra_driver.running(newer, Path(near, "a" * 80)):
+        with short_path(bench.socket.parent) as short_dir:  # the full path is too long for a socket
+            async with dra_driver.running(newer, Path(short_dir, "a" * 80)):
                 await changed.get()
                 await bench.names(pod("web"))
                 assert ([*newer.prepared], bench.driver.prepared) == (["c"], {})
@@ -174,7 +174,7 @@ async def test_the_newer_instance_of_a_driver_is_used_while_it_runs(bench: Bench
         assert bench.devices.pods() == set()
 
 
-async def test_nobody_gets_devices_whose_driver_is_gone(tmp_path: Path) -> None:
+async def test_resource_slices_of_an_unregistered_driver_are_deleted(tmp_path: Path) -> None:
     async with FakeObjects() as fake:
         for name, node in (("a", "n"), ("b", "other")):
             spec = {"driver": NAME, "nodeName": node}
@@ -198,7 +198,7 @@ def device(name: str, **edits: Any) -> dict[str, Any]:
     return {"name": name, "containerEdits": edits}
 
 
-def test_devices_mean_what_the_files_of_their_vendor_say() -> None:
+def test_cdi_devices_resolve_to_the_edits_in_their_spec_files() -> None:
     nodes = [{"path": "/dev/gpu"}, {"path": "/dev/here", "hostPath": "/dev/there"}]
     library = {"hostPath": "/lib/gpu", "containerPath": "/gpu", "options": ["ro", "bind"]}
     file = {

@@ -24,22 +24,22 @@ EMPTY = b"Content-Length: 0\r\n\r\n"
 
 
 @asynccontextmanager
-async def answering(
-    *answers: bytes, tls: ssl.SSLContext | None = None
+async def serving(
+    *responses: bytes, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[int, list[str]]]:
     """Serve the responses in order; yield the port and the received requests."""
-    asked: list[str] = []
-    left = iter(answers)
+    requests: list[str] = []
+    remaining = iter(responses)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked.append((await reader.readuntil(b"\r\n\r\n")).decode())
-        writer.write(next(left))
+        requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
+        writer.write(next(remaining))
         writer.close()
         with suppress(OSError):
             await writer.wait_closed()
 
     async with await asyncio.start_server(serve, HOST, 0, ssl=tls) as server:
-        yield server.sockets[0].getsockname()[1], asked
+        yield server.sockets[0].getsockname()[1], requests
 
 
 async def probe(tree: Json, timeout_s: float = 5) -> tuple[bool, str]:
@@ -49,7 +49,7 @@ async def probe(tree: Json, timeout_s: float = 5) -> tuple[bool, str]:
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
+    ("status", "output"),
     [
         (200, ""),
         (204, ""),
@@ -58,17 +58,17 @@ async def probe(tree: Json, timeout_s: float = 5) -> tuple[bool, str]:
         (500, "HTTP probe failed with statuscode: 500"),
     ],
 )
-async def test_the_status_decides(status: int, said: str) -> None:
-    async with answering(f"HTTP/1.1 {status} Whatever\r\n".encode() + EMPTY) as (port, _):
-        assert await probe({"httpGet": {"port": port, "path": "/"}}) == (status < 400, said)
+async def test_http_status_determines_the_probe_result(status: int, output: str) -> None:
+    async with serving(f"HTTP/1.1 {status} Whatever\r\n".encode() + EMPTY) as (port, _):
+        assert await probe({"httpGet": {"port": port, "path": "/"}}) == (status < 400, output)
 
 
-async def test_the_request_is_the_kubelets_with_what_the_probe_adds() -> None:
-    async with answering(b"HTTP/1.0 200 OK\r\n\r\nbody") as (port, asked):
+async def test_request_matches_the_kubelets_plus_the_probes_headers() -> None:
+    async with serving(b"HTTP/1.0 200 OK\r\n\r\nbody") as (port, requests):
         headers = [{"name": "host", "value": "web"}, {"name": "X-A", "value": "1"}]
         tree = {"port": port, "path": "/a b?c=d&e=%20#f", "httpHeaders": headers}
         assert await probe({"httpGet": tree}) == (True, "")
-    assert asked[0].split("\r\n") == [
+    assert requests[0].split("\r\n") == [
         "GET /a%20b?c=d&e=%20 HTTP/1.1",
         "Host: web",
         "User-Agent: kube-probe/1.36",
@@ -81,28 +81,28 @@ async def test_the_request_is_the_kubelets_with_what_the_probe_adds() -> None:
 
 
 async def test_a_redirect_is_followed_on_the_same_host_only() -> None:
-    here = b"HTTP/1.1 302 Found\r\nLocation: /there\r\n" + EMPTY
-    gone = b"HTTP/1.1 404 Not Found\r\n" + EMPTY
-    async with answering(here, gone) as (port, asked):
+    local_redirect = b"HTTP/1.1 302 Found\r\nLocation: /there\r\n" + EMPTY
+    not_found = b"HTTP/1.1 404 Not Found\r\n" + EMPTY
+    async with serving(local_redirect, not_found) as (port, requests):
         assert await probe({"httpGet": {"port": port}}) == (
             False,
             "HTTP probe failed with statuscode: 404",
         )
-    assert asked[1].startswith("GET /there HTTP/1.1")
-    away = b"HTTP/1.1 302 Found\r\nLocation: http://example.com/\r\n"
+    assert requests[1].startswith("GET /there HTTP/1.1")
+    remote_redirect = b"HTTP/1.1 302 Found\r\nLocation: http://example.com/\r\n"
     chunked = b"Transfer-Encoding: chunked\r\n\r\n2\r\nFo\r\n3\r\nund\r\n0\r\n\r\n"
     for rest in (b"Content-Length: 5\r\n\r\nFound", chunked):
-        async with answering(away + rest) as (port, _):
+        async with serving(remote_redirect + rest) as (port, _):
             warning = "Probe terminated redirects, Response body: Found"
             assert await probe({"httpGet": {"port": port}}) == (True, warning)
-    async with answering(*[here] * 10) as (port, _):
-        good, said = await probe({"httpGet": {"port": port}})
-        assert not good
-        assert said.endswith("stopped after 10 redirects")
+    async with serving(*[local_redirect] * 10) as (port, _):
+        success, output = await probe({"httpGet": {"port": port}})
+        assert not success
+        assert output.endswith("stopped after 10 redirects")
 
 
-async def test_an_answer_that_is_on_its_way_is_waited_for() -> None:
-    async with answering(b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 503 No\r\n" + EMPTY) as (
+async def test_informational_response_is_skipped() -> None:
+    async with serving(b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 503 No\r\n" + EMPTY) as (
         port,
         _,
     ):
@@ -112,42 +112,42 @@ async def test_an_answer_that_is_on_its_way_is_waited_for() -> None:
         )
 
 
-async def test_any_certificate_will_do(tmp_path: Path) -> None:
+async def test_https_probe_does_not_verify_the_certificate(tmp_path: Path) -> None:
     files = issuer.issue(issuer.make_ca(tmp_path), "somebody", [], ["elsewhere"], tmp_path)
     secure = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     secure.load_cert_chain(files.cert, files.key)
-    async with answering(b"HTTP/1.1 200 OK\r\n" + EMPTY, tls=secure) as (port, _):
+    async with serving(b"HTTP/1.1 200 OK\r\n" + EMPTY, tls=secure) as (port, _):
         assert await probe({"httpGet": {"port": port, "scheme": "HTTPS"}}) == (True, "")
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("response", "message"),
     [(b"", "EOF"), (b"SSH-2.0-x\r\n\r\n", 'malformed HTTP response "SSH-2.0-x"')],
 )
-async def test_what_is_no_http_is_explained(answer: bytes, why: str) -> None:
-    async with answering(answer) as (port, _):
+async def test_non_http_response_gives_a_descriptive_error(response: bytes, message: str) -> None:
+    async with serving(response) as (port, _):
         url = f"http://{HOST}:{port}/"
-        assert await probe({"httpGet": {"port": port}}) == (False, f'Get "{url}": {why}')
+        assert await probe({"httpGet": {"port": port}}) == (False, f'Get "{url}": {message}')
 
 
-async def test_nobody_there_is_told_as_the_kubelet_does() -> None:
+async def test_refused_connection_is_reported_as_by_the_kubelet() -> None:
     port = free_port()
-    at = f"{HOST}:{port}"
-    why = f'Get "http://{at}/": dial tcp {at}: connect: connection refused'
-    assert await probe({"httpGet": {"port": port}}) == (False, why)
-    good, why = await probe({"grpc": {"port": port}})
-    assert not good
-    assert why.startswith(f'failed to connect service "{at}"')
+    address = f"{HOST}:{port}"
+    message = f'Get "http://{address}/": dial tcp {address}: connect: connection refused'
+    assert await probe({"httpGet": {"port": port}}) == (False, message)
+    success, message = await probe({"grpc": {"port": port}})
+    assert not success
+    assert message.startswith(f'failed to connect service "{address}"')
 
 
-async def test_a_header_cannot_smuggle_another_one() -> None:
+async def test_header_injection_is_rejected() -> None:
     headers = [{"name": "X-A", "value": "1\r\nX-B: 2"}]
-    good, why = await probe({"httpGet": {"port": 1, "httpHeaders": headers}})
-    assert not good
-    assert why.endswith('invalid header field value for "X-A"')
+    success, message = await probe({"httpGet": {"port": 1, "httpHeaders": headers}})
+    assert not success
+    assert message.endswith('invalid header field value for "X-A"')
 
 
-async def test_a_grpc_probe_asks_the_health_service() -> None:
+async def test_grpc_probe_calls_the_health_service() -> None:
     port = free_port()
     server = RpcServer(f"{HOST}:{port}", None)
     await server.start()
@@ -155,9 +155,9 @@ async def test_a_grpc_probe_asks_the_health_service() -> None:
         server.health.set(serving=True)
         assert await probe({"grpc": {"port": port}}) == (True, "")
         server.health.set(serving=False)
-        why = 'service unhealthy (responded with "NOT_SERVING")'
-        assert await probe({"grpc": {"port": port}}) == (False, why)
-        why = "error: health rpc probe failed: unknown service 'other'"
-        assert await probe({"grpc": {"port": port, "service": "other"}}) == (False, why)
+        message = 'service unhealthy (responded with "NOT_SERVING")'
+        assert await probe({"grpc": {"port": port}}) == (False, message)
+        message = "error: health rpc probe failed: unknown service 'other'"
+        assert await probe({"grpc": {"port": port, "service": "other"}}) == (False, message)
     finally:
         await server.drain(0)

@@ -13,19 +13,19 @@ BOOT = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
 @pytest.mark.parametrize(
-    ("more", "is_running"),
+    ("boot_fields", "is_running"),
     [({"boot": BOOT}, True), ({}, True), ({"boot": "an earlier one"}, False)],
 )
-def test_a_run_goes_on_in_the_same_start_of_the_machine(
-    tmp_path: Path, more: dict[str, str], is_running: bool
+def test_run_is_running_only_within_the_same_boot(
+    tmp_path: Path, boot_fields: dict[str, str], is_running: bool
 ) -> None:
-    us = os.getpid()
-    state = {"pid": us, "shim": us, "shim_started": start_time(us), **more}
+    pid = os.getpid()
+    state = {"pid": pid, "shim": pid, "shim_started": start_time(pid), **boot_fields}
     (tmp_path / "state.json").write_text(json.dumps(state))
     assert RunFiles(tmp_path).is_running() == is_running
 
 
-def test_files_that_a_power_failure_left_empty_count_as_none(tmp_path: Path) -> None:
+def test_empty_files_after_a_power_failure_count_as_missing(tmp_path: Path) -> None:
     run = tmp_path / "containers" / "main" / "0"
     run.mkdir(parents=True)
     for path in (run / "spec.json", run / "state.json", tmp_path / "sandbox.json"):
@@ -34,7 +34,7 @@ def test_files_that_a_power_failure_left_empty_count_as_none(tmp_path: Path) -> 
     assert (observed.sandbox, observed.runs) == (None, {})
 
 
-def test_a_sandbox_whose_namespaces_are_gone_is_none(tmp_path: Path) -> None:
+def test_sandbox_with_unmounted_namespaces_counts_as_missing(tmp_path: Path) -> None:
     files = PodFiles(tmp_path)
     files.netns.touch()
     files.save_sandbox({"ip": "10.0.0.2", "netns": str(files.netns)})

@@ -22,7 +22,7 @@ class Writer:
     def write_raw(self, data: bytes) -> None:
         self._file.write(data)
 
-    def move(self) -> None:
+    def rotate(self) -> None:
         self.close()
         names = ["log.2", "log.1", "log"]
         for newer, older in zip(names[1:], names, strict=False):
@@ -36,9 +36,9 @@ class Writer:
 
 @pytest.fixture
 def writer(tmp_path: Path) -> Iterator[Writer]:
-    made = Writer(tmp_path / "log")
-    yield made
-    made.close()
+    log_writer = Writer(tmp_path / "log")
+    yield log_writer
+    log_writer.close()
 
 
 def numbers(reader: LogReader, bytes_max: int | None = None) -> list[int]:
@@ -46,9 +46,9 @@ def numbers(reader: LogReader, bytes_max: int | None = None) -> list[int]:
 
 
 @pytest.mark.parametrize("tail", [0, 1, 2, 3, 5, 6, 9])
-def test_the_tail_reaches_back_into_the_older_file(writer: Writer, tail: int) -> None:
+def test_tail_extends_into_the_rotated_file(writer: Writer, tail: int) -> None:
     writer.write(3)
-    writer.move()
+    writer.rotate()
     writer.write(2)
     reader = LogReader(writer.path, tail)
     writer.write(1)
@@ -56,9 +56,9 @@ def test_the_tail_reaches_back_into_the_older_file(writer: Writer, tail: int) ->
     reader.close()
 
 
-def test_what_was_there_first_is_told_however_much_comes_meanwhile(writer: Writer) -> None:
+def test_tail_excludes_lines_written_after_the_reader_opened(writer: Writer) -> None:
     writer.write(3)
-    writer.move()
+    writer.rotate()
     writer.write(2)
     reader = LogReader(writer.path, 4)
     writer.write(3)
@@ -67,7 +67,7 @@ def test_what_was_there_first_is_told_however_much_comes_meanwhile(writer: Write
 
 
 @pytest.mark.parametrize("size", [CHUNK_BYTES - 20, CHUNK_BYTES, 3 * CHUNK_BYTES])
-def test_the_tail_of_long_lines_is_as_many_lines(writer: Writer, size: int) -> None:
+def test_tail_counts_lines_longer_than_a_chunk(writer: Writer, size: int) -> None:
     writer.write(5, " " * size)
     for tail in range(5):
         reader = LogReader(writer.path, tail)
@@ -75,7 +75,7 @@ def test_the_tail_of_long_lines_is_as_many_lines(writer: Writer, size: int) -> N
         reader.close()
 
 
-def test_a_line_that_is_being_written_is_told_once_it_is_whole(writer: Writer) -> None:
+def test_partial_line_is_returned_once_it_is_complete(writer: Writer) -> None:
     writer.write(1)
     writer.write_raw(b"T stdout F 1")
     reader = LogReader(writer.path, 1)
@@ -85,34 +85,34 @@ def test_a_line_that_is_being_written_is_told_once_it_is_whole(writer: Writer) -
     reader.close()
 
 
-def test_who_reads_on_misses_nothing_when_the_file_is_moved(writer: Writer) -> None:
+def test_follower_misses_nothing_across_rotation(writer: Writer) -> None:
     reader = LogReader(writer.path)
     assert numbers(reader) == []
     writer.write(2)
     assert numbers(reader) == [0, 1]
     writer.write(1)
-    writer.move()
+    writer.rotate()
     writer.write(4)
     assert numbers(reader) == [2, 3, 4, 5, 6]
     writer.write(1)
-    writer.move()
+    writer.rotate()
     assert numbers(reader) == [7]
     writer.write(1)
     assert numbers(reader) == [8]
     reader.close()
 
 
-def test_what_was_moved_twice_is_read_as_far_as_it_is_there(writer: Writer) -> None:
+def test_lagging_reader_skips_only_the_deleted_files(writer: Writer) -> None:
     reader = LogReader(writer.path)
     for _ in range(4):
         writer.write(1)
-        writer.move()
+        writer.rotate()
     writer.write(1)
     assert numbers(reader) == [0, 2, 3, 4], "the file with 1 is gone"
     reader.close()
 
 
-def test_a_reader_that_came_first_finds_the_log(tmp_path: Path) -> None:
+def test_reader_finds_a_log_that_is_created_later(tmp_path: Path) -> None:
     reader = LogReader(tmp_path / "log", 5)
     assert numbers(reader) == []
     writer = Writer(tmp_path / "log")
@@ -122,7 +122,7 @@ def test_a_reader_that_came_first_finds_the_log(tmp_path: Path) -> None:
     reader.close()
 
 
-def test_a_writer_that_never_rests_keeps_nobody(writer: Writer) -> None:
+def test_read_is_bounded_while_the_writer_continues(writer: Writer) -> None:
     writer.write(2)
     reader = LogReader(writer.path)
     present = reader.present_bytes

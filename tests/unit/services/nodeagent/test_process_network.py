@@ -17,7 +17,7 @@ pytestmark = pytest.mark.needs("root")
 BRIDGE, NODE = "br0", IPv4Interface("10.0.1.1/16")
 PODS = 20
 """Enough pods that the lowest of their MAC addresses is sure to change."""
-ANSWER_S = 5
+CONNECT_TIMEOUT_S = 5
 """Longer than a retransmission, shorter than the lifetime of an ARP entry."""
 
 
@@ -46,7 +46,7 @@ def mac() -> bytes:
 def refuses(address: str) -> bool:
     """Return whether the address is reachable, as shown by a refused connection."""
     try:
-        socket.create_connection((address, 7000), ANSWER_S).close()
+        socket.create_connection((address, 7000), CONNECT_TIMEOUT_S).close()
     except ConnectionRefusedError:
         return True
     except TimeoutError:
@@ -54,7 +54,7 @@ def refuses(address: str) -> bool:
     return False
 
 
-def test_the_gateway_has_one_address_whoever_comes_and_goes(pods: list[Path]) -> None:
+def test_bridge_mac_address_is_stable_as_pods_come_and_go(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
     before = mac()
     for number, path in enumerate(pods):
@@ -69,7 +69,7 @@ def test_the_gateway_has_one_address_whoever_comes_and_goes(pods: list[Path]) ->
 
 
 @pytest.mark.needs("ip")
-def test_a_bridge_that_was_never_given_an_address_keeps_the_one_it_has(pods: list[Path]) -> None:
+def test_existing_bridge_without_an_explicit_mac_keeps_its_current_one(pods: list[Path]) -> None:
     subprocess.run(["ip", "link", "add", BRIDGE, "type", "bridge"], check=True)
     network.ensure_bridge(BRIDGE, NODE)
     before = mac()
@@ -78,7 +78,7 @@ def test_a_bridge_that_was_never_given_an_address_keeps_the_one_it_has(pods: lis
     assert mac() == before
 
 
-def test_who_gets_the_address_of_a_pod_that_is_gone_is_reached_at_once(pods: list[Path]) -> None:
+def test_pod_that_reuses_an_ip_is_reachable_immediately(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
     make(pods[0], "10.0.1.3")  # a bridge without ports flushes its ARP entries
     for path in pods[1:4]:
@@ -87,7 +87,7 @@ def test_who_gets_the_address_of_a_pod_that_is_gone_is_reached_at_once(pods: lis
         network.remove_namespace(path, path.name)
 
 
-def test_what_is_left_of_a_namespace_is_no_obstacle(pods: list[Path]) -> None:
+def test_namespace_can_be_removed_twice_and_recreated(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
     make(pods[0], "10.0.1.2")
     network.remove_namespace(pods[0], pods[0].name)

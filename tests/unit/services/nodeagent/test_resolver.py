@@ -25,7 +25,7 @@ def fitted(**spec: Any) -> ResolverResult:
     return resolver_of(msgspec.convert(tree, Pod), NODE, "10.96.0.10", "cluster.local")
 
 
-def test_a_resolv_conf_is_read_as_the_kubelet_reads_it() -> None:
+def test_resolv_conf_is_parsed_as_by_the_kubelet() -> None:
     text = """# made by hand
 search old.example
 nameserver 192.0.2.1
@@ -40,7 +40,7 @@ options ndots:2 rotate
 
 
 @pytest.mark.parametrize(
-    ("spec", "wanted"),
+    ("spec", "expected"),
     [
         ({}, CLUSTER),
         ({"hostNetwork": True}, NODE),
@@ -48,18 +48,18 @@ options ndots:2 rotate
         ({"dnsPolicy": "Default"}, NODE),
     ],
 )
-def test_the_policy_chooses_between_cluster_and_node(spec: Any, wanted: Resolver) -> None:
-    assert fitted(**spec) == ResolverResult(wanted)
+def test_dns_policy_selects_the_cluster_or_node_resolver(spec: Any, expected: Resolver) -> None:
+    assert fitted(**spec) == ResolverResult(expected)
 
 
-def test_a_pods_own_settings_are_merged_into_those_of_its_policy() -> None:
-    own = {
+def test_dns_config_is_merged_into_the_dns_policy() -> None:
+    config = {
         "nameservers": ["192.0.2.1", "192.0.2.9"],
         "searches": ["corp.example", "lab.example"],
         "options": [{"name": "ndots", "value": "1"}, {"name": "edns0"}],
     }
-    assert fitted(dnsConfig=own).resolver.options == ("ndots:1", "edns0")
-    merged = fitted(dnsPolicy="Default", dnsConfig=own).resolver
+    assert fitted(dnsConfig=config).resolver.options == ("ndots:1", "edns0")
+    merged = fitted(dnsPolicy="Default", dnsConfig=config).resolver
     assert merged.text == (
         "nameserver 192.0.2.1\nnameserver 192.0.2.9\nsearch corp.example lab.example\n"
         "options timeout:1 ndots:1 edns0\n"
@@ -68,7 +68,7 @@ def test_a_pods_own_settings_are_merged_into_those_of_its_policy() -> None:
     assert alone.text == "nameserver 192.0.2.9\n"
 
 
-def test_what_does_not_fit_is_left_out_with_a_warning() -> None:
+def test_entries_over_the_limits_are_dropped_with_a_warning() -> None:
     servers = [f"192.0.2.{i}" for i in range(2, 6)]
     searches = ["x" * 254, *(f"{i:02}{'y' * 98}" for i in range(30))]
     many = fitted(dnsConfig={"nameservers": servers, "searches": searches})
@@ -95,11 +95,11 @@ def test_a_loopback_resolver_is_reached_through_cluster_dns(dns, host_network, e
     assert fitted == ResolverResult(Resolver(expected))
 
 
-def test_whom_the_local_stub_asks_is_asked_by_pods_directly(tmp_path: Path) -> None:
-    own, behind = tmp_path / "resolv.conf", tmp_path / "behind.conf"
-    own.write_text("nameserver 127.0.0.53\n")
-    behind.write_text("nameserver 192.0.2.1\n")
-    assert resolv_conf.read(own, behind).servers == ("192.0.2.1",)
-    own.write_text("nameserver 192.0.2.2\n")
-    assert resolv_conf.read(own, behind).servers == ("192.0.2.2",)
-    assert resolv_conf.read(tmp_path / "absent", behind) == Resolver()
+def test_systemd_resolved_stub_is_replaced_by_its_upstream_servers(tmp_path: Path) -> None:
+    config, upstream = tmp_path / "resolv.conf", tmp_path / "behind.conf"
+    config.write_text("nameserver 127.0.0.53\n")
+    upstream.write_text("nameserver 192.0.2.1\n")
+    assert resolv_conf.read(config, upstream).servers == ("192.0.2.1",)
+    config.write_text("nameserver 192.0.2.2\n")
+    assert resolv_conf.read(config, upstream).servers == ("192.0.2.2",)
+    assert resolv_conf.read(tmp_path / "absent", upstream) == Resolver()

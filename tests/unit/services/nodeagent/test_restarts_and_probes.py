@@ -15,7 +15,7 @@ from pybernetes.services.nodeagent.core.pods.restarts import Backoff, restarts
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def ended(ran_s: float) -> ContainerRun:
+def exited_run(ran_s: float) -> ContainerRun:
     return ContainerRun(
         name="main",
         attempt=0,
@@ -29,26 +29,29 @@ def ended(ran_s: float) -> ContainerRun:
     )
 
 
-def test_the_wait_doubles_from_ten_seconds_to_five_minutes() -> None:
+def test_backoff_doubles_from_ten_seconds_to_five_minutes() -> None:
     backoff, delays = Backoff(), []
     for _ in range(7):
-        delays.append((backoff.until(ended(1)) - NOW).total_seconds())
-        backoff = backoff.after(ended(1))
+        delays.append((backoff.until(exited_run(1)) - NOW).total_seconds())
+        backoff = backoff.after(exited_run(1))
     assert delays == [0, 10, 20, 40, 80, 160, 300]
 
 
-def test_a_node_may_have_its_containers_wait_less() -> None:
+def test_maximum_backoff_is_configurable() -> None:
     backoff = Backoff(max_s=15)
-    assert [backoff.after(ended(1)).delay_s, backoff.after(ended(1)).after(ended(1)).delay_s] == [
+    assert [
+        backoff.after(exited_run(1)).delay_s,
+        backoff.after(exited_run(1)).after(exited_run(1)).delay_s,
+    ] == [
         10,
         15,
     ]
-    assert Backoff(max_s=1).after(ended(1)).delay_s == 1
+    assert Backoff(max_s=1).after(exited_run(1)).delay_s == 1
 
 
-def test_a_container_that_ran_for_long_begins_anew() -> None:
-    assert Backoff(160).after(ended(601)) == Backoff(10)
-    assert Backoff(160).until(ended(601)) == NOW  # and is restarted at once
+def test_backoff_resets_after_a_long_run() -> None:
+    assert Backoff(160).after(exited_run(601)) == Backoff(10)
+    assert Backoff(160).until(exited_run(601)) == NOW  # and is restarted at once
 
 
 def test_restart_policies() -> None:
@@ -61,18 +64,18 @@ def test_a_container_may_have_its_own_restart_policy_and_rules() -> None:
     assert restarts(Container(name="c", restart_policy="OnFailure"), "Never", 1)
     codes = ContainerRestartRuleOnExitCodes(operator="In", values=(42,))
     rule = ContainerRestartRule(action="Restart", exit_codes=codes)
-    picky = Container(name="c", restart_policy="Never", restart_policy_rules=(rule,))
-    assert [restarts(picky, "Always", code) for code in (0, 1, 42)] == [False, False, True]
+    with_rules = Container(name="c", restart_policy="Never", restart_policy_rules=(rule,))
+    assert [restarts(with_rules, "Always", code) for code in (0, 1, 42)] == [False, False, True]
 
 
-def test_a_verdict_turns_only_at_its_threshold() -> None:
+def test_probe_verdict_changes_only_at_its_threshold() -> None:
     probe = Probe(failure_threshold=3, success_threshold=1)
     verdict = Verdict(passing=True)
-    turned = []
+    verdicts = []
     for success in (False, False, True, False, False, False):
         verdict = verdict.with_result(probe, success=success)
-        turned.append(verdict.passing)
-    assert turned == [True, True, True, True, True, False]
+        verdicts.append(verdict.passing)
+    assert verdicts == [True, True, True, True, True, False]
 
 
 def test_a_container_is_unready_until_its_probe_has_passed() -> None:

@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.node.settings import overlaid, read
 HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 
 
-def test_a_node_without_a_file_has_the_kubelets_thresholds() -> None:
+def test_default_eviction_thresholds_match_the_kubelets() -> None:
     found = {each.signal: each.minimum for each in Settings().thresholds()}
     assert found["memory.available"] == Amount(100 << 20)
     assert found["allocatableMemory.available"] == Amount(100 << 20)
@@ -22,7 +22,7 @@ def test_a_node_without_a_file_has_the_kubelets_thresholds() -> None:
     assert found["imagefs.inodesFree"] == Amount(share=0.05)
 
 
-def test_fields_are_read_in_kubernetes_spelling() -> None:
+def test_fields_are_parsed_under_their_kubernetes_names() -> None:
     tree = {
         **HEAD,
         "maxPods": 30,
@@ -37,8 +37,8 @@ def test_fields_are_read_in_kubernetes_spelling() -> None:
         "kubeReserved": {"cpu": "100m"},
         "readOnlyPort": 10255,
     }
-    settings, idle = settings_of(tree)
-    assert idle == ("readOnlyPort",)
+    settings, ignored = settings_of(tree)
+    assert ignored == ("readOnlyPort",)
     assert (settings.max_pods, settings.container_log_max_size) == (30, 1 << 20)
     assert (settings.image_gc_high, settings.image_gc_age_min) == (90, 300.0)
     assert settings.cpu_quota_period == 0.01
@@ -49,7 +49,7 @@ def test_fields_are_read_in_kubernetes_spelling() -> None:
     )
 
 
-def test_a_threshold_of_zero_percent_is_none() -> None:
+def test_zero_percent_disables_a_threshold() -> None:
     hard = {"nodefs.available": "0%"}
     assert settings_of({**HEAD, "evictionHard": hard})[0].thresholds() == ()
     merged, _ = settings_of({**HEAD, "evictionHard": hard, "mergeDefaultEvictionSettings": True})
@@ -58,7 +58,7 @@ def test_a_threshold_of_zero_percent_is_none() -> None:
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({"kind": "Pod"}, "kind: must be KubeletConfiguration, got 'Pod'"),
         ({"maxPod": 3}, "maxPod: unknown field"),
@@ -81,18 +81,18 @@ def test_a_threshold_of_zero_percent_is_none() -> None:
         ),
     ],
 )
-def test_what_is_wrong_is_refused_by_name(fields: dict[str, object], told: str) -> None:
-    with pytest.raises(ValueError, match=f"^{re.escape(told)}"):
+def test_invalid_field_is_rejected_by_name(fields: dict[str, object], message: str) -> None:
+    with pytest.raises(ValueError, match=f"^{re.escape(message)}"):
         settings_of({**HEAD, **fields})
 
 
 @pytest.mark.parametrize("tree", [None, [], "maxPods: 3"])
-def test_what_is_no_object_is_refused(tree: object) -> None:
+def test_non_object_configuration_is_rejected(tree: object) -> None:
     with pytest.raises(ValueError, match="expected a KubeletConfiguration"):
         settings_of(tree)
 
 
-def test_a_file_is_read_or_refused_with_its_name(tmp_path: Path) -> None:
+def test_config_file_is_read_and_errors_name_the_file(tmp_path: Path) -> None:
     file = tmp_path / "kubelet.yaml"
     file.write_text(
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 7\n"
@@ -112,7 +112,7 @@ def test_a_file_is_read_or_refused_with_its_name(tmp_path: Path) -> None:
         read(tmp_path / "missing")
 
 
-def test_flags_win_over_the_file_which_wins_over_their_defaults() -> None:
+def test_flags_override_the_file_which_overrides_the_defaults() -> None:
     tree = {
         **HEAD,
         "registerWithTaints": [{"key": "gpu", "value": "yes", "effect": "NoSchedule"}],
@@ -122,8 +122,8 @@ def test_flags_win_over_the_file_which_wins_over_their_defaults() -> None:
         "providerID": "x://1",
         "registerNode": False,
     }
-    settings, idle = settings_of(tree)
-    assert idle == ()
+    settings, ignored = settings_of(tree)
+    assert ignored == ()
     found = overlaid(Config(cluster_domain="mine.org", pod_cidr="10.0.0.0/24"), settings)
     assert found == Config(
         cluster_domain="mine.org",

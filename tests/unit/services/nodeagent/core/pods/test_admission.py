@@ -17,7 +17,7 @@ def pod(phase: str = "Pending", **port: Any) -> Pod:
 
 
 @pytest.mark.parametrize(
-    ("other", "is_refused"),
+    ("other", "is_rejected"),
     [
         (pod(hostPort=81), True),
         (pod(hostPort=81, hostIP="10.0.0.1"), True),
@@ -27,9 +27,9 @@ def pod(phase: str = "Pending", **port: Any) -> Pod:
         (pod(), False),
     ],
 )
-def test_conflicting_host_port_is_rejected(other: Pod, is_refused: bool) -> None:
+def test_conflicting_host_port_is_rejected(other: Pod, is_rejected: bool) -> None:
     refusal = admission.refusal(pod(hostPort=81), [pod(), other])
-    assert (refusal is not None) == is_refused
+    assert (refusal is not None) == is_rejected
     if refusal is not None:
         assert refusal.reason == "NodePorts"
 
@@ -67,7 +67,7 @@ def test_unsafe_sysctls_must_be_allowed_by_the_node() -> None:
 def test_strict_supplemental_groups_policy_needs_runtime_support() -> None:
     strict = requesting(securityContext={"supplementalGroupsPolicy": "Strict"})
     assert rejection(strict) == ""
-    assert rejection(strict, keeps_strict_groups=False) == (
+    assert rejection(strict, supports_strict_groups=False) == (
         "SupplementalGroupsPolicyNotSupported: SupplementalGroupsPolicy=Strict is not supported in"
         " this node"
     )

@@ -116,7 +116,7 @@ def test_terminal_pod_releases_its_network_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("policy", "own", "probe", "grace_s", "more"),
+    ("policy", "overrides", "probe", "grace_s", "suffix"),
     [
         ("Always", {}, {}, 4, ", will be restarted"),
         ("Always", {}, {"terminationGracePeriodSeconds": 9}, 9, ", will be restarted"),
@@ -125,12 +125,12 @@ def test_terminal_pod_releases_its_network_once() -> None:
     ],
 )
 def test_a_container_that_fails_its_liveness_probe_is_stopped(
-    policy: str, own: Any, probe: Any, grace_s: int, more: str
+    policy: str, overrides: Any, probe: Any, grace_s: int, suffix: str
 ) -> None:
-    main = {"name": "main", "image": "i", "livenessProbe": probe} | own
+    main = {"name": "main", "image": "i", "livenessProbe": probe} | overrides
     subject = pod(terminationGracePeriodSeconds=4, containers=[main], restartPolicy=policy)
     health = {"main": Health(started=True, ready=False, failed=Kind.LIVENESS)}
-    message = f"Container main failed liveness probe{more}"
+    message = f"Container main failed liveness probe{suffix}"
     assert decide(inputs_of(subject, run(), health=health)).steps == (
         StopContainer("main", grace_s, message),
     )

@@ -67,7 +67,7 @@ def test_read_only_pvc_is_mounted_read_only(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "why"),
+    ("found", "message"),
     [
         (References(claims={"data": None}), 'persistentvolumeclaims "data" not found'),
         (references(phase="Pending"), "error processing PVC default/data: PVC is not bound"),
@@ -76,10 +76,12 @@ def test_read_only_pvc_is_mounted_read_only(tmp_path: Path) -> None:
         (references(local=None), 'SetUp failed for volume "pv" : no volume plugin matched'),
     ],
 )
-def test_unmountable_pvc_raises_not_mounted_with_the_reason(found: References, why: str) -> None:
+def test_unmountable_pvc_raises_not_mounted_with_the_reason(
+    found: References, message: str
+) -> None:
     with pytest.raises(NotMounted) as caught:
         list(contents(pod(), found, "", ""))
-    assert why in str(caught.value)
+    assert message in str(caught.value)
 
 
 def test_pvc_resolves_to_a_local_nfs_or_csi_volume() -> None:

@@ -21,10 +21,10 @@ def parse(data: bytes, chunk_size: int, *, tty: bool) -> list[LogLine]:
     return found + list(parser.end())
 
 
-@pytest.mark.parametrize("cut", [1, 7, 1000])
-def test_frames_keep_their_stream_and_partial_lines(cut: int) -> None:
+@pytest.mark.parametrize("chunk_size", [1, 7, 1000])
+def test_frames_keep_their_stream_and_partial_lines(chunk_size: int) -> None:
     data = frame(1, b"a b\n") + frame(2, b"\xff\n") + frame(1, b"begun ") + frame(1, b"ended\n")
-    assert parse(data, cut, tty=False) == [
+    assert parse(data, chunk_size, tty=False) == [
         LogLine(STAMP, "stdout", b"a b\n"),
         LogLine(STAMP, "stderr", b"\xff\n"),
         LogLine(STAMP, "stdout", b"begun "),
@@ -32,19 +32,19 @@ def test_frames_keep_their_stream_and_partial_lines(cut: int) -> None:
     ]
 
 
-@pytest.mark.parametrize("cut", [1, 7, 1000])
-def test_tty_output_is_split_into_lines_and_a_final_partial_line(cut: int) -> None:
+@pytest.mark.parametrize("chunk_size", [1, 7, 1000])
+def test_tty_output_is_split_into_lines_and_a_final_partial_line(chunk_size: int) -> None:
     data = b"".join(STAMP.encode() + b" " + text for text in (b"a\r\n", b"\r\n", b"$ "))
-    texts = [line.text for line in parse(data, cut, tty=True)]
+    texts = [line.text for line in parse(data, chunk_size, tty=True)]
     assert texts == [b"a\r\n", b"\r\n", b"$ "]
 
 
-@pytest.mark.parametrize("cut", [1000, 100_000])
+@pytest.mark.parametrize("chunk_size", [1000, 100_000])
 @pytest.mark.parametrize("size", [16384, 16385, 40_000])
-def test_long_tty_line_is_split_into_parts(cut: int, size: int) -> None:
+def test_long_tty_line_is_split_into_parts(chunk_size: int, size: int) -> None:
     text = b"x" * size + b"\r\n"
     parts = [text[offset : offset + 16384] for offset in range(0, len(text), 16384)]
     data = b"".join(STAMP.encode() + b" " + part for part in (*parts, b"y\r\n"))
-    found = parse(data, cut, tty=True)
+    found = parse(data, chunk_size, tty=True)
     assert [line.text for line in found] == [*parts, b"y\r\n"]
     assert {line.time for line in found} == {STAMP}

@@ -24,7 +24,7 @@ from tests.support.builders import pod_tree
 
 
 @pytest.mark.parametrize(
-    ("security", "left"),
+    ("security", "granted"),
     [
         (Security(), DEFAULT),
         (Security(add=("NET_ADMIN",), drop=("KILL",)), DEFAULT - {"KILL"} | {"NET_ADMIN"}),
@@ -34,9 +34,9 @@ from tests.support.builders import pod_tree
     ],
 )
 def test_dropped_capabilities_take_precedence_over_added_ones(
-    security: Security, left: set[str]
+    security: Security, granted: set[str]
 ) -> None:
-    assert capabilities(security) == left
+    assert capabilities(security) == granted
 
 
 def test_unknown_capability_is_named_in_the_error() -> None:
@@ -58,15 +58,15 @@ def test_default_seccomp_filter_is_smaller_with_more_capabilities() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ("{", "not a seccomp profile"),
         ("[]", "not a seccomp profile"),
         ('{"defaultAction": "SCMP_ACT_NOTIFY"}', "action SCMP_ACT_NOTIFY is not supported"),
     ],
 )
-def test_invalid_seccomp_profile_raises_a_descriptive_error(text: str, why: str) -> None:
-    with pytest.raises(ValueError, match=why):
+def test_invalid_seccomp_profile_raises_a_descriptive_error(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         compiled(text, frozenset())
 
 
