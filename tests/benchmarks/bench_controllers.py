@@ -23,17 +23,17 @@ import uvloop
 from bench_apiserver import cpu_s
 from controller_load import (
     NAMESPACE,
-    Place,
+    BenchEnv,
     Start,
-    ours,
-    ours_in_a_hurry,
-    place,
-    played_node,
+    bench_env,
+    fake_node,
+    kube_controller_manager,
+    pybernetes_controller,
+    pybernetes_controller_with_many_workers,
+    run_concurrently,
     running,
     settled,
     template,
-    theirs,
-    together,
 )
 
 from pybernetes.api.apps_v1 import ReplicaSet, StatefulSet
@@ -56,7 +56,7 @@ SELECTOR = {"matchLabels": {"app": "bench"}}
 
 
 async def create_and_wait(
-    env: Place, kind: type[T], tree: Json, done: Callable[[T], object]
+    env: BenchEnv, kind: type[T], tree: Json, done: Callable[[T], object]
 ) -> tuple[float, T]:
     """Create an object; return the seconds until `done` holds, and the object at that time."""
     async with env.events(kind) as events:
@@ -78,10 +78,10 @@ def is_complete(found: Job) -> bool:
     return found.status.completion_time is not None
 
 
-async def run_job(env: Place, start: Start) -> tuple[float, float]:
+async def run_job(env: BenchEnv, start: Start) -> tuple[float, float]:
     """Run a Job of many short pods, after a warm-up Job shows that the controller is up."""
     with running(env, start, "job-controller") as (pid, _):
-        async with played_node(env, completes=True):
+        async with fake_node(env, completes=True):
             await create_and_wait(env, Job, job("first"), is_complete)
             before_s = cpu_s(pid)
             tree = job("many", completions=PODS, parallelism=PARALLELISM)
@@ -98,10 +98,10 @@ def statefulset(name: str, replicas: int) -> Json:
     return {"metadata": {"name": name}, "spec": {**spec, "template": pods}}
 
 
-async def run_statefulset(env: Place, start: Start) -> tuple[float, float]:
+async def run_statefulset(env: BenchEnv, start: Start) -> tuple[float, float]:
     """Start the pods of an OrderedReady StatefulSet."""
     with running(env, start, "statefulset-controller") as (pid, _):
-        async with played_node(env, completes=False):
+        async with fake_node(env, completes=False):
             await create_and_wait(
                 env, StatefulSet, statefulset("first", 1), lambda obj: has_ready(obj, 1)
             )
@@ -128,12 +128,12 @@ def cronjob(name: str, **spec: Any) -> Json:
     }
 
 
-async def run_cronjobs(env: Place, start: Start) -> tuple[float, float]:
+async def run_cronjobs(env: BenchEnv, start: Start) -> tuple[float, float]:
     """Start the controller with many overdue CronJobs; time the first Job to the last."""
     names = [f"cron-{number}" for number in range(CRONJOBS)]
     await env.fill(CronJob, (cronjob(name, concurrencyPolicy="Forbid") for name in names))
     last = {"lastScheduleTime": timestamps.format(datetime.now(UTC) - timedelta(seconds=90))}
-    await together(
+    await run_concurrently(
         env.client.patch(CronJob, name, {"status": last}, NAMESPACE, subresource="status")
         for name in names
     )
@@ -157,7 +157,7 @@ def replicaset(name: str) -> Json:
     return {"metadata": {"name": name}, "spec": spec}
 
 
-async def run_idle(env: Place, start: Start) -> tuple[float, float]:
+async def run_idle(env: BenchEnv, start: Start) -> tuple[float, float]:
     """Run all controllers on an idle cluster; return memory in MiB and CPU seconds."""
     with running(env, start, "*") as (pid, _):
         await create_and_wait(
@@ -169,7 +169,7 @@ async def run_idle(env: Place, start: Start) -> tuple[float, float]:
         return memory_mib(pid), cpu_s(pid) - before_s
 
 
-SCENARIOS: dict[str, tuple[str, Callable[[Place, Start], Coroutine[Any, Any, Any]]]] = {
+SCENARIOS: dict[str, tuple[str, Callable[[BenchEnv, Start], Coroutine[Any, Any, Any]]]] = {
     "job": (f"a Job of {PODS:,} pods, {PARALLELISM} at once", run_job),
     "statefulset": (f"a StatefulSet of {ORDINALS}, in order", run_statefulset),
     "cronjob": (f"the Jobs of {CRONJOBS} CronJobs that are due", run_cronjobs),
@@ -184,7 +184,7 @@ async def compare(scratch: Path, name: str, controllers: Mapping[str, Start], tu
     found: dict[str, list[tuple[float, float]]] = {label: [] for label in controllers}
     for turn in range(turns):
         for label, start in controllers.items():
-            async with place(scratch / f"{name}-{label}-{turn}") as env:
+            async with bench_env(scratch / f"{name}-{label}-{turn}") as env:
                 found[label].append(await run(env, start))
     medians = {
         label: [statistics.median(each) for each in zip(*figures, strict=True)]
@@ -223,13 +223,13 @@ IDLE: dict[str, tuple[type[Kind], Callable[[str], Json]]] = {
 async def change(scratch: Path, kind_name: str) -> None:
     """Print the controllers' CPU time per change, with few and with many objects of a kind."""
     kind, make = IDLE[kind_name]
-    async with place(scratch / kind_name) as env:
+    async with bench_env(scratch / kind_name) as env:
         summary, count = [], 0
         for size in (FEW, MANY):
             names = [f"idle-{number}" for number in range(count, size)]
             await env.fill(kind, map(make, names))
             count = size
-            with running(env, ours_in_a_hurry, "*") as (pid, port):
+            with running(env, pybernetes_controller_with_many_workers, "*") as (pid, port):
                 await settled(env, port)
                 costs_us = []
                 for turn in range(1 + CHANGE_TURNS):
@@ -244,14 +244,14 @@ async def change(scratch: Path, kind_name: str) -> None:
     )
 
 
-async def change_some(env: Place, kind: type[Kind], text: str) -> None:
+async def change_some(env: BenchEnv, kind: type[Kind], text: str) -> None:
     """Annotate some objects to trigger their reconciliation."""
 
     def patch(number: int) -> Coroutine[Any, Any, Kind]:
         tree = {"metadata": {"annotations": {"changed": f"{text}-{number}"}}}
         return env.client.patch(kind, f"idle-{number % FEW}", tree, NAMESPACE)
 
-    await together(map(patch, range(CHANGES)))
+    await run_concurrently(map(patch, range(CHANGES)))
 
 
 async def main() -> None:
@@ -262,9 +262,9 @@ async def main() -> None:
     )
     parser.add_argument("--quick", action="store_true", help="one turn")
     args = parser.parse_args()
-    controllers: dict[str, Start] = {"ours": ours}
+    controllers: dict[str, Start] = {"ours": pybernetes_controller}
     if args.kube_controller_manager:
-        controllers["Kubernetes'"] = theirs(args.kube_controller_manager)
+        controllers["Kubernetes'"] = kube_controller_manager(args.kube_controller_manager)
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as scratch:
         for name in args.only.split(","):

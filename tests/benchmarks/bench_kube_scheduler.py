@@ -20,7 +20,7 @@ from pathlib import Path
 import uvloop
 import yaml
 from bench_apiserver import cpu_s
-from controller_load import NAMESPACE, Place, place, together
+from controller_load import NAMESPACE, BenchEnv, bench_env, run_concurrently
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
@@ -34,7 +34,7 @@ ZONES = 3
 GROUP = 100
 """Pods per application."""
 
-Start = Callable[[Place], list[str]]
+Start = Callable[[BenchEnv], list[str]]
 """Returns a scheduler's command line."""
 
 
@@ -78,7 +78,7 @@ def node(number: int) -> Json:
     return node_tree(name, labels={HOST: name, ZONE: f"zone-{number % ZONES}"})
 
 
-def pybernetes_scheduler(env: Place) -> list[str]:
+def pybernetes_scheduler(env: BenchEnv) -> list[str]:
     """Return the command line of the Pybernetes scheduler."""
     tls = env.server.certificates["kube-apiserver"]
     return [
@@ -92,15 +92,15 @@ def pybernetes_scheduler(env: Place) -> list[str]:
 def kube_scheduler(program: str) -> Start:
     """Return a launcher for kube-scheduler, without its default limit of 50 QPS."""
 
-    def start(place: Place) -> list[str]:
-        kubeconfig = place.server.environment()["KUBECONFIG"]
+    def start(env: BenchEnv) -> list[str]:
+        kubeconfig = env.server.environment()["KUBECONFIG"]
         settings = {
             "apiVersion": "kubescheduler.config.k8s.io/v1",
             "kind": "KubeSchedulerConfiguration",
             "leaderElection": {"leaderElect": False},
             "clientConnection": {"kubeconfig": kubeconfig, "qps": 100_000, "burst": 100_000},
         }
-        file = place.directory / "scheduler.yaml"
+        file = env.directory / "scheduler.yaml"
         file.write_text(yaml.safe_dump(settings))
         return [program, f"--config={file}", "--secure-port=0"]
 
@@ -108,7 +108,7 @@ def kube_scheduler(program: str) -> Start:
 
 
 @contextmanager
-def running(env: Place, start: Start) -> Iterator[int]:
+def running(env: BenchEnv, start: Start) -> Iterator[int]:
     """Run a scheduler for the duration of the context; yield its pid."""
     command = start(env)
     with (env.directory / "scheduler.log").open("wb") as log:
@@ -123,10 +123,12 @@ def running(env: Place, start: Start) -> Iterator[int]:
 async def measure(start: Start, pod: Callable[[int], Json], nodes: int, pods: int) -> float:
     """Print a scheduler's measurements; return its throughput in pods per second."""
     with tempfile.TemporaryDirectory() as directory:
-        async with place(Path(directory) / "api") as env:
-            await together(env.client.create(Node, node(each)) for each in range(nodes))
+        async with bench_env(Path(directory) / "api") as env:
+            await run_concurrently(env.client.create(Node, node(each)) for each in range(nodes))
             ready = {"spec": {"taints": []}}  # remove the not-ready taint, as a controller would
-            await together(env.client.patch(Node, f"node-{each}", ready) for each in range(nodes))
+            await run_concurrently(
+                env.client.patch(Node, f"node-{each}", ready) for each in range(nodes)
+            )
             await env.fill(Pod, (pod(each) for each in range(pods)))
             async with env.events(Pod) as events:
                 with running(env, start) as pid:

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import uvloop
-from scale_load import NAMESPACE, Used, deployment, fill, restarted, rolled_out
+from scale_load import NAMESPACE, CpuUsage, deployment, fill, restarted, rolled_out
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
@@ -55,9 +55,9 @@ async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
             report(f"{preloaded:,} pods that run are known to all", started_s)
         await work(cluster, client, pods)
         await settled(cluster)
-        used = Used.now(cluster)
+        used = CpuUsage.now(cluster)
         await asyncio.sleep(IDLE_S)
-        print(f"idle, CPU in a second: {Used.now(cluster).since(used, each=IDLE_S)}")
+        print(f"idle, CPU in a second: {CpuUsage.now(cluster).since(used, each=IDLE_S)}")
     memory = cluster.memory_mib()
     summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
     print(f"memory MiB: {summary}; in all {sum(memory.values()):.0f}", flush=True)
@@ -65,17 +65,17 @@ async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
 
 async def work(cluster: LocalCluster, client: ObjectsClient, pods: int) -> None:
     """Create a Deployment and restart it with a rolling update."""
-    used, started_s = Used.now(cluster), time.perf_counter()
+    used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
     rate = pods / (time.perf_counter() - started_s)
     report(f"{pods:,} pods from created to Running ({rate:.0f}/s)", started_s)
-    print(f"CPU for each: {Used.now(cluster).since(used, each=pods)}", flush=True)
-    used, started_s = Used.now(cluster), time.perf_counter()
+    print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
+    used, started_s = CpuUsage.now(cluster), time.perf_counter()
     await client.patch(Deployment, "web", restarted("now"), NAMESPACE)
     await rolled_out(client, "web")
     report("rolled over", started_s)
-    print(f"CPU for each: {Used.now(cluster).since(used, each=pods)}", flush=True)
+    print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
 
 
 async def settled(cluster: LocalCluster) -> None:

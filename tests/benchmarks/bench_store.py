@@ -24,7 +24,7 @@ from typing import Any
 
 import store_load as load
 import uvloop
-from store_load import Figure, Servers
+from store_load import Measurement, Servers
 
 from pybernetes.cluster.ports import free_port
 from tests.support import interpreter
@@ -114,7 +114,7 @@ class Section:
     """One benchmark scenario."""
 
     title: str
-    measure: Callable[[Servers, int, bool], Coroutine[Any, Any, Figure]]
+    measure: Callable[[Servers, int, bool], Coroutine[Any, Any, Measurement]]
     clients: tuple[int, ...]
     members: tuple[int, ...] = (1, 3)
     rounds: int = ROUNDS
@@ -139,7 +139,7 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
     """Measure the servers in turn; print each one's best result and the ratio to etcd."""
     section = SECTIONS[name]
     for clients in section.clients:
-        best: dict[str, Figure] = {}
+        best: dict[str, Measurement] = {}
         for _ in range(rounds or (1 if quick else section.rounds)):
             for server in servers:
                 figure = uvloop.run(section.measure(server, clients, quick))

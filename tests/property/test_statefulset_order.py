@@ -14,7 +14,7 @@ from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.services.controller.core import pods
-from pybernetes.services.controller.core.workloads import hievents
+from pybernetes.services.controller.core.workloads import history
 from tests.support.controller_world import ROUNDS_MAX, World
 
 from .test_statefulset_convergence import db, image, world_of
@@ -116,7 +116,7 @@ def checked_round(world: World) -> int:
     found = world.round()
     owner = world.one(StatefulSet, "db")
     checker = OrderChecker(
-        owner, image_of(hievents.template_of(current)) if current else image_of(owner.spec)
+        owner, image_of(history.template_of(current)) if current else image_of(owner.spec)
     )
     steps = [pods_at(world, revision) for revision in range(first, world.revision + 1)]
     gone = {

@@ -108,7 +108,7 @@ def leaked_resources(settings: Config) -> list[str]:
 def _cgroups(settings: Config) -> list[str]:
     groups = open_groups(settings, Settings())
     found = [f"control group of {uid}" for uid in groups.uids()]
-    groups.leave()  # `open_groups` creates the root cgroup
+    groups.release()  # `open_groups` creates the root cgroup
     return found
 
 

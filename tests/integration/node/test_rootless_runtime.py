@@ -29,7 +29,7 @@ async def story(directory):
         read_only = [BoundMount(str(volume), "/etc/ssl/own", read_only=True)]
         careful = Security(seccomp=RUNTIME_DEFAULT, read_only_root=True)
         as_root = await bench.run(TELL, mounts=[BoundMount(str(volume), "/etc/ssl/own")])
-        await bench.until_it_speaks(
+        await bench.start_until_output(
             "echo ready; exec sleep 100", mounts=read_only, user=1000, group=7, security=careful
         )
         command = await bench.command(TELL)

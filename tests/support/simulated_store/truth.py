@@ -1,8 +1,8 @@
 """The reference model of a simulated cluster, and its invariants.
 
 Each committed entry is taken from the first member that applies it and is applied to a reference
-state, which gives the authoritative hitrace. All other members must apply the same entries, and
-clients must observe only that hitrace.
+state, which gives the authoritative history. All other members must apply the same entries, and
+clients must observe only that history.
 """
 
 import random
@@ -52,7 +52,7 @@ class Violation(AssertionError):
 
 @dataclass(slots=True)
 class Truth:
-    """The authoritative hitrace of a run."""
+    """The authoritative history of a run."""
 
     rng: random.Random
     medium_of: Callable[[str], Medium]
@@ -60,7 +60,7 @@ class Truth:
     trace: Callable[[str], None]
     now_s: Callable[[], float]
     state: State
-    """The reference state after all entries, with its full hitrace."""
+    """The reference state after all entries, with its full history."""
 
     entries: list[tuple[int, int]] = field(default_factory=list)
     """Term and checksum of each committed entry, from the first one on."""
@@ -225,9 +225,9 @@ class Truth:
 
 
 def digest(state: State, since: int = 0) -> int:
-    """Return a checksum of a state's keys, leases and hitrace from a revision on.
+    """Return a checksum of a state's keys, leases and history from a revision on.
 
-    Earlier hitrace is excluded, because members compact it at different times.
+    Earlier history is excluded, because members compact it at different times.
     """
     mvcc = state.mvcc
     first = max(since, mvcc.compact_revision, FIRST_REVISION + 1)
