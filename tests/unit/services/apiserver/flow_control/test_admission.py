@@ -43,7 +43,7 @@ class FakeServer:
 async def test_a_flood_of_one_user_does_not_stop_others() -> None:
     server = FakeServer(10)
     async with asyncio.TaskGroup() as tasks:
-        flood = [tasks.create_trequest(server.request(EVE)) for _ in range(1000)]
+        flood = [tasks.create_task(server.request(EVE)) for _ in range(1000)]
         await server.run_pending()
         started = len(server.on_started)
         assert 0 < started <= 10
@@ -52,7 +52,7 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
 
         await server.request(NODE, LEASE)
         assert server.on_started[-1] == NODE.name
-        waiting = tasks.create_trequest(server.request(BOB))
+        waiting = tasks.create_task(server.request(BOB))
         await server.run_pending()
         assert not waiting.done()
         flow = server.control.flow_of(EVE, POD)
@@ -71,8 +71,8 @@ async def test_cancelled_request_gives_up_its_place() -> None:
     await server.request(EVE)  # uses a seat borrowed from another level
     async with asyncio.TaskGroup() as tasks:
         cancelled, remaining = (
-            tasks.create_trequest(server.request(EVE)),
-            tasks.create_trequest(server.request(BOB)),
+            tasks.create_task(server.request(EVE)),
+            tasks.create_task(server.request(BOB)),
         )
         await server.run_pending()
         assert flow.level.waiting == 2
