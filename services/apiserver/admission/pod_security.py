@@ -85,7 +85,7 @@ class PodSecurity:
         if trees.text(pod, "spec.runtimeClassName") in self._classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
-        verdict = judge.judge(pod, policy, faults, is_pod=is_pod)
+        verdict = judge.evaluate_pod(pod, policy, faults, is_pod=is_pod)
         for key, text in verdict.annotations.items():
             request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:

@@ -42,7 +42,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
             if common is None:
                 common = await self.common(attributes, checks)
             values, policy = await self.variables(case, attributes, common), case.hook.policy
-            found = await run_decision(partial(policy.judge, values))
+            found = await run_decision(partial(policy.evaluate, values))
             for denial in found.denials:
                 denied += self._apply_actions(case, denial)
             denied += [(case, fault) for fault in found.faults]

@@ -76,7 +76,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
         policy, faults = case.hook.policy, []
         values = await self.variables(case, attributes, common)
         try:
-            if not await run_decision(partial(policy.is_meant, values)):
+            if not await run_decision(partial(policy.matches_conditions, values)):
                 return []
         except Fault as error:
             return [str(error)]

@@ -35,11 +35,11 @@ class Rbac:
 
         Before denying, it waits for the caches to catch up with the store.
         """
-        verdict = self.policy.judge(user, access)
+        verdict = self.policy.authorize(user, access)
         if verdict is not None:
             return verdict
         if await refreshed(self._caches):
-            verdict = self.policy.judge(user, access)
+            verdict = self.policy.authorize(user, access)
             if verdict is not None:
                 return verdict
         faults = self._policy.faults(user, access.namespace)

@@ -100,7 +100,7 @@ class Policy:
             holder.bindings[key] = (new, subject)
             holder.rules = None
 
-    def judge(self, user: Requester, access: Access) -> Verdict | None:
+    def authorize(self, user: Requester, access: Access) -> Verdict | None:
         """Return the allow decision for an access, or None if no role grants it."""
         namespace = access.namespace
         for holders in self._of(user):

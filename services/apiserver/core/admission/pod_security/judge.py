@@ -26,7 +26,7 @@ class Verdict:
     """Audit annotations."""
 
 
-def judge(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -> Verdict:
+def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -> Verdict:
     """Evaluate a pod or a pod template. Templates are never denied, only their pods are."""
     metadata, spec = trees.members(pod, "metadata"), trees.members(pod, "spec")
     verdict = Verdict()

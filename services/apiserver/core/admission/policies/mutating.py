@@ -47,7 +47,7 @@ class MutatingPolicy:
         }
         self.mutations = [_mutation(compiler, each) for each in trees.items(spec, "mutations")]
 
-    def is_meant(self, values: Values) -> bool:
+    def matches_conditions(self, values: Values) -> bool:
         """Return whether the match conditions are met. Raises Fault."""
         run = Run({**values, "namespaceObject": None}, self._variables, CONDITIONS_BUDGET)
         return is_met(self._conditions, run, ignores_faults=self.ignores_faults)

@@ -70,7 +70,7 @@ class ValidatingPolicy:
             for each in trees.items(spec, "auditAnnotations")
         }
 
-    def judge(self, values: Mapping[str, Any]) -> PolicyResult:
+    def evaluate(self, values: Mapping[str, Any]) -> PolicyResult:
         """Evaluate the policy against a request's CEL variables."""
         found = PolicyResult()
         try:

@@ -37,33 +37,33 @@ def test_cluster_role_applies_in_the_scope_of_its_binding() -> None:
     cluster_wide, namespaced = (
         policy(rule("list", "pods"), namespace=place) for place in ("", "a")
     )
-    assert reason(cluster_wide.judge(BOB, LIST_PODS)) == (
+    assert reason(cluster_wide.authorize(BOB, LIST_PODS)) == (
         'RBAC: allowed by ClusterRoleBinding "readers" of ClusterRole "reader" to User "bob"'
     )
-    assert reason(namespaced.judge(BOB, LIST_PODS)) == (
+    assert reason(namespaced.authorize(BOB, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "readers/a" of ClusterRole "reader" to User "bob"'
     )
     all_namespaces = Access(verb="list", resource="pods")
-    assert cluster_wide.judge(BOB, all_namespaces)
-    assert namespaced.judge(BOB, all_namespaces) is None
-    assert namespaced.judge(BOB, Access(verb="list", resource="pods", namespace="b")) is None
-    assert cluster_wide.judge(User("eve", ("dev",)), LIST_PODS) is None
+    assert cluster_wide.authorize(BOB, all_namespaces)
+    assert namespaced.authorize(BOB, all_namespaces) is None
+    assert namespaced.authorize(BOB, Access(verb="list", resource="pods", namespace="b")) is None
+    assert cluster_wide.authorize(User("eve", ("dev",)), LIST_PODS) is None
 
 
 def test_groups_and_service_accounts_can_be_subjects() -> None:
     rbac = Policy()
     rbac.set_role(("a", "reader"), {"rules": [rule("list", "pods")]})
     rbac.set_binding(("a", "devs"), binding("reader", ("Group", "dev"), kind="Role"))
-    assert reason(rbac.judge(BOB, LIST_PODS)) == (
+    assert reason(rbac.authorize(BOB, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "devs/a" of Role "reader" to Group "dev"'
     )
     robot = User("system:serviceaccount:a:robot", service_account_groups("a"))
-    assert rbac.judge(robot, LIST_PODS) is None
+    assert rbac.authorize(robot, LIST_PODS) is None
     rbac.set_binding(("a", "robots"), binding("reader", ("ServiceAccount", "robot"), kind="Role"))
-    assert reason(rbac.judge(robot, LIST_PODS)) == (
+    assert reason(rbac.authorize(robot, LIST_PODS)) == (
         'RBAC: allowed by RoleBinding "robots/a" of Role "reader" to ServiceAccount "robot/a"'
     )
-    assert rbac.judge(User("robot", ()), LIST_PODS) is None
+    assert rbac.authorize(User("robot", ()), LIST_PODS) is None
 
 
 def test_rules_match_resource_names_subresources_and_wildcards() -> None:
@@ -74,7 +74,7 @@ def test_rules_match_resource_names_subresources_and_wildcards() -> None:
         access = Access(
             verb=verb, group=group, resource=resource, subresource=subresource, name=name
         )
-        return policy(rule).judge(BOB, access) is not None
+        return policy(rule).authorize(BOB, access) is not None
 
     named = rule("get", "configmaps", resourceNames=["x"])
     assert may(named, "get", "configmaps", "x")
@@ -92,23 +92,23 @@ def test_non_resource_urls_need_a_cluster_role_binding() -> None:
     rules = rule("get", nonResourceURLs=["/metrics", "/logs/*"])
     for path, expected in (("/metrics", True), ("/metrics/x", False), ("/logs/a/b", True)):
         access = Access(verb="get", path=path)
-        assert (policy(rules).judge(BOB, access) is not None) == expected
-        assert policy(rules, namespace="a").judge(BOB, access) is None
+        assert (policy(rules).authorize(BOB, access) is not None) == expected
+        assert policy(rules, namespace="a").authorize(BOB, access) is None
 
 
 def test_role_and_binding_changes_apply_immediately() -> None:
     rbac = policy(rule("list", "pods"))
-    assert rbac.judge(BOB, LIST_PODS)
+    assert rbac.authorize(BOB, LIST_PODS)
     rbac.set_role(("", "reader"), {"rules": [rule("get", "pods")]})
-    assert rbac.judge(BOB, LIST_PODS) is None
+    assert rbac.authorize(BOB, LIST_PODS) is None
     rbac.set_role(("", "reader"), {"rules": [rule("list", "pods")]})
-    assert rbac.judge(BOB, LIST_PODS)
+    assert rbac.authorize(BOB, LIST_PODS)
     rbac.set_binding(("", "readers"), binding("reader", ("User", "jane")))
-    assert rbac.judge(BOB, LIST_PODS) is None
-    assert rbac.judge(User("jane", ()), LIST_PODS)
+    assert rbac.authorize(BOB, LIST_PODS) is None
+    assert rbac.authorize(User("jane", ()), LIST_PODS)
     rbac.set_binding(("", "readers"), None)
-    assert rbac.judge(User("jane", ()), LIST_PODS) is None
+    assert rbac.authorize(User("jane", ()), LIST_PODS) is None
     rbac.set_binding(("", "readers"), binding("reader", ("User", "bob")))
     rbac.set_role(("", "reader"), None)
-    assert rbac.judge(BOB, LIST_PODS) is None
+    assert rbac.authorize(BOB, LIST_PODS) is None
     assert rbac.faults(BOB, "a") == ['clusterrole.rbac.authorization.k8s.io "reader" not found']

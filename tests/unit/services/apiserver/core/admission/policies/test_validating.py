@@ -24,9 +24,9 @@ MAX_REPLICAS_RULE = "object.spec.replicas <= int(params.data.most)"
 def evaluate(failure: str = "Fail", **spec: Any) -> PolicyResult:
     """Evaluate a policy with this spec and a ConfigMap paramKind."""
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
-    return ValidatingPolicy({"spec": {"paramKind": kind, "failurePolicy": failure, **spec}}).judge(
-        VALUES
-    )
+    return ValidatingPolicy(
+        {"spec": {"paramKind": kind, "failurePolicy": failure, **spec}}
+    ).evaluate(VALUES)
 
 
 @pytest.mark.parametrize(
