@@ -70,12 +70,12 @@ class PodSecurity:
             _annotate_privileged(attributes)
             return
         # lazy import: most namespaces are privileged
-        from ..core.admission.pod_security import judge
+        from ..core.admission.pod_security import enforcement
 
         if (
             is_pod
             and attributes.old
-            and not judge.is_significant_update(attributes.new, attributes.old)
+            and not enforcement.is_significant_update(attributes.new, attributes.old)
         ):
             return
         group_resource = (attributes.resource.group, attributes.resource.plural)
@@ -85,7 +85,7 @@ class PodSecurity:
         if trees.text(pod, "spec.runtimeClassName") in self._classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
-        verdict = judge.evaluate_pod(pod, policy, faults, is_pod=is_pod)
+        verdict = enforcement.evaluate_pod(pod, policy, faults, is_pod=is_pod)
         for key, text in verdict.annotations.items():
             request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:
@@ -140,18 +140,18 @@ class PodSecurity:
 
     async def _warn_of_pods(self, namespace: str, policy: Policy) -> None:
         """Warn about existing pods that violate the new level; they are not evicted."""
-        from ..core.admission.pod_security import judge
+        from ..core.admission.pod_security import enforcement
 
         deadline_s = self._clock.monotonic_s() + CHECK_TIMEOUT_S
         entries = self._objects.of(PODS).select(
             paths.collection(PODS, namespace), Selection(namespace)
         )
-        pods = judge.prioritize_pods(
+        pods = enforcement.prioritize_pods(
             tree
             for tree in (entry.tree() for entry in entries)
             if trees.text(tree, "spec.runtimeClassName") not in self._classes
         )
-        existing, checked = judge.ExistingPodsCheck(namespace, policy.enforce), 0
+        existing, checked = enforcement.ExistingPodsCheck(namespace, policy.enforce), 0
         for pod in pods[:CHECKED_MAX]:
             existing.check(pod)
             checked += 1
