@@ -121,7 +121,10 @@ def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Ov
     kinds = [type_of(value).kind for value in values]
     for overload in overloads:
         expected = [parameter.kind for parameter in overload.parameters]
-        if all(kind == want or want in _ANY for kind, want in zip(kinds, expected, strict=True)):
+        if all(
+            kind == expected_kind or expected_kind in _ANY
+            for kind, expected_kind in zip(kinds, expected, strict=True)
+        ):
             return overload
     raise EvaluationError("no such overload")
 

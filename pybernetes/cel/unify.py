@@ -46,12 +46,12 @@ class Bindings:
             return kind
         return _with(kind, tuple([self.resolved(one, final=final) for one in kind.parameters]))
 
-    def fits(self, given: Iterable[CelType], expected: Iterable[CelType]) -> bool:
+    def fits(self, actual: Iterable[CelType], expected: Iterable[CelType]) -> bool:
         """Return whether the given types are assignable to the expected ones, binding
         parameters.
         """
         self.trail.clear()
-        if all(map(self._fits, given, expected)):
+        if all(map(self._fits, actual, expected)):
             return True
         for name, bound in reversed(self.trail):
             if bound is None:

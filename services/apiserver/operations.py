@@ -187,7 +187,7 @@ class Operations:
         request_body = read(body, media_type, served.type, options.validation)
         if self._reviews.is_review(served.resource):
             decoded = complete(request_body, served.type, options.validation)
-            review = await self._reviews.answer(
+            review = await self._reviews.evaluate(
                 served.resource, target.namespace, decoded.tree, user
             )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)

@@ -45,7 +45,7 @@ class _Signer:
         signer = trees.text(attributes.old, "spec.signerName")
         for name in (signer, f"{signer.partition('/')[0]}/*"):
             access = Access(verb=self.verb, group=GROUP, resource="signers", name=name)
-            if (await self._authorizers.judge(user, access)).allowed:
+            if (await self._authorizers.authorize(user, access)).allowed:
                 return
         why = f'user not permitted to {self.verb} requests with signerName "{signer}"'
         raise errors.forbidden(attributes.resource, attributes.name, why)

@@ -61,7 +61,7 @@ class ResourceClaimStatus:
         """Return why the first access is denied; empty if any of them is allowed."""
         first = ""
         for access in accesses:
-            verdict = await self._authorizers.judge(user, access)
+            verdict = await self._authorizers.authorize(user, access)
             if verdict.allowed:
                 return ""
             first = first or denied(user, access, verdict.reason).message

@@ -88,7 +88,7 @@ class NodeRestriction:
             namespace=write.namespace,
             name=write.name,
         )
-        if (await self._authorizers.judge(user, access)).allowed:
+        if (await self._authorizers.authorize(user, access)).allowed:
             return None
         return (
             f'audience "{audience}" not found in pod spec volume, {user.name} is not authorized to '

@@ -50,7 +50,7 @@ class OwnerReferencesPermissionEnforcement:
                 namespace=attributes.namespace,
                 name=attributes.name,
             )
-            verdict = await self._authorizers.judge(user, access)
+            verdict = await self._authorizers.authorize(user, access)
             if not verdict.allowed:
                 why = "cannot set an ownerRef on a resource you can't delete"
                 raise _forbidden(attributes, f"{why}: {verdict.reason}, <nil>")
@@ -65,10 +65,10 @@ class OwnerReferencesPermissionEnforcement:
         wildcard = Access(
             verb="update", group=ALL, resource=ALL, subresource="finalizers", name=ALL
         )
-        if (await self._authorizers.judge(user, wildcard)).allowed:
+        if (await self._authorizers.authorize(user, wildcard)).allowed:
             return
         for owner in blocking:
-            verdict = await self._authorizers.judge(
+            verdict = await self._authorizers.authorize(
                 user, self._finalizers_access(owner, attributes)
             )
             if not verdict.allowed:

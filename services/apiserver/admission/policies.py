@@ -57,7 +57,7 @@ class ValidatingAdmissionPolicy:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first policy that denies the request."""
-        await self._evaluator.judge(attributes)
+        await self._evaluator.validate(attributes)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""

@@ -66,5 +66,5 @@ class AuthorizerChecks:
             name=check.name,
             path=check.path,
         )
-        verdict = await self._authorizers.judge(user, access)
+        verdict = await self._authorizers.authorize(user, access)
         self._decisions[check] = Decision(verdict.allowed, verdict.reason)

@@ -28,7 +28,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
 
     _make = ValidatingPolicy
 
-    async def judge(self, attributes: Attributes) -> None:
+    async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first denying policy; add warnings and audit annotations."""
         checks = AuthorizerChecks(self.settings.authorizers(), attributes)
         common: Json | None = None

@@ -41,7 +41,7 @@ class RoleEscalation:
             return
         is_binding = "roleRef" in new
         access = _binding(attributes, new) if is_binding else _escalation(attributes)
-        if (await self._authorizers.judge(user, access)).allowed:
+        if (await self._authorizers.authorize(user, access)).allowed:
             return
         refusal = self._refusal(user, attributes, new, old)
         if refusal is not None:

@@ -78,8 +78,8 @@ class LocalServices:
         for name in changes.obsolete:
             await self._registry.delete_if_exists(self._served, "", name, {})
 
-    def _new(self, wanted: Json) -> Json:
-        tree = complete_object(self._served, wanted)
+    def _new(self, desired: Json) -> Json:
+        tree = complete_object(self._served, desired)
         meta.prepare_metadata_for_create(tree, API_SERVICES, "", self._clock.now(), self._ids)
         return tree
 

@@ -69,7 +69,7 @@ class Auditor:
 
     async def check(self, authorizers: Authorizers, user: User, access: Access) -> None:
         """Authorize the request and record the decision. Raises Forbidden."""
-        verdict = await authorizers.judge(user, access)
+        verdict = await authorizers.authorize(user, access)
         self.authorized(verdict.reason, is_allowed=verdict.allowed)
         if not verdict.allowed:
             raise denied(user, access, verdict.reason)

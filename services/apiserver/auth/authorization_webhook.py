@@ -44,7 +44,7 @@ class AuthorizationWebhook:
         self._clock = clock
         self._cache: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
         spec = spec_of(user, access)
         try:
@@ -75,7 +75,7 @@ class AuthorizationWebhook:
                 self._cache.popitem(last=False)
         return verdict
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return an incomplete result: a webhook cannot list its rules."""
         return Permissions(gap="webhook authorizer does not support user rule resolution")
 

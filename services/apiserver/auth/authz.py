@@ -31,11 +31,11 @@ class Permissions:
 class Authorizer(Protocol):
     """One authorization mode, such as RBAC or Node."""
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return allow, deny or no opinion for a user's access."""
         ...
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return a user's rules in a namespace, as far as they can be listed."""
         ...
 
@@ -46,13 +46,13 @@ class Authorizers:
     def __init__(self, chain: Sequence[Authorizer]) -> None:
         self._chain = chain
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return the first allow or deny; if there is none, the access is not allowed."""
         if MASTERS in user.groups:
             return _MASTER
         reasons = []
         for authorizer in self._chain:
-            verdict = await authorizer.judge(user, access)
+            verdict = await authorizer.authorize(user, access)
             if verdict.allowed or verdict.denied:
                 return verdict
             if verdict.reason:
@@ -63,13 +63,13 @@ class Authorizers:
         """Raise Forbidden unless the access is allowed."""
         if MASTERS in user.groups:
             return
-        verdict = await self.judge(user, access)
+        verdict = await self.authorize(user, access)
         if not verdict.allowed:
             raise denied(user, access, verdict.reason)
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return a user's rules in a namespace, without duplicates."""
-        found = [authorizer.held(user, namespace) for authorizer in self._chain]
+        found = [authorizer.rules_for(user, namespace) for authorizer in self._chain]
         gaps = [each.gap for each in found if each.gap]
         return Permissions(
             tuple(dict.fromkeys(grant for each in found for grant in each.grants)),

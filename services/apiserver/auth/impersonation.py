@@ -73,7 +73,7 @@ async def as_service_account(
     if len(pairs) > 1 or header != "impersonate-user" or (account := account_of(name)) is None:
         return None
     access, account_user = _account(name, *account)
-    verdict = await authorizers.judge(user, access)
+    verdict = await authorizers.authorize(user, access)
     return account_user if verdict.allowed else None
 
 
@@ -99,10 +99,10 @@ async def _check_requirement(
 ) -> Forbidden | None:
     if need.refusal:
         return denied(user, need.accesses[0], need.refusal)
-    if need.instead is not None and (await authorizers.judge(user, need.instead)).allowed:
+    if need.instead is not None and (await authorizers.authorize(user, need.instead)).allowed:
         return None
     for access in need.accesses:
-        verdict = await authorizers.judge(user, access)
+        verdict = await authorizers.authorize(user, access)
         if not verdict.allowed:
             return denied(user, access, verdict.reason)
     return None

@@ -30,10 +30,10 @@ class Always:
         self._verdict = Verdict(allows, "" if allows else "Everything is forbidden.")
         self._permissions = Permissions(_EVERYTHING if allows else ())
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         return self._verdict
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         return self._permissions
 
 

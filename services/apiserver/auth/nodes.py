@@ -59,7 +59,7 @@ class Nodes:
             (Feed(caches, kind, self._wake), handle) for kind, handle in handlers.items()
         ]
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         node = name_of(user)
         if node is None:
             return _NO_OPINION
@@ -70,7 +70,7 @@ class Nodes:
             verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
         return verdict
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return no rules: a node's permissions depend on its pods and cannot be listed."""
         gap = "node authorizer does not support user rule resolution"
         return Permissions(gap="" if name_of(user) is None else gap)

@@ -30,7 +30,7 @@ class Rbac:
         self._feeds = {plural: Feed(caches, kind, self._wake) for plural, kind in KINDS.items()}
         self._has_changes = True
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return whether a role grants the access.
 
         Before denying, it waits for the caches to catch up with the store.
@@ -50,7 +50,7 @@ class Rbac:
         """Wait until the caches contain all stored roles and bindings."""
         await refreshed(self._caches)
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         return Permissions(tuple(self.policy.grants(user, namespace)))
 
     @property

@@ -18,8 +18,8 @@ class ReloadedAuthorizers:
         """`read` raises ValueError for an invalid file; at startup that error propagates."""
         self._settings = ReloadedSettings("authorization", file, read, clock)
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
-        return await self._settings.newest().judge(user, access)
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
+        return await self._settings.newest().authorize(user, access)
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
-        return self._settings.newest().held(user, namespace)
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
+        return self._settings.newest().rules_for(user, namespace)

@@ -45,7 +45,7 @@ class Reviews:
         """Return whether a resource is a review."""
         return (resource.group, resource.plural) in _REVIEWS
 
-    async def answer(self, resource: Resource, namespace: str, review: Json, user: User) -> Json:
+    async def evaluate(self, resource: Resource, namespace: str, review: Json, user: User) -> Json:
         """Return the review with its status. Raises Invalid or BadRequest."""
         metadata = review["metadata"] = dict(review.get("metadata") or {})
         meta.match_request_namespace(metadata, resource, namespace)
@@ -84,7 +84,7 @@ class Reviews:
         namespace = trees.text(review, "spec.namespace")
         if not namespace:
             raise BadRequest("no namespace on request")
-        permissions = self._authorizers.held(user, namespace)
+        permissions = self._authorizers.rules_for(user, namespace)
         granted = permissions.grants
         return {
             "resourceRules": [_resource_rule(g) for g in granted if isinstance(g, ResourceGrant)],
@@ -95,7 +95,7 @@ class Reviews:
 
     async def _access_status(self, review: Json, user: User) -> Json:
         access, faults = _access(review)
-        verdict = await self._authorizers.judge(user, access)
+        verdict = await self._authorizers.authorize(user, access)
         status: Json = {"allowed": verdict.allowed}
         if verdict.denied:
             status["denied"] = True

@@ -56,7 +56,7 @@ class Conversions:
         self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
         """Conversions in flight, by cache entry and target version; the event is set when done."""
 
-    async def ask(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
+    async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
         objects, target = missing[0].versions, missing[0].wanted
         first, webhook = missing[0].obj, trees.members(objects.conversion, "webhook")
@@ -115,7 +115,7 @@ async def _convert(
     pending = [(entry, served.form) for entry, _ in missing]
     converter.in_flight.update(dict.fromkeys(pending, done))
     try:
-        await converter.ask([found for _, found in missing], is_list=is_list)
+        await converter.convert([found for _, found in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # caches the result
     except ApiError as error:

@@ -95,7 +95,7 @@ class Documents:
         if "_openapi" in vars(self):  # skip if OpenAPI is not loaded yet
             self._openapi.forget_index()
 
-    async def answer(self, request: Request) -> Response | None:
+    async def respond(self, request: Request) -> Response | None:
         """Return the document at a path; None if there is none."""
         parts = request.path.strip("/").split("/")
         match parts:
@@ -110,7 +110,7 @@ class Documents:
             case ["metrics", "slis"]:
                 return Response(200, await self.health.slis(), METRICS_TYPE, (NO_CACHE,))
             case ["livez" | "readyz" | "healthz", *_]:
-                return await self.health.answer(request.path, request)
+                return await self.health.respond(request.path, request)
             case ["statusz" | "flagz" as page]:
                 return self._zpage(page, request.header("accept"))
             case ["api" | "apis" as top]:
@@ -123,7 +123,7 @@ class Documents:
                 return self._resources(group, version, request)
             case ["openapi", *rest]:
                 swaggers = await self.swaggers() if rest == ["v2"] else {}
-                return await self._openapi.answer(rest, request, swaggers)
+                return await self._openapi.respond(rest, request, swaggers)
         return None
 
     @cached_property
@@ -150,7 +150,7 @@ class Documents:
             document = self._cache.get(
                 f"{top} {kind}", lambda: _encode(build(version), negotiated), kind
             )
-            return document.answer(request, Vary="Accept", Cache_Control="public")
+            return document.respond(request, Vary="Accept", Cache_Control="public")
         if top == "api":
             return self._legacy(
                 "/api", lambda: self._discovery.legacy_versions(self._server_address), request
@@ -177,11 +177,11 @@ class Documents:
             lambda: _encode(build(), negotiated),
             negotiated.media_type,
         )
-        return document.answer(request, Vary="Accept")
+        return document.respond(request, Vary="Accept")
 
     def _plain(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a JSON document, ignoring the Accept header."""
-        return self._cache.get(path, lambda: orjson.dumps(build()), JSON_TYPE).answer(request)
+        return self._cache.get(path, lambda: orjson.dumps(build()), JSON_TYPE).respond(request)
 
     def _roots(self) -> Json:
         return {"paths": sorted(set(self._paths()))}

@@ -101,7 +101,7 @@ class Extension(Proxying):
         """Start TLS with our client certificate."""
         return await tls_pipe.wrap(pipe, self._context, self._host)
 
-    async def ask(self, path: str, method: str = "GET") -> bytes:
+    async def fetch(self, path: str, method: str = "GET") -> bytes:
         """Send a request without a body and return the response body.
 
         Raises the ApiError in an error response.

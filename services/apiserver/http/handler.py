@@ -198,7 +198,7 @@ class Handler:
         if path.subresource in STREAMED and target.subresource in target.served.subresources:
             if request.upgrade and path.subresource in NEEDS_CREATE:  # a websocket has to be a GET
                 await self._authorizers.check(user, replace(route.access, verb="create"))
-            return await self._streams.answer(target, request)
+            return await self._streams.respond(target, request)
         if not verb:
             raise NotFound(NOT_FOUND_TEXT)
         if route.warning:
@@ -264,7 +264,7 @@ class Handler:
         _check_timeout(request.query)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
-        response = self._openid.answer(request) or await self._documents.answer(request)
+        response = self._openid.respond(request) or await self._documents.respond(request)
         if response is not None:
             return response
         match request.path.strip("/").split("/"):

@@ -62,7 +62,7 @@ class Health:
         """Fail readiness, so that load balancers stop sending requests."""
         self._is_stopping = True
 
-    async def answer(self, path: str, request: Request) -> Response | None:
+    async def respond(self, path: str, request: Request) -> Response | None:
         """Serve `livez`, `readyz/etcd` and so on; None if there is no such check."""
         name, _, check = path.strip("/").partition("/")
         names = CHECKS[name]

@@ -62,7 +62,7 @@ class OpenApi:
                 for version in definition.versions:
                     self._custom.pop(root(definition.group, version.name), None)
 
-    async def answer(
+    async def respond(
         self, parts: list[str], request: Request, swaggers: Mapping[str, Json]
     ) -> Response | None:
         """Return the document at `/openapi/<parts>`; None if there is none.
@@ -73,10 +73,10 @@ class OpenApi:
             case ["v2"]:
                 document = self._merged(swaggers).negotiated(request)
                 await asyncio.to_thread(lambda: (document.raw, document.compressed))
-                return document.answer(request, Vary="Accept")
+                return document.respond(request, Vary="Accept")
             case ["v3"]:
                 await asyncio.to_thread(lambda: self._index.raw)
-                return self._index.answer(request)
+                return self._index.respond(request)
             case ["v3", *rest]:
                 return await self._part("/".join(rest), request)
         return None
@@ -99,12 +99,12 @@ class OpenApi:
         await asyncio.to_thread(lambda: (document.raw, found.json.digest))
         digest = request.query.text("hash")
         if not digest:
-            return document.answer(request, Vary="Accept")
+            return document.respond(request, Vary="Accept")
         if digest != found.json.digest:
             location = f"/openapi/v3/{name}?hash={found.json.digest}"
             return Response(301, b"", JSON_TYPE, (("Location", location),))
         # The URL contains the content hash, so the response is immutable.
-        response = document.answer(request, Vary="Accept", Cache_Control="public, immutable")
+        response = document.respond(request, Vary="Accept", Cache_Control="public, immutable")
         expires = ("Expires", timestamps.format_http(self._clock.now() + CACHE_LIFETIME))
         return Response(
             response.status, response.body, response.content_type, (*response.headers, expires)
@@ -115,8 +115,8 @@ class OpenApi:
         added = list(custom_documents.resources(self._served))
         if not added:
             return _Document(partial(openapi_v2.document, self._scheme), "v2")
-        whole = partial(custom_documents.scheme_with, self._scheme, added)
-        return _Document(lambda: openapi_v2.document(whole()), "v2")
+        full_scheme = partial(custom_documents.scheme_with, self._scheme, added)
+        return _Document(lambda: openapi_v2.document(full_scheme()), "v2")
 
     @cached_property
     def _parts(self) -> Mapping[str, "_Document"]:

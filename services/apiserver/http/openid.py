@@ -27,7 +27,7 @@ class OpenId:
         self._issuer = issuer
         self._keys_uri = keys_uri or issuer.rstrip("/") + KEYS
 
-    def answer(self, request: Request) -> Response | None:
+    def respond(self, request: Request) -> Response | None:
         """Return the requested document, or None for any other path."""
         path = request.path.removesuffix("/")
         if path == CONFIGURATION:

@@ -40,7 +40,7 @@ class Document:
         """A hash that changes with the content."""
         return self._known_digest or hashlib.sha512(self.raw).hexdigest().upper()
 
-    def answer(self, request: Request, **headers: str) -> Response:
+    def respond(self, request: Request, **headers: str) -> Response:
         """Return the response to a request; 304 if the client's ETag matches.
 
         `headers` are extra response headers; `_` stands for a hyphen.

@@ -65,7 +65,7 @@ class Streams:
         found = Extensions(self._operations, self._nodes, self._rng, self._tls)
         return await found.find(group, version, user)
 
-    async def answer(self, target: Target, request: Request) -> Answer:
+    async def respond(self, target: Target, request: Request) -> Answer:
         """Return the response for a streaming subresource request."""
         if target.subresource == "proxy":
             await self._operations.connect(

@@ -48,7 +48,7 @@ class Call:
         self.recording = recording
         self.event: Event | None = None
         """Its audit event, if the policy wants one."""
-        self.remarks = request_notes.begin()
+        self.notes = request_notes.begin()
         self.headers: list[tuple[str, str]] = []
         self.release_seats: Callable[[], None] | None = None
         self._context = context
@@ -83,7 +83,7 @@ class Call:
 
     async def send_headers(self, *, always: bool = False) -> None:
         """Send the audit ID and the warnings, once."""
-        warnings = self.remarks.warnings
+        warnings = self.notes.warnings
         if self._has_responded or not (always or warnings or self.headers):
             return
         self._has_responded = True
@@ -147,9 +147,9 @@ class Gate:
         auditor, call = self._auditor, Call(context, self._auditor, recording)
         try:
             if auditor is not None:
-                asked = self._asked(peer, headers, uri())
-                call.event = auditor.begin_event(asked, user, access, access.version)
-                call.headers.append(("audit-id", _printable(asked.audit_id)))
+                info = self._request_info(peer, headers, uri())
+                call.event = auditor.begin_event(info, user, access, access.version)
+                call.headers.append(("audit-id", _printable(info.audit_id)))
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
             call.user = user
             if access.subresource not in STREAMED:
@@ -173,7 +173,7 @@ class Gate:
             recording.end()
             call.release()
             if auditor is not None and call.event is not None:
-                call.event.annotations.update(call.remarks.annotations)
+                call.event.annotations.update(call.notes.annotations)
                 auditor.end()
 
     async def _identify(
@@ -183,9 +183,9 @@ class Gate:
             return await self._callers.identify(peer, headers, None)
         except Unauthorized:
             if self._auditor is not None:
-                asked = self._asked(peer, headers, uri())
+                info = self._request_info(peer, headers, uri())
                 why = "Authentication failed"
-                self._auditor.unauthenticated(asked, access, access.version, why)
+                self._auditor.unauthenticated(info, access, access.version, why)
             raise
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
@@ -194,7 +194,7 @@ class Gate:
         await control.begin(flow, user, access, width)
         return partial(control.end, flow, width)
 
-    def _asked(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
+    def _request_info(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
         address = peer.address.rpartition(":")[0].strip("[]")
         audit_id = headers.get("audit-id") or self._ids.uid()
         return RequestInfo(

@@ -196,7 +196,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 if extension is None or ref.name or ref.subresource:
                     raise
                 path, query = rest_path(ref), self._deletion_query(request, media_type)
-                await extension.ask(f"{path}?{query}" if query else path, "DELETE")
+                await extension.fetch(f"{path}?{query}" if query else path, "DELETE")
             else:
                 await self._operations.delete_collection(
                     target, _selectors(request.selection), body, False, media_type=media_type
@@ -219,7 +219,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             extension = await self._extension(group, version, call.user) if group else None
             if extension is None:
                 raise NotFound(NOT_FOUND_TEXT)
-            body = await extension.ask(request.path)
+            body = await extension.fetch(request.path)
             call.responded(200, body)
             return pb.ObjectReply(object=body)
 
@@ -295,7 +295,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
         call.received(body, is_patch=verb == "patch")
         if warning := deprecation_warning(served):
-            call.remarks.warnings.append(warning)
+            call.notes.warnings.append(warning)
         return Target(served, ref.namespace, ref.name, ref.subresource, call.user)
 
     def _deletion_query(self, request: pb.DeleteCollectionRequest, media_type: str) -> str:
@@ -333,7 +333,7 @@ def _media_type(delete_options: bytes, payload: Payload) -> str:
 
 
 def _reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
-    call.remarks.warnings[:0] = written.warnings
+    call.notes.warnings[:0] = written.warnings
     body = payload.of_json(written.raw)
     call.responded(201 if written.is_new else 200, body)
     return pb.ObjectReply(object=body)

@@ -41,13 +41,13 @@ def access_of_path(target: str) -> tuple[Access, str, str]:
     if not (target.isascii() and target.isprintable()) or " " in target:
         raise BadRequest("path: must be percent-encoded")
     encoded, _, query = target.partition("?")
-    whole = unquote(encoded)
-    path = parse(whole)
+    full = unquote(encoded)
+    path = parse(full)
     if path is None:
-        match whole.strip("/").split("/"):
+        match full.strip("/").split("/"):
             case ["apis", group, version]:
-                return Access(verb="get", path=whole), group, version
-        return Access(verb="get", path=whole), "", ""
+                return Access(verb="get", path=full), group, version
+        return Access(verb="get", path=full), "", ""
     verb = verb_of("GET", path, Query(parse_qsl(query, keep_blank_values=True)))
     place = (path.group, path.version, path.resource, path.namespace, path.name, path.subresource)
     return access_to(verb, *place), path.group, path.version

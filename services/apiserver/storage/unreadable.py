@@ -88,7 +88,9 @@ class UnreadableObjects:
         else:
             prefix, suffix = paths.collection(resource, namespace), f"/{name}" if name else ""
             found = [
-                it for key, it in known.items() if key.startswith(prefix) and key.endswith(suffix)
+                each
+                for key, each in known.items()
+                if key.startswith(prefix) and key.endswith(suffix)
             ]
         if found:
             raise read_error(resource.group, resource.plural, found)

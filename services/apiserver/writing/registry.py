@@ -401,7 +401,7 @@ class Registry:
             if version in pending:
                 return Store(versions.to_storage(pending[version], served))
             current = None if old is None else versions.from_storage(old, served)
-            decision = change.decide(current, review.wanted(current, change.want))
+            decision = change.decide(current, review.desired(current, change.want))
             if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
                 decision = Store(current)
             match decision:

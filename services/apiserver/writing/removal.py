@@ -75,8 +75,8 @@ class UnsafeDeletions:
         await self._caches.fresh()  # the CRD's versions must be current, too
         if await self._is_readable(served, item):
             raise deletion.not_unreadable()
-        answer = await self._etcd.commit(Transaction(guards={key: item.revision}, deletes=[key]))
-        if not isinstance(answer, Committed):
+        response = await self._etcd.commit(Transaction(guards={key: item.revision}, deletes=[key]))
+        if not isinstance(response, Committed):
             raise errors.conflict(resource, name, "the object was modified during its deletion")
         log.warning("unreadable object deleted", key=key, user=user.name if user else "")
         return deletion.success(resource, {"metadata": {"name": name}})

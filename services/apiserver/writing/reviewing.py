@@ -59,7 +59,7 @@ class Review:
 
         return mutate
 
-    def wanted(self, old: Json | None, want: Want) -> Json:
+    def desired(self, old: Json | None, want: Want) -> Json:
         """Return the desired object, after mutating admission."""
         found, self._admitted = self._admitted, None
         return want(old) if found is None else found

@@ -49,7 +49,7 @@ class WebhookConverter(Protocol):
         """Records stored objects that could not be converted."""
         ...
 
-    async def ask(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
+    async def convert(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
         """Call the webhook to convert objects of one CRD to one version."""
         ...
 
@@ -68,7 +68,7 @@ class Unconverted(MissingInput):
 
     async def fetch(self) -> None:
         """Call the conversion webhook."""
-        await self.converter.ask([self])
+        await self.converter.convert([self])
 
 
 class Versions:

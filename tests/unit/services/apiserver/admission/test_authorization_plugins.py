@@ -38,10 +38,10 @@ class Rules:
     def __init__(self, *rules: Json) -> None:
         self._grants = tuple(grants.of_rules(rules))
 
-    async def judge(self, user: Requester, access: Access) -> Verdict:
+    async def authorize(self, user: Requester, access: Access) -> Verdict:
         return Verdict(grants.covers(self._grants, access))
 
-    def held(self, user: Requester, namespace: str) -> Permissions:
+    def rules_for(self, user: Requester, namespace: str) -> Permissions:
         return Permissions(self._grants)
 
 

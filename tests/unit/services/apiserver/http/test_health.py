@@ -27,7 +27,7 @@ async def get(health: Health, path: str, *query: tuple[str, str]) -> Response:
         return b""
 
     request = Request("GET", path, Query(query), {}, empty_body)
-    found = await health.answer(path, request)
+    found = await health.respond(path, request)
     assert found is not None
     return found
 
