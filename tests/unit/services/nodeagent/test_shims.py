@@ -1,4 +1,4 @@
-"""Shims are found by looking at the machine, whoever has started them."""
+"""Shims are discovered through /proc, regardless of which agent started them."""
 
 import json
 import subprocess
@@ -9,13 +9,13 @@ from pybernetes.services.nodeagent.runtime.process.shims import RUN, SHIM, kill_
 
 
 def start(run: Path) -> "subprocess.Popen[bytes]":
-    """Start a process that has the command line of a shim, and only waits."""
+    """Start a sleeping process that has the command line of a shim."""
     run.mkdir(parents=True)
     wait = "import time; print(flush=True); time.sleep(100)"
     command = [sys.executable, "-c", wait, SHIM, RUN, run]
     process = subprocess.Popen(command, stdout=subprocess.PIPE)
     assert process.stdout is not None
-    process.stdout.readline()  # its command line can be read a moment after it was started
+    process.stdout.readline()  # its command line is readable only shortly after the start
     process.stdout.close()
     return process
 

@@ -1,4 +1,4 @@
-"""In which order pods end when their machine shuts down."""
+"""The order in which pods terminate on graceful node shutdown."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""What becomes of the pods of simulated nodes, step by step."""
+"""The lifecycle of simulated pods."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -24,7 +24,7 @@ def pod(**spec: object) -> Pod:
 
 
 def years(pod: Pod, behaviour: Behaviour, changes: int) -> list[tuple[float, PodState]]:
-    """Return what becomes of a pod, and after how many seconds."""
+    """Return a pod's successive states, each with its time in seconds."""
     now, lives = NOW, []
     for _ in range(changes):
         life = advance(pod, behaviour, HERE, now)

@@ -1,4 +1,4 @@
-"""The file of simulated nodes, and annotations beside it."""
+"""The configuration file of simulated nodes, and the pod annotations that override it."""
 
 import re
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""What a node makes of the file of a static pod."""
+"""Static pods and their mirror pods."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What the agent says of a pod with sidecars."""
+"""The status of a pod with sidecars."""
 
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -30,7 +30,7 @@ def run(name: str, *, code: int | None = None) -> ContainerRun:
 
 
 def told(*runs: ContainerRun, health: dict[str, Health] | None = None, **spec: Any) -> Any:
-    """The status of a pod of which there are these runs."""
+    """Return the status of a pod with these runs."""
     it = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR], **spec), Pod)
     observed = Observed(Sandbox("10.0.0.2"), {each.name: (each,) for each in runs})
     seen = Inputs(it, observed, health or {}, {}, NOW)
@@ -74,7 +74,7 @@ def test_a_pod_is_pending_as_long_as_one_of_its_containers_never_ran() -> None:
 
 
 def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
-    """The status that is reported while a plan is still being carried out."""
+    """Return the status that is reported while a plan is in progress."""
     observed = Observed(None, {each.name: (each,) for each in runs})
     return status(Report(Inputs(pod, observed, {}, {}, NOW), Plan(), "10.0.0.1"))
 

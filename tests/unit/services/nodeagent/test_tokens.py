@@ -1,4 +1,4 @@
-"""Tokens of pods are asked for once, renewed in time, and kept while the server is away."""
+"""Service account tokens are cached, refreshed in time, and kept during an API outage."""
 
 from datetime import timedelta
 from typing import Any
@@ -25,7 +25,7 @@ HOUR = TokenKey("", 3600)
 
 
 class FakeIssuer:
-    """Issues numbered tokens, or is away."""
+    """Issues numbered tokens, and can be made unavailable."""
 
     def __init__(self, clock: FakeClock) -> None:
         self._clock = clock

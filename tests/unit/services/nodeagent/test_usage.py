@@ -1,4 +1,4 @@
-"""What is read from /proc, and how two readings become a rate."""
+"""Parsing /proc, and computing CPU rates from two readings."""
 
 import pytest
 

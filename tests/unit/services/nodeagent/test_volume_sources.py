@@ -1,4 +1,4 @@
-"""Whoever changes a ConfigMap or Secret wakes the pods that refer to it, and nobody else."""
+"""A change of a ConfigMap or Secret wakes only the pods that reference it."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,7 +19,7 @@ class _End(Exception):
 
 
 class Bench:
-    """What is followed, and which pods have been woken."""
+    """The watches under test, and the pods that they have woken."""
 
     def __init__(self, fake: FakeObjects, informers: Informers) -> None:
         self.fake = fake

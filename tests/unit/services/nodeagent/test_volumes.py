@@ -1,4 +1,4 @@
-"""The volumes of a pod on disk: what they hold, whose they are, and what containers see of them."""
+"""Pod volumes on disk: their contents, ownership and container mounts."""
 
 import os
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ WORK: dict[str, Any] = {"name": "work", "emptyDir": {}}
 
 
 def pod(container: dict[str, Any] | None = None, **spec: Any) -> Pod:
-    """A pod whose container mounts all volumes, unless it says what it mounts."""
+    """Return a pod whose container mounts all volumes, unless it has its own volumeMounts."""
     names = [each["name"] for each in spec.get("volumes", ())]
     mounted = [{"name": name, "mountPath": f"/{name}"} for name in names]
     each = {"name": "main", "image": "app", "volumeMounts": mounted} | (container or {})
@@ -59,7 +59,7 @@ def held(it: Pod, references: References = OBJECTS) -> list[Content]:
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
-    """Where the volumes of a pod are, and are removed."""
+    """Yield the volume directory of a pod, and remove it afterwards."""
     place = tmp_path / "volumes" / "u"
     yield place
     files.remove(place)
@@ -67,7 +67,7 @@ def root(tmp_path: Path) -> Iterator[Path]:
 
 
 def bind(root: Path, it: Pod, references: References = OBJECTS) -> list[BoundMount]:
-    """Return what the pod's container sees."""
+    """Return the bind mounts of the pod's container."""
     found = held(it, references)
     wanted = mounts(it.spec.containers[0], {}, found)
     return files.bind(root, "main", wanted, files.prepare(root, found))
