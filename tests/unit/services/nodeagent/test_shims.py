@@ -20,7 +20,7 @@ def start(run: Path) -> "subprocess.Popen[bytes]":
     return process
 
 
-async def test_only_those_whose_program_does_not_run_are_ended(tmp_path: Path) -> None:
+async def test_only_shims_without_a_started_container_are_killed(tmp_path: Path) -> None:
     runs = [tmp_path / "pods" / uid / "containers" / "main" / "0" for uid in "ab"]
     elsewhere = tmp_path / "other" / "0"
     started = {run: start(run) for run in (*runs, elsewhere)}

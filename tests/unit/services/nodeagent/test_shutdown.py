@@ -24,34 +24,34 @@ def pods(**priorities: int) -> list[Pod]:
     ]
 
 
-def test_pods_that_others_need_end_last() -> None:
-    set_ = periods_of(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
-    assert set_ == (Period(0, 20), Period(2_000_000_000, 10))
-    found = groups(set_, pods(dns=2_000_000_000, web=0, batch=-10, api=1000))
+def test_critical_pods_terminate_last() -> None:
+    configured = periods_of(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
+    assert configured == (Period(0, 20), Period(2_000_000_000, 10))
+    found = groups(configured, pods(dns=2_000_000_000, web=0, batch=-10, api=1000))
     assert [(each.seconds, [pod.metadata.name for pod in each.pods]) for each in found] == [
         (20, ["web", "batch", "api"]),
         (10, ["dns"]),
     ]
 
 
-def test_periods_may_be_set_for_each_priority() -> None:
-    given = [(1000, 5), (0, 60), (10_000, 10)]
+def test_grace_periods_can_be_set_by_pod_priority() -> None:
+    values = [(1000, 5), (0, 60), (10_000, 10)]
     names = ("priority", "shutdownGracePeriodSeconds")
-    listed = [dict(zip(names, each, strict=True)) for each in given]
-    set_ = periods_of(shutdownGracePeriodByPodPriority=listed)
-    found = groups(set_, pods(high=99_999, middle=9_999, edge=10_000))
+    entries = [dict(zip(names, each, strict=True)) for each in values]
+    configured = periods_of(shutdownGracePeriodByPodPriority=entries)
+    found = groups(configured, pods(high=99_999, middle=9_999, edge=10_000))
     assert [(each.seconds, [pod.metadata.name for pod in each.pods]) for each in found] == [
         (5, ["middle"]),
         (10, ["high", "edge"]),
     ]
 
 
-def test_without_a_period_pods_are_left_alone() -> None:
+def test_graceful_shutdown_is_disabled_by_default() -> None:
     assert periods_of() == ()
 
 
 @pytest.mark.parametrize(
-    ("fields", "why"),
+    ("fields", "message"),
     [
         ({"shutdownGracePeriod": "1s", "shutdownGracePeriodCriticalPods": "2s"}, "CriticalPods: m"),
         ({"shutdownGracePeriod": "100ms"}, "shutdownGracePeriod: must be either zero"),
@@ -66,13 +66,13 @@ def test_without_a_period_pods_are_left_alone() -> None:
         ),
     ],
 )
-def test_periods_that_make_no_sense_are_refused(fields: dict[str, Any], why: str) -> None:
-    with pytest.raises(ValueError, match=why):
+def test_invalid_grace_periods_are_rejected(fields: dict[str, Any], message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         periods_of(**fields)
 
 
 @pytest.mark.parametrize(("state", "stops"), [("stopping", True), ("running", False)])
-async def test_systemd_says_whether_the_machine_stops(
+async def test_host_shutdown_is_detected_through_systemd(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, stops: bool
 ) -> None:
     assert await is_host_shutting_down("always", tmp_path / "absent")

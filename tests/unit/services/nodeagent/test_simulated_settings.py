@@ -17,12 +17,12 @@ from pybernetes.services.nodeagent.core.simulated.settings import Group, setting
 from pybernetes.services.nodeagent.core.simulated.usage import Loads, PodUsage
 from tests.support.builders import pod_tree
 
-DOCUMENT = Path(__file__).parents[4] / "docs" / "simulation.md"
+DOCUMENT = Path(__file__).parents[6] / "docs" / "simulation.md"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-PLACE = nodes.NodeAddresses("127.32.0.0/24", "127.32.0.1", "127.0.0.1:1")
+ADDRESSES = nodes.NodeAddresses("127.32.0.0/24", "127.32.0.1", "127.0.0.1:1")
 
 
-def does(rules: list[Json], uid: str = "u", **annotations: str) -> Behaviour:
+def behaviour_for(rules: list[Json], uid: str = "u", **annotations: str) -> Behaviour:
     tree = pod_tree(uid=uid, labels={"app": "web"})
     tree["metadata"]["annotations"] = {
         f"simulated.pybernetes.io/{name}": value for name, value in annotations.items()
@@ -40,7 +40,7 @@ def does(rules: list[Json], uid: str = "u", **annotations: str) -> Behaviour:
         ({"nodes": [{"name": "a", "count": 2}, {"name": "b"}]}, 3, {"a": 2, "b": 3}),
     ],
 )
-def test_the_command_line_counts_the_nodes_that_the_file_does_not(
+def test_command_line_count_applies_to_the_group_without_a_count(
     tree: Json, count: int | None, found: dict[str, int]
 ) -> None:
     assert {group.name: group.count for group in settings_of(tree, count).nodes} == found
@@ -65,13 +65,13 @@ def test_the_command_line_counts_the_nodes_that_the_file_does_not(
         ({"silence": "1s"}, "silence: must be a single value, 10s or more"),
     ],
 )
-def test_what_is_wrong_is_named(tree: Json, message: str) -> None:
+def test_invalid_field_is_named_in_the_error(tree: Json, message: str) -> None:
     with pytest.raises(ValueError, match=r".") as error:
         settings_of(tree, None)
     assert str(error.value).startswith(message)
 
 
-def test_the_document_has_every_field_and_a_file_that_can_be_read() -> None:
+def test_documentation_covers_every_field_and_has_a_valid_example() -> None:
     text = DOCUMENT.read_text()
     (example,) = re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
     assert sum(group.count or 0 for group in settings_of(yaml.safe_load(example), 80).nodes) == 100
@@ -79,58 +79,62 @@ def test_the_document_has_every_field_and_a_file_that_can_be_read() -> None:
     assert [field.name for field in fields if f"`{field.name}`" not in text] == []
 
 
-def test_the_first_rule_that_matches_counts_and_annotations_before_it() -> None:
+def test_first_matching_rule_applies_and_annotations_override_it() -> None:
     rules: list[Json] = [
         {"namespace": "other", "exits": 1},
         {"selector": "app=web", "lasts": "1m", "exits": 2, "cpu": "250m"},
         {"exits": 3},
     ]
-    assert does(rules) == Behaviour(lasts_s=60, exit_code=2, cpu=0.25)
-    assert does(rules, exits="0", ready="5s") == Behaviour(lasts_s=60, ready_after_s=5, cpu=0.25)
-    assert does([]) == Behaviour()
+    assert behaviour_for(rules) == Behaviour(lasts_s=60, exit_code=2, cpu=0.25)
+    assert behaviour_for(rules, exits="0", ready="5s") == Behaviour(
+        lasts_s=60, ready_after_s=5, cpu=0.25
+    )
+    assert behaviour_for([]) == Behaviour()
 
 
-def test_each_pod_has_its_own_place_in_a_range() -> None:
-    found = [does([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)]
-    assert found == [does([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)]
+def test_each_pod_gets_a_stable_value_within_a_range() -> None:
+    found = [behaviour_for([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)]
+    assert found == [
+        behaviour_for([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)
+    ]
     assert min(found) < 1.5 < 2.5 < max(found)
 
 
-def test_a_wrong_annotation_keeps_the_pod_from_starting_and_says_why() -> None:
-    reason, message = does([], lasts="5").fails or ("", "")
+def test_invalid_annotation_gives_create_container_config_error() -> None:
+    reason, message = behaviour_for([], lasts="5").fails or ("", "")
     assert reason == "CreateContainerConfigError"
     assert message.startswith("annotation simulated.pybernetes.io/lasts: time: missing unit")
-    _, message = does([], last="5s").fails or ("", "")
+    _, message = behaviour_for([], last="5s").fails or ("", "")
     assert message == "annotation simulated.pybernetes.io/last: there is no such setting"
 
 
 def test_pods_share_the_load_of_their_rule() -> None:
     rules = settings_of({"pods": [{"load": 3}]}, 1).pods
-    sharer, other = PodUsage(("a",), load=0), PodUsage(("a",), cpu=0.5)
+    sharing, other = PodUsage(("a",), load=0), PodUsage(("a",), cpu=0.5)
     loads = Loads(rules, {0: 2, None: 7})
-    assert (loads.cpu(sharer), loads.cpu(other)) == (1.5, 0.5)
+    assert (loads.cpu(sharing), loads.cpu(other)) == (1.5, 0.5)
 
 
-def made(group: Group, index: int, **metadata: Any) -> Node:
-    tree = nodes.new(group, index, PLACE, NOW)
+def new_node(group: Group, index: int, **metadata: Any) -> Node:
+    tree = nodes.new(group, index, ADDRESSES, NOW)
     return msgspec.convert({**tree, "metadata": {**tree["metadata"], **metadata}}, Node)
 
 
-def test_a_new_node_needs_no_correction_and_a_failing_one_says_so() -> None:
+def test_new_node_needs_no_patch_and_a_failing_one_becomes_not_ready() -> None:
     settings = settings_of({}, 5)
     (group,) = settings.nodes
-    assert [*nodes.repair_patches(made(group, 1), settings, PLACE, NOW)] == []
-    annotations = made(group, 1).metadata.annotations
-    failing = made(group, 1, annotations={**annotations, nodes.FAILS: "its disk is full"})
-    ((subresource, patch),) = nodes.repair_patches(failing, settings, PLACE, NOW)
+    assert [*nodes.repair_patches(new_node(group, 1), settings, ADDRESSES, NOW)] == []
+    annotations = new_node(group, 1).metadata.annotations
+    failing = new_node(group, 1, annotations={**annotations, nodes.FAILS: "its disk is full"})
+    ((subresource, patch),) = nodes.repair_patches(failing, settings, ADDRESSES, NOW)
     ready = patch["status"]["conditions"][-1]
     assert (subresource, ready["status"]) == ("status", "False")
     assert ready["message"] == "its disk is full"
 
 
-def test_only_nodes_that_we_made_are_surplus() -> None:
+def test_only_nodes_created_by_the_simulator_are_surplus() -> None:
     settings = settings_of({}, 5)
     (group,) = settings.nodes
-    assert [nodes.is_surplus(made(group, i), settings) for i in (5, 6)] == [False, True]
-    theirs = Node(metadata=made(group, 6).metadata)
-    assert not nodes.is_surplus(theirs, settings)
+    assert [nodes.is_surplus(new_node(group, i), settings) for i in (5, 6)] == [False, True]
+    foreign = Node(metadata=new_node(group, 6).metadata)
+    assert not nodes.is_surplus(foreign, settings)

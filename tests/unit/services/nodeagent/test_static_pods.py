@@ -21,7 +21,7 @@ def tree(container: Any = None, **spec: Any) -> Any:
     }
 
 
-def test_a_static_pod_is_its_nodes_and_bears_its_name() -> None:
+def test_static_pod_is_bound_to_and_named_after_its_node() -> None:
     pod = static_pod(tree(), "/m/web.yaml", "Node-1")
     assert (pod.metadata.name, pod.metadata.namespace) == ("web-node-1", "default")
     assert (pod.spec.node_name, pod.spec.termination_grace_period_seconds) == ("Node-1", 30)
@@ -34,12 +34,12 @@ def test_a_static_pod_is_its_nodes_and_bears_its_name() -> None:
     assert len({each.metadata.uid for each in (pod, *others)}) == 3
 
 
-def test_its_mirror_belongs_to_the_node() -> None:
+def test_mirror_pod_is_owned_by_the_node() -> None:
     pod = static_pod(tree(), "web.yaml", "n")
-    made = mirror_of(pod, Node(metadata=ObjectMeta(name="n", uid="u")))
-    [owner] = made["metadata"]["ownerReferences"]
+    mirror_tree = mirror_of(pod, Node(metadata=ObjectMeta(name="n", uid="u")))
+    [owner] = mirror_tree["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["uid"]) == ("Node", "u")
-    mirror = type(pod)(metadata=ObjectMeta(annotations=made["metadata"]["annotations"]))
+    mirror = type(pod)(metadata=ObjectMeta(annotations=mirror_tree["metadata"]["annotations"]))
     assert (is_static(pod), is_mirror(pod), is_static(mirror), is_mirror(mirror)) == (
         True,
         False,
@@ -51,7 +51,7 @@ def test_its_mirror_belongs_to_the_node() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "why"),
+    ("manifest", "message"),
     [
         ({"kind": "Service"}, "kind Pod"),
         (tree({"imag": "x"}), r'unknown field "spec.containers\[0\].imag"'),
@@ -60,6 +60,6 @@ def test_its_mirror_belongs_to_the_node() -> None:
         (tree({"envFrom": [{"secretRef": {"name": "s"}}]}), "may not reference secrets"),
     ],
 )
-def test_what_cannot_be_is_refused_with_a_reason(given: Any, why: str) -> None:
-    with pytest.raises(ValueError, match=why):
-        static_pod(given, "web.yaml", "n")
+def test_invalid_manifest_is_rejected_with_a_reason(manifest: Any, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        static_pod(manifest, "web.yaml", "n")

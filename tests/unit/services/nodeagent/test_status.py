@@ -29,30 +29,30 @@ def run(name: str, *, code: int | None = None) -> ContainerRun:
     return ContainerRun(name, 0, f"x://{name}", "i", "i", phase, NOW, exit_code=code or 0)
 
 
-def told(*runs: ContainerRun, health: dict[str, Health] | None = None, **spec: Any) -> Any:
+def status_of(*runs: ContainerRun, health: dict[str, Health] | None = None, **spec: Any) -> Any:
     """Return the status of a pod with these runs."""
-    it = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR], **spec), Pod)
+    pod = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR], **spec), Pod)
     observed = Observed(Sandbox("10.0.0.2"), {each.name: (each,) for each in runs})
-    seen = Inputs(it, observed, health or {}, {}, NOW)
-    return status(Report(seen, decide(seen), "10.0.0.1"))
+    inputs = Inputs(pod, observed, health or {}, {}, NOW)
+    return status(Report(inputs, decide(inputs), "10.0.0.1"))
 
 
 @pytest.mark.parametrize("is_ready", [True, False])
-def test_a_pod_is_ready_when_its_sidecars_are(is_ready: bool) -> None:
+def test_pod_is_ready_only_when_its_sidecars_are(is_ready: bool) -> None:
     side = Health(started=True, ready=is_ready)
-    found = told(run("side"), run("main"), health={"side": side})
+    found = status_of(run("side"), run("main"), health={"side": side})
     ready = next(each for each in found.conditions if each.type == "Ready")
     assert (ready.status, ready.message) == (
         ("True", "") if is_ready else ("False", "containers with unready status: [side]")
     )
 
 
-def test_how_a_sidecar_ended_does_not_matter() -> None:
-    found = told(run("side", code=137), run("main", code=0), restartPolicy="Never")
+def test_sidecar_exit_code_does_not_affect_the_phase() -> None:
+    found = status_of(run("side", code=137), run("main", code=0), restartPolicy="Never")
     assert found.phase == "Succeeded"
 
 
-def test_what_keeps_a_container_waiting_is_told_once() -> None:
+def test_waiting_reason_emits_its_events_once() -> None:
     pod = msgspec.convert(pod_tree(uid="u"), Pod)
     plan = Plan(waiting={"main": ("ImagePullBackOff", "")})
     assert [(each.type, each.reason, each.message) for each in events_of(pod, plan)] == [
@@ -64,13 +64,13 @@ def test_what_keeps_a_container_waiting_is_told_once() -> None:
     assert not list(events_of(msgspec.structs.replace(pod, status=status), plan))
 
 
-def test_a_pod_is_pending_as_long_as_one_of_its_containers_never_ran() -> None:
+def test_pod_is_pending_until_all_containers_have_started() -> None:
     mains = [{"name": name, "image": "i"} for name in ("b", "a")]
-    found = told(run("side"), run("a"), containers=mains)
+    found = status_of(run("side"), run("a"), containers=mains)
     assert found.phase == "Pending"
     assert [each.name for each in found.container_statuses] == ["a", "b"]
     assert found.container_statuses[1].state.waiting.reason == "PodInitializing"
-    assert told(run("side"), run("a"), run("b"), containers=mains).phase == "Running"
+    assert status_of(run("side"), run("a"), run("b"), containers=mains).phase == "Running"
 
 
 def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
@@ -81,7 +81,7 @@ def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
 
 @pytest.mark.parametrize("code", [0, 1])
 def test_a_terminal_status_stays_even_if_the_runtime_loses_the_containers(code: int) -> None:
-    final = told(run("side", code=0), run("main", code=code), restartPolicy="Never")
+    final = status_of(run("side", code=0), run("main", code=code), restartPolicy="Never")
     pod = msgspec.structs.replace(msgspec.convert(pod_tree(uid="u"), Pod), status=final)
     assert interim_status(pod, run("main", code=code)).phase == ("Failed" if code else "Succeeded")
     after_loss = interim_status(pod)
@@ -89,13 +89,13 @@ def test_a_terminal_status_stays_even_if_the_runtime_loses_the_containers(code: 
     assert after_loss.container_statuses == final.container_statuses
 
 
-@pytest.mark.parametrize("known", ["Pending", "Running"])
-async def test_a_late_status_patch_does_not_undo_a_terminal_phase(known: str) -> None:
-    api, where = FakeObjects(), ObjectRef("", "pods", "default", "web")
-    api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": known}})
+@pytest.mark.parametrize("cached_phase", ["Pending", "Running"])
+async def test_a_late_status_patch_does_not_undo_a_terminal_phase(cached_phase: str) -> None:
+    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": cached_phase}})
     stale = api.get(Pod, "web", "default")
     late = guard_phase(stale, status_patch(stale, interim_status(stale, run("main", code=0))))
-    api.store.patch(where, {"status": {"phase": "Succeeded"}}, "strategic", "status")
+    api.store.patch(ref, {"status": {"phase": "Succeeded"}}, "strategic", "status")
     with suppress(Conflict):
-        api.store.patch(where, late, "strategic", "status")
+        api.store.patch(ref, late, "strategic", "status")
     assert api.get(Pod, "web", "default").status.phase == "Succeeded"

@@ -29,16 +29,16 @@ class FakeIssuer:
 
     def __init__(self, clock: FakeClock) -> None:
         self._clock = clock
-        self.asked: list[Json] = []
-        self.is_away = False
+        self.requests: list[Json] = []
+        self.is_unavailable = False
 
     async def create_raw(self, resource: Resource, obj: Json, namespace: str, **_: Any) -> Json:
-        if self.is_away:
+        if self.is_unavailable:
             raise Unavailable("away")
-        self.asked.append(obj["spec"])
+        self.requests.append(obj["spec"])
         lifetime = timedelta(seconds=obj["spec"]["expirationSeconds"])
         expires = timestamps.format(self._clock.now() + lifetime)
-        return {"status": {"token": f"t{len(self.asked)}", "expirationTimestamp": expires}}
+        return {"status": {"token": f"t{len(self.requests)}", "expirationTimestamp": expires}}
 
 
 def pod(*projections: ServiceAccountTokenProjection) -> Pod:
@@ -63,25 +63,27 @@ def tokens(issuer: FakeIssuer, clock: FakeClock) -> Tokens:
     return Tokens(issuer, clock)  # type: ignore[arg-type]
 
 
-async def test_a_token_is_renewed_after_four_fifths_of_its_life(
+async def test_token_is_refreshed_at_80_percent_of_its_lifetime(
     tokens: Tokens, issuer: FakeIssuer, clock: FakeClock
 ) -> None:
     web = pod(ServiceAccountTokenProjection(path="token"))
     assert await tokens.of(web) == {HOUR: "t1"}
     bound = {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "uid-1"}
-    assert issuer.asked == [{"audiences": [], "expirationSeconds": 3600, "boundObjectRef": bound}]
+    assert issuer.requests == [
+        {"audiences": [], "expirationSeconds": 3600, "boundObjectRef": bound}
+    ]
     clock.advance(2879)
     assert await tokens.of(web) == {HOUR: "t1"}
     clock.advance(1)
     assert await tokens.of(web) == {HOUR: "t2"}
 
 
-async def test_a_good_token_outlasts_a_server_that_is_away(
+async def test_valid_token_is_kept_while_the_api_server_is_unavailable(
     tokens: Tokens, issuer: FakeIssuer, clock: FakeClock
 ) -> None:
     web = pod(ServiceAccountTokenProjection(path="token"))
     await tokens.of(web)
-    issuer.is_away = True
+    issuer.is_unavailable = True
     clock.advance(3599)
     assert await tokens.of(web) == {HOUR: "t1"}
     clock.advance(1)
@@ -89,18 +91,23 @@ async def test_a_good_token_outlasts_a_server_that_is_away(
         await tokens.of(web)
 
 
-async def test_each_audience_and_lifetime_has_its_token_once(
+async def test_one_token_is_requested_per_audience_and_lifetime(
     tokens: Tokens, issuer: FakeIssuer
 ) -> None:
     vault = ServiceAccountTokenProjection(audience="vault", expiration_seconds=600, path="v")
-    own = ServiceAccountTokenProjection(path="a")
-    twin = ServiceAccountTokenProjection(path="b")
-    assert await tokens.of(pod(own, vault, twin)) == {HOUR: "t1", TokenKey("vault", 600): "t2"}
+    default = ServiceAccountTokenProjection(path="a")
+    duplicate = ServiceAccountTokenProjection(path="b")
+    assert await tokens.of(pod(default, vault, duplicate)) == {
+        HOUR: "t1",
+        TokenKey("vault", 600): "t2",
+    }
     tokens.forget("uid-1")
-    await tokens.of(pod(own))
-    assert len(issuer.asked) == 3
+    await tokens.of(pod(default))
+    assert len(issuer.requests) == 3
 
 
-async def test_a_pod_without_such_a_volume_needs_none(tokens: Tokens, issuer: FakeIssuer) -> None:
+async def test_pod_without_a_token_volume_requests_no_token(
+    tokens: Tokens, issuer: FakeIssuer
+) -> None:
     assert await tokens.of(pod()) == {}
-    assert issuer.asked == []
+    assert issuer.requests == []

@@ -9,15 +9,17 @@ RUN = Run("uid", "web", 0)
 
 
 def reading(at_s: float, node_cpu_s: float = 0.0, **cpu_s: float) -> Reading:
-    return Reading(at_s, node_cpu_s, {Run("uid", name, 0): taken for name, taken in cpu_s.items()})
+    return Reading(
+        at_s, node_cpu_s, {Run("uid", name, 0): used_s for name, used_s in cpu_s.items()}
+    )
 
 
-def test_a_process_is_read_whatever_its_name() -> None:
+def test_proc_stat_is_parsed_with_any_command_name() -> None:
     stat = "42 (a) b (c) S 7 42 42 0 -1 4194560 1 2 3 4 100 20 3 1 20 0 1 0 12345"
     assert usage.process_of(stat) == Process(parent=7, ticks=124)
 
 
-def test_a_container_is_its_first_process_and_all_that_descend_from_it() -> None:
+def test_process_tree_includes_all_descendants() -> None:
     parents = {1: 0, 10: 1, 11: 10, 12: 11, 13: 10, 20: 1}
     children = usage.children_by_parent(
         {pid: Process(parent, 0) for pid, parent in parents.items()}
@@ -25,17 +27,20 @@ def test_a_container_is_its_first_process_and_all_that_descend_from_it() -> None
     assert sorted(usage.process_tree(10, children)) == [10, 11, 12, 13]
 
 
-def test_processor_time_is_averaged_between_readings() -> None:
-    then, now = reading(10.0, node_cpu_s=100.0, web=1.0), reading(20.0, node_cpu_s=105.0, web=3.5)
-    assert usage.nanocores(now, then) == 500_000_000
-    assert usage.nanocores(now, then, RUN) == 250_000_000
+def test_cpu_usage_is_averaged_between_readings() -> None:
+    previous, current = (
+        reading(10.0, node_cpu_s=100.0, web=1.0),
+        reading(20.0, node_cpu_s=105.0, web=3.5),
+    )
+    assert usage.nanocores(current, previous) == 500_000_000
+    assert usage.nanocores(current, previous, RUN) == 250_000_000
 
 
-def test_who_began_between_the_readings_counts_from_its_beginning() -> None:
+def test_container_started_between_readings_counts_from_zero() -> None:
     assert usage.nanocores(reading(12.0, web=1.0), reading(10.0), RUN) == 500_000_000
 
 
-def test_time_that_was_lost_with_a_process_makes_no_negative_rate() -> None:
+def test_decreased_cpu_counter_gives_no_negative_rate() -> None:
     assert usage.nanocores(reading(12.0, web=1.0), reading(10.0, web=2.0), RUN) == 0
 
 
@@ -59,7 +64,7 @@ def test_a_reading_is_compared_with_the_newest_that_is_old_enough(
     assert (None if found is None else found.at_s) == compared_s
 
 
-def test_the_nodes_figures_are_what_is_busy_and_what_is_not_to_be_had() -> None:
+def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:
     assert usage.node_cpu_ticks("cpu  10 1 5 1000 50 2 3 4 0 0\ncpu0 1 1 1") == 25
     meminfo = "MemTotal:  1000 kB\nMemFree:  100 kB\nMemAvailable:  400 kB\n"
     assert usage.node_memory_bytes(meminfo) == 600 * 1024

@@ -32,8 +32,8 @@ class Bench:
             return await self.woken.get()
 
     def text(self, name: str) -> str | None:
-        known, found = self.sources.get(ConfigMap, "default", name)
-        assert known
+        is_synced, found = self.sources.get(ConfigMap, "default", name)
+        assert is_synced
         return found.data["a"] if found else None
 
 
@@ -52,8 +52,8 @@ async def bench() -> AsyncIterator[Bench]:
             await channel.close()
 
 
-def config(name: str, text: str, **more: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name}, "data": {"a": text}, **more}
+def config(name: str, text: str, **fields: Any) -> dict[str, Any]:
+    return {"metadata": {"name": name}, "data": {"a": text}, **fields}
 
 
 LATE, FIXED = [(ConfigMap, "default", name) for name in ("late", "fixed")]
@@ -77,7 +77,7 @@ async def test_a_change_wakes_the_pods_that_refer_to_it(bench: Bench) -> None:
     assert bench.sources.get(ConfigMap, "default", "late") == (False, None)
 
 
-async def test_what_is_immutable_is_followed_no_longer_until_another_pod_refers_to_it(
+async def test_immutable_object_is_not_watched_until_a_new_pod_references_it(
     bench: Bench,
 ) -> None:
     bench.fake.put(ConfigMap, config("fixed", "1", immutable=True))

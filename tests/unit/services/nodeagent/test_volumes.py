@@ -53,105 +53,107 @@ def pod(container: dict[str, Any] | None = None, **spec: Any) -> Pod:
     return builders.pod(uid="u", containers=[each], **spec)
 
 
-def held(it: Pod, references: References = OBJECTS) -> list[Content]:
-    return list(contents(it, references, "10.0.0.1", "10.0.0.2"))
+def resolve(subject: Pod, references: References = OBJECTS) -> list[Content]:
+    return list(contents(subject, references, "10.0.0.1", "10.0.0.2"))
 
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
     """Yield the volume directory of a pod, and remove it afterwards."""
-    place = tmp_path / "volumes" / "u"
-    yield place
-    files.remove(place)
-    assert not place.exists()
+    volume_path = tmp_path / "volumes" / "u"
+    yield volume_path
+    files.remove(volume_path)
+    assert not volume_path.exists()
 
 
-def bind(root: Path, it: Pod, references: References = OBJECTS) -> list[BoundMount]:
+def bind(root: Path, subject: Pod, references: References = OBJECTS) -> list[BoundMount]:
     """Return the bind mounts of the pod's container."""
-    found = held(it, references)
-    wanted = mounts(it.spec.containers[0], {}, found)
-    return files.bind(root, "main", wanted, files.prepare(root, found))
+    found = resolve(subject, references)
+    container_mounts = mounts(subject.spec.containers[0], {}, found)
+    return files.bind(root, "main", container_mounts, files.prepare(root, found))
 
 
-def test_a_volume_changes_all_its_files_at_once(root: Path) -> None:
-    it = pod(volumes=[CONFIG])
-    directory = files.prepare(root, held(it))["config"]
+def test_config_map_volume_is_updated_atomically(root: Path) -> None:
+    subject = pod(volumes=[CONFIG])
+    directory = files.prepare(root, resolve(subject))["config"]
     assert (directory / "file").read_text() == "text"
     assert (directory / "file").stat().st_mode & 0o777 == 0o400
     before = os.readlink(directory / "..data")
     changed = References(config_maps={"settings": ConfigMap(data={"file": "new"})})
-    files.prepare(root, held(it, changed))
+    files.prepare(root, resolve(subject, changed))
     assert os.readlink(directory / "..data") != before
     assert [each.name for each in directory.iterdir() if not each.name.startswith("..")] == ["file"]
     assert (directory / "file").read_text() == "new"
 
 
 @pytest.mark.parametrize("links", [0, 1])
-def test_an_update_that_was_cut_short_is_finished(root: Path, links: int) -> None:
-    it = pod(volumes=[CONFIG])
-    directory = files.prepare(root, held(it))["config"]
+def test_interrupted_update_is_completed(root: Path, links: int) -> None:
+    subject = pod(volumes=[CONFIG])
+    directory = files.prepare(root, resolve(subject))["config"]
     (directory / "..begun").mkdir()
     for link in [directory / "file"][:links]:
         link.unlink()
-    files.prepare(root, held(it))
+    files.prepare(root, resolve(subject))
     current = os.readlink(directory / "..data")
     assert {each.name for each in directory.iterdir()} == {"A", "file", "..data", current}
     assert (directory / "file").read_text() == "text"
 
 
 @needs_root
-def test_secrets_are_in_memory_unless_an_earlier_agent_has_put_them_elsewhere(root: Path) -> None:
-    it = pod(volumes=[{"name": "keys", "secret": {"secretName": "password"}}])
+def test_secret_volume_is_on_tmpfs_unless_an_older_agent_put_it_on_disk(root: Path) -> None:
+    subject = pod(volumes=[{"name": "keys", "secret": {"secretName": "password"}}])
     (root / "keys").mkdir(parents=True)
     atomic.write(root / "keys", [File("key", b"before", 0o600)], None)
-    assert files.prepare(root, held(it)) == {"keys": root / "keys"}
+    assert files.prepare(root, resolve(subject)) == {"keys": root / "keys"}
     assert (root / "keys" / "key").read_text() == "secret"
     files.remove(root)
-    place = files.prepare(root, held(it))["keys"]
-    assert (place / "key").read_text() == "secret"
-    assert mounting.mount_of(place).type == "tmpfs"
+    volume_path = files.prepare(root, resolve(subject))["keys"]
+    assert (volume_path / "key").read_text() == "secret"
+    assert mounting.mount_of(volume_path).type == "tmpfs"
     other = root.with_name("v")
-    assert mounting.mount_of(files.prepare(other, held(it))["keys"]).type == "tmpfs"
+    assert mounting.mount_of(files.prepare(other, resolve(subject))["keys"]).type == "tmpfs"
     data_dir = root.parents[1]
     assert files.pods(data_dir) == {"u", "v"}
     files.remove(other)
-    assert (place / "key").read_text() == "secret"
+    assert (volume_path / "key").read_text() == "secret"
     files.remove(root)
     assert mounting.below(data_dir) == []
 
 
-def test_what_is_asked_of_a_volume_and_is_not_there_is_explained() -> None:
-    def why(**source: Any) -> str:
+def test_unavailable_volume_gives_a_descriptive_error() -> None:
+    def error_of(**source: Any) -> str:
         with pytest.raises(NotMounted) as caught:
-            held(pod(volumes=[{"name": "v", **source}]))
+            resolve(pod(volumes=[{"name": "v", **source}]))
         return str(caught.value).removeprefix('MountVolume.SetUp failed for volume "v" : ')
 
     items = [{"key": "nope", "path": "x"}]
-    assert why(configMap={"name": "gone"}) == 'configmap "gone" not found'
+    assert error_of(configMap={"name": "gone"}) == 'configmap "gone" not found'
     assert (
-        why(configMap={"name": "settings", "items": items})
+        error_of(configMap={"name": "settings", "items": items})
         == "configmap references non-existent config key: nope"
     )
     assert (
-        why(secret={"secretName": "password", "items": items})
+        error_of(secret={"secretName": "password", "items": items})
         == "references non-existent secret key: nope"
     )
     bundle = {"clusterTrustBundle": {"name": "roots", "path": "ca.pem"}}
-    assert "clustertrustbundle.certificates.k8s.io" in why(projected={"sources": [bundle]})
-    assert why(gitRepo={"repository": "r"}) == "git-repo volume plugin has been disabled"
-    assert "no volume plugin matched" in why(flocker={"datasetName": "d"})
-    assert "driver name ebs.csi.aws.com not found" in why(awsElasticBlockStore={"volumeID": "1"})
+    assert "clustertrustbundle.certificates.k8s.io" in error_of(projected={"sources": [bundle]})
+    assert error_of(gitRepo={"repository": "r"}) == "git-repo volume plugin has been disabled"
+    assert "no volume plugin matched" in error_of(flocker={"datasetName": "d"})
+    assert "driver name ebs.csi.aws.com not found" in error_of(
+        awsElasticBlockStore={"volumeID": "1"}
+    )
     pages = "hugePages storage requested, but there is no resource request for huge pages"
-    assert why(emptyDir={"medium": "HugePages"}) == f"medium HugePages: {pages}"
-    assert why(emptyDir={"medium": "Paper"}) == 'unknown storage medium "Paper"'
+    assert error_of(emptyDir={"medium": "HugePages"}) == f"medium HugePages: {pages}"
+    assert error_of(emptyDir={"medium": "Paper"}) == 'unknown storage medium "Paper"'
 
 
-def test_nobody_waits_for_what_no_container_uses() -> None:
+def test_unused_volume_is_not_resolved() -> None:
     gone = {"name": "gone", "configMap": {"name": "gone"}}
-    assert held(pod({"volumeMounts": []}, volumes=[gone, WORK])) == []
+    assert resolve(pod({"volumeMounts": []}, volumes=[gone, WORK])) == []
 
 
-def test_what_is_optional_may_be_missing_and_the_last_of_two_files_counts() -> None:
+def test_optional_sources_may_be_missing_and_the_last_duplicate_path_wins() -> None:
     missing = {"key": "nope", "path": "x"}
     sources: list[Any] = [
         {"configMap": {"name": "gone", "optional": True}},
@@ -160,12 +162,12 @@ def test_what_is_optional_may_be_missing_and_the_last_of_two_files_counts() -> N
         {"configMap": {"name": "settings", "items": [{"key": "A", "path": "same"}]}},
         {"secret": {"name": "password", "items": [{"key": "key", "path": "same"}]}},
     ]
-    [volume] = held(pod(volumes=[{"name": "all", "projected": {"sources": sources}}]))
+    [volume] = resolve(pod(volumes=[{"name": "all", "projected": {"sources": sources}}]))
     assert isinstance(volume, Written)
     assert volume.files == (File("ca.pem", b"", 0o644), File("same", b"secret", 0o644))
 
 
-def test_memory_is_limited_by_the_pod_and_by_its_volume() -> None:
+def test_memory_empty_dir_is_capped_by_size_limit_and_pod_memory() -> None:
     def size(limit: str | None, *memory: str) -> int:
         common = {"image": "app", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
         containers = [
@@ -173,7 +175,7 @@ def test_memory_is_limited_by_the_pod_and_by_its_volume() -> None:
             for number, each in enumerate(memory or ("0",))
         ]
         volume = {"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": limit}}
-        [found] = held(builders.pod(containers=containers, volumes=[volume]))
+        [found] = resolve(builders.pod(containers=containers, volumes=[volume]))
         assert isinstance(found, Empty)
         return found.size_bytes
 
@@ -184,46 +186,46 @@ def test_memory_is_limited_by_the_pod_and_by_its_volume() -> None:
     assert size(None) == 0
 
 
-def test_what_volumes_take_is_measured_and_too_much_of_it_named(root: Path) -> None:
-    it = pod(volumes=[CONFIG, {"name": "work", "emptyDir": {"sizeLimit": "64Ki"}}])
-    files.prepare(root, held(it))
+def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) -> None:
+    subject = pod(volumes=[CONFIG, {"name": "work", "emptyDir": {"sizeLimit": "64Ki"}}])
+    files.prepare(root, resolve(subject))
     (root / "work" / "file").write_bytes(b"x" * 100_000)
     (root / "work" / "again").hardlink_to(root / "work" / "file")
     (root / "work" / "out").symlink_to("/")
-    found = {name: each.bytes for name, each in usage.of_pod(root, it).items()}
+    found = {name: each.bytes for name, each in usage.of_pod(root, subject).items()}
     assert found.keys() == {"work"}
     assert 100_000 < found["work"] < 120_000
     text = 'Usage of EmptyDir volume "work" exceeds the limit "64Ki". '
-    assert excess(it, found) == text
-    assert excess(it, {"work": 64 << 10}) == ""
+    assert excess(subject, found) == text
+    assert excess(subject, {"work": 64 << 10}) == ""
 
 
 @needs_root
-def test_the_files_of_a_volume_belong_to_the_pods_group(root: Path) -> None:
+def test_fs_group_owns_the_files_of_a_volume(root: Path) -> None:
     items = [{"key": "file", "path": "own/secret"}, {"key": "file", "path": "open", "mode": 0o444}]
     config = {"name": "settings", "defaultMode": 0o400, "items": items}
-    it = pod(
+    subject = pod(
         volumes=[{"name": "config", "configMap": config}, WORK],
         securityContext={"fsGroup": 4321},
     )
-    places = files.prepare(root, held(it), fs_group(it))
+    volume_paths = files.prepare(root, resolve(subject), fs_group(subject))
 
-    def about(path: Path) -> tuple[int, int, int]:
+    def ownership_of(path: Path) -> tuple[int, int, int]:
         found = path.stat()
         return found.st_uid, found.st_gid, found.st_mode & 0o7777
 
-    assert about(places["config"] / "own" / "secret") == (0, 4321, 0o440)
-    assert about(places["config"] / "own") == (0, 4321, 0o2755)
-    assert about(places["config"] / "open") == (0, 4321, 0o444)
-    assert about(places["work"]) == (0, 4321, 0o2777)
+    assert ownership_of(volume_paths["config"] / "own" / "secret") == (0, 4321, 0o440)
+    assert ownership_of(volume_paths["config"] / "own") == (0, 4321, 0o2755)
+    assert ownership_of(volume_paths["config"] / "open") == (0, 4321, 0o444)
+    assert ownership_of(volume_paths["work"]) == (0, 4321, 0o2777)
 
 
-def test_a_token_is_for_the_one_who_runs_in_the_pod() -> None:
+def test_token_file_is_private_with_run_as_user_or_fs_group() -> None:
     volume = {"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}
     tokens = References(tokens={TokenKey("", 3600): "secret"})
 
     def file(container: dict[str, Any], **spec: Any) -> File:
-        [written] = held(pod(container, volumes=[volume], **spec), tokens)
+        [written] = resolve(pod(container, volumes=[volume], **spec), tokens)
         assert isinstance(written, Written)
         return written.files[0]
 
@@ -232,51 +234,54 @@ def test_a_token_is_for_the_one_who_runs_in_the_pod() -> None:
     assert file({}, securityContext={"fsGroup": 8}) == File("t", b"secret", 0o600)
 
 
-def test_nobody_writes_to_what_the_agent_keeps_current() -> None:
+def test_config_map_volume_is_always_mounted_read_only() -> None:
     mounted = [{"name": name, "mountPath": f"/{name}"} for name in ("config", "work")]
-    it = pod({"volumeMounts": mounted}, volumes=[CONFIG, WORK])
-    found = {each.volume: each.read_only for each in mounts(it.spec.containers[0], {}, held(it))}
+    subject = pod({"volumeMounts": mounted}, volumes=[CONFIG, WORK])
+    found = {
+        each.volume: each.read_only
+        for each in mounts(subject.spec.containers[0], {}, resolve(subject))
+    }
     assert found == {"config": True, "work": False}
 
 
-def test_a_container_says_who_it_is_before_its_pod_does() -> None:
+def test_container_security_context_overrides_the_pods() -> None:
     common = {"runAsUser": 1, "runAsGroup": 2, "supplementalGroups": [3], "fsGroup": 4}
-    it = pod({"securityContext": {"runAsUser": 0}}, securityContext=common)
-    assert identity_of(it, it.spec.containers[0]) == Identity(0, 2, (3, 4))
+    subject = pod({"securityContext": {"runAsUser": 0}}, securityContext=common)
+    assert identity_of(subject, subject.spec.containers[0]) == Identity(0, 2, (3, 4))
     assert identity_of(pod(), pod().spec.containers[0]) == Identity()
 
 
-def test_a_mount_says_what_is_wrong_with_it(root: Path) -> None:
-    def why(references: References = OBJECTS, **mount: Any) -> str:
+def test_invalid_volume_mount_gives_a_descriptive_error(root: Path) -> None:
+    def error_of(references: References = OBJECTS, **mount: Any) -> str:
         mounted = {"name": "work", "mountPath": "/work"} | mount
         with pytest.raises(ConfigError) as caught:
             bind(root, pod({"volumeMounts": [mounted]}, volumes=[WORK]), references)
         return str(caught.value)
 
-    assert why(name="no") == 'cannot find volume "no" to mount into container "main"'
-    assert why(subPath="a/../../b").startswith("unable to provision SubPath `a/../../b`")
-    assert why(subPathExpr="$(A)/$(B)/$$(C)") == "missing value for A, B"
+    assert error_of(name="no") == 'cannot find volume "no" to mount into container "main"'
+    assert error_of(subPath="a/../../b").startswith("unable to provision SubPath `a/../../b`")
+    assert error_of(subPathExpr="$(A)/$(B)/$$(C)") == "missing value for A, B"
     recursive = 'volume "work" requested recursive read-only mode, but it is not'
-    assert why(recursiveReadOnly="Enabled") == f"{recursive} read-only"
+    assert error_of(recursiveReadOnly="Enabled") == f"{recursive} read-only"
     shared = {"mountPropagation": "HostToContainer", "readOnly": True}
     text = f'{recursive} compatible with propagation "HostToContainer"'
-    assert why(recursiveReadOnly="Enabled", **shared) == text
+    assert error_of(recursiveReadOnly="Enabled", **shared) == text
 
 
-def test_a_path_inside_a_volume_is_as_open_as_the_volume_and_stays_inside(root: Path) -> None:
-    places = files.prepare(root, held(pod(volumes=[WORK])))
+def test_sub_path_inherits_the_volumes_mode_and_cannot_escape_it(root: Path) -> None:
+    volume_paths = files.prepare(root, resolve(pod(volumes=[WORK])))
 
     def path(sub_path: str) -> Path:
         mount = Mount("work", "/x", sub_path, read_only=False)
-        [bound] = files.bind(root, "main", [mount], places)
+        [bound] = files.bind(root, "main", [mount], volume_paths)
         return Path(bound.source)
 
     assert path("a/b").stat().st_mode & 0o777 == 0o777
-    (places["work"] / "a" / "b" / "file").write_text("text")
-    (places["work"] / "link").symlink_to("a/b")
+    (volume_paths["work"] / "a" / "b" / "file").write_text("text")
+    (volume_paths["work"] / "link").symlink_to("a/b")
     assert (path("link") / "file").read_text() == "text"
     assert path("link/file").read_text() == "text"
-    (places["work"] / "out").symlink_to(root.parent)
+    (volume_paths["work"] / "out").symlink_to(root.parent)
     for sub_path in ("out", "out/new", "link/../../out/new"):
         text = 'failed to prepare subPath for volumeMount "work" of container "main"'
         with pytest.raises(ConfigError, match=text):
@@ -285,87 +290,85 @@ def test_a_path_inside_a_volume_is_as_open_as_the_volume_and_stays_inside(root: 
 
 
 @needs_root
-def test_a_path_that_becomes_a_link_later_leads_nowhere_else(root: Path, tmp_path: Path) -> None:
-    it = pod(
+def test_sub_path_swapped_for_a_symlink_does_not_escape(root: Path, tmp_path: Path) -> None:
+    subject = pod(
         {"volumeMounts": [{"name": "work", "mountPath": "/x", "subPath": "a"}]}, volumes=[WORK]
     )
-    [bound] = bind(root, it)
+    [bound] = bind(root, subject)
     (root / "work" / "a").rename(root / "work" / "b")
     (root / "work" / "a").symlink_to(tmp_path)
     (root / "work" / "b" / "mine").touch()
     assert os.listdir(bound.source) == ["mine"]
     with pytest.raises(ConfigError):
-        bind(root, it)
+        bind(root, subject)
 
 
 @needs_root
-def test_all_that_is_mounted_below_is_read_only_if_that_is_asked_for(root: Path) -> None:
+def test_recursive_read_only_applies_to_submounts(root: Path) -> None:
     mounted = {"name": "work", "mountPath": "/x", "readOnly": True, "recursiveReadOnly": "Enabled"}
-    it = pod({"volumeMounts": [mounted]}, volumes=[WORK])
-    below = files.prepare(root, held(it))["work"] / "below"
+    subject = pod({"volumeMounts": [mounted]}, volumes=[WORK])
+    below = files.prepare(root, resolve(subject))["work"] / "below"
     below.mkdir()
     mounting.mount("tmpfs", below, "tmpfs")
-    [bound] = bind(root, it)
+    [bound] = bind(root, subject)
     with pytest.raises(OSError, match="Read-only"):
         (Path(bound.source) / "below" / "new").touch()
     (below / "new").touch()
 
 
 @needs_root
-def test_removing_a_pods_volumes_leaves_alone_what_was_only_mounted_there(
-    root: Path, tmp_path: Path
-) -> None:
-    kept = tmp_path / "kept"
-    kept.mkdir()
-    (kept / "data").touch()
-    host = {"name": "host", "hostPath": {"path": str(kept)}}
+def test_volume_removal_does_not_delete_mounted_data(root: Path, tmp_path: Path) -> None:
+    host_dir = tmp_path / "kept"
+    host_dir.mkdir()
+    (host_dir / "data").touch()
+    host = {"name": "host", "hostPath": {"path": str(host_dir)}}
     mounted = [{"name": "host", "mountPath": "/x", "subPath": "data"}]
     mounted.append({"name": "work", "mountPath": "/work"})
     bind(root, pod({"volumeMounts": mounted}, volumes=[host, WORK]))
     (root / "work" / "here").mkdir()
-    mounting.mount(str(kept), root / "work" / "here", flags=mounting.MS_BIND)
-    (root / "work" / "link").symlink_to(kept)
+    mounting.mount(str(host_dir), root / "work" / "here", flags=mounting.MS_BIND)
+    (root / "work" / "link").symlink_to(host_dir)
     (root / "termination_messages").mkdir()
     files.release(root)
-    assert os.listdir(kept) == ["data"]
+    assert os.listdir(host_dir) == ["data"]
     assert os.listdir(root) == ["termination_messages"]
     files.remove(root)
     assert not root.exists()
 
 
 @needs_root
-def test_what_is_mounted_in_a_shared_volume_is_seen_by_all_who_want_to(root: Path) -> None:
+def test_bidirectional_propagation_makes_the_volume_a_shared_mount(root: Path) -> None:
     mounted = [{"name": "work", "mountPath": "/x", "mountPropagation": "Bidirectional"}]
-    it = pod({"volumeMounts": mounted}, volumes=[WORK])
-    [bound] = bind(root, it)
+    subject = pod({"volumeMounts": mounted}, volumes=[WORK])
+    [bound] = bind(root, subject)
     assert bound.propagation == "Bidirectional"
     assert mounting.mount_of(Path(bound.source)).is_shared
-    bind(root, it)
+    bind(root, subject)
     assert len(mounting.below(root)) == 1
 
 
 @needs_root
-def test_layers_lie_over_each_other_and_are_read_only(root: Path, tmp_path: Path) -> None:
-    here = os.getcwd()
-    tops = [tmp_path / "layers" / name for name in ("a:1", "b,2", "c")]
-    for number, layer in enumerate(tops):
+def test_image_volume_is_a_read_only_overlay_of_its_layers(root: Path, tmp_path: Path) -> None:
+    cwd = os.getcwd()
+    layer_dirs = [tmp_path / "layers" / name for name in ("a:1", "b,2", "c")]
+    for number, layer in enumerate(layer_dirs):
         layer.mkdir(parents=True)
         (layer / "all").write_text(str(number))
         (layer / layer.name).touch()
-    for chosen in (tops, tops[2:]):
-        place = layers.mount(chosen, root / str(len(chosen)))
-        layers.mount(chosen, place)
-        assert (place / "all").read_text() == str(3 - len(chosen))
-        assert set(os.listdir(place)) == {"all", *(each.name for each in chosen)}
+    for chosen in (layer_dirs, layer_dirs[2:]):
+        volume_path = layers.mount(chosen, root / str(len(chosen)))
+        layers.mount(chosen, volume_path)
+        assert (volume_path / "all").read_text() == str(3 - len(chosen))
+        assert set(os.listdir(volume_path)) == {"all", *(each.name for each in chosen)}
         with pytest.raises(OSError, match="Read-only"):
-            (place / "new").touch()
-    assert os.getcwd() == here
+            (volume_path / "new").touch()
+    assert os.getcwd() == cwd
     files.remove(root)
-    assert all(os.listdir(each) for each in tops)
+    assert all(os.listdir(each) for each in layer_dirs)
 
 
 @needs_root
-async def test_a_share_is_mounted_once_or_the_mount_program_says_why_not(root: Path) -> None:
+async def test_remote_mount_is_idempotent_and_reports_mount_errors(root: Path) -> None:
     target = root / "share"
     for _ in range(2):
         share = Remote("share", "tmpfs", "files:/a", ("size=1m",), read_only=True)
@@ -379,17 +382,17 @@ async def test_a_share_is_mounted_once_or_the_mount_program_says_why_not(root: P
 
 
 @needs_root
-def test_after_a_restart_of_the_machine_volumes_are_there_again(root: Path) -> None:
+def test_volumes_are_recreated_after_a_reboot(root: Path) -> None:
     secret = {"name": "keys", "secret": {"secretName": "password"}}
     memory = {"name": "memory", "emptyDir": {"medium": "Memory"}}
-    it = pod(volumes=[WORK, secret, memory])
-    before = files.prepare(root, held(it))
-    for place in before.values():
-        (place / "own").touch()
+    subject = pod(volumes=[WORK, secret, memory])
+    before = files.prepare(root, resolve(subject))
+    for volume_path in before.values():
+        (volume_path / "own").touch()
     mounting.unmount_below(root.parents[1])
     assert files.pods(root.parents[1]) == {"u"}
-    assert files.prepare(root, held(it)) == before
-    assert {name: (place / "own").exists() for name, place in before.items()} == {
+    assert files.prepare(root, resolve(subject)) == before
+    assert {name: (volume_path / "own").exists() for name, volume_path in before.items()} == {
         "work": True,
         "keys": False,
         "memory": False,
@@ -398,9 +401,11 @@ def test_after_a_restart_of_the_machine_volumes_are_there_again(root: Path) -> N
 
 
 @needs_root
-def test_a_part_of_memory_belongs_to_the_group_as_the_whole_does(root: Path) -> None:
+def test_sub_path_of_a_memory_volume_inherits_the_fs_group(root: Path) -> None:
     memory = {"name": "memory", "emptyDir": {"medium": "Memory"}}
-    places = files.prepare(root, held(pod(volumes=[memory])), 123)
-    [bound] = files.bind(root, "main", [Mount("memory", "/x", "part", read_only=False)], places)
-    for path in (places["memory"], Path(bound.source)):
+    volume_paths = files.prepare(root, resolve(pod(volumes=[memory])), 123)
+    [bound] = files.bind(
+        root, "main", [Mount("memory", "/x", "part", read_only=False)], volume_paths
+    )
+    for path in (volume_paths["memory"], Path(bound.source)):
         assert (path.stat().st_gid, path.stat().st_mode & 0o7777) == (123, 0o3777)
