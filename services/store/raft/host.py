@@ -6,7 +6,7 @@ from ..core.members import Member
 from .journal import Entry
 from .messages import Message, SnapshotChunk, SnapshotRequest
 
-ResultT = TypeVar("Made", covariant=True)
+ResultT = TypeVar("ResultT", covariant=True)
 
 
 class Host(Protocol):

@@ -50,7 +50,7 @@ class Guarded:
                 return guarded(request, context)
             return method(request, context)
 
-        call.is_light = is_light(method)  # type: ignore[attr-defined]   # same coroutine
+        call.is_light = is_light(method)  # type: ignore[attr-defined] # same coroutine
         return call
 
     def _unary(self, name: str) -> Callable[[Any, Context], Any]:

@@ -384,7 +384,7 @@ def test_a_follower_behind_the_log_is_sent_our_snapshot() -> None:
 
 
 def test_the_table_of_guards_lists_exactly_these_tests() -> None:
-    document = (Path(__file__).parents[4] / "docs/store.md").read_text()
+    document = (Path(__file__).parents[5] / "docs/store.md").read_text()
     listed = set(re.findall(r"`(test_\w+)`", document))
     assert listed == {name for name, it in globals().items() if "Stock" in _names(it)}
 
