@@ -211,7 +211,7 @@ class PodGroups:
                     self._hierarchy.make(f"{self._root}/{name}", values)
                 self._qos_values[name] = values
 
-    def place(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:
+    def add_container(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:
         """Create the cgroup of a container that is about to start, replacing its previous one.
 
         Return the cgroup files and limits for the shim's spec.

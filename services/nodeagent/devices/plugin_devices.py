@@ -25,7 +25,7 @@ from ..runtime.protocol import Rejected, StartError
 from ..uninterrupted import in_thread
 from .plugin_rpc import Plugin, PluginError, Registration
 
-GONE_S: Final = 300.0
+PLUGIN_GRACE_S: Final = 300.0
 """How long a disconnected plugin's devices count as capacity. Source: endpointStopGracePeriod."""
 
 
@@ -93,23 +93,23 @@ class PluginDevices:
     def health(self, uid: str) -> Iterator[tuple[str, ResourceStatus]]:
         """Yield the health of a pod's devices by container; as last listed, else healthy."""
         for each in self._pods.get(uid, ()):
-            known = self._resources[each.resource]
-            is_listed = known.plugin is not None or bool(known.devices)
+            state = self._resources[each.resource]
+            is_listed = state.plugin is not None or bool(state.devices)
             yield (
                 each.container,
-                allocation.health(each, known.healthy() if is_listed else each.ids),
+                allocation.health(each, state.healthy() if is_listed else each.ids),
             )
 
     async def allocate(self, pod: Pod) -> None:
         """Give all containers of a pod their devices, or none. Raises Rejected, or StartError."""
-        uid, wanted = pod.metadata.uid, [*allocation.requests(pod, self._resources)]
-        if not wanted:
+        uid, needed = pod.metadata.uid, [*allocation.requests(pod, self._resources)]
+        if not needed:
             return
         async with self._allocating:
             try:
-                plugins = {each.resource: self._plugin(each.resource) for each in wanted}
+                plugins = {each.resource: self._plugin(each.resource) for each in needed}
                 if uid not in self._pods:
-                    self._pods[uid] = await self._allocated(wanted, plugins)
+                    self._pods[uid] = await self._allocated(needed, plugins)
             except PluginError as error:
                 if not error.is_temporary:
                     raise Rejected(_rejection(str(error))) from error
@@ -139,25 +139,25 @@ class PluginDevices:
             self._wake()
 
     def _plugin(self, resource: str) -> Plugin:
-        known = self._resources[resource]
-        if known.plugin is None:
+        state = self._resources[resource]
+        if state.plugin is None:
             text = f"the device plugin of {resource} is not registered"
             raise PluginError(text, is_temporary=True)
-        return known.plugin
+        return state.plugin
 
     async def _allocated(
-        self, wanted: Sequence[Request], plugins: dict[str, Plugin]
+        self, needed: Sequence[Request], plugins: dict[str, Plugin]
     ) -> tuple[Allocation, ...]:
-        free = self._free(wanted, lambda _uid: False)
-        if why := allocation.shortage(wanted, free):
+        free = self._free(needed, lambda _uid: False)
+        if message := allocation.shortage(needed, free):
             # The scheduler does not count a pod that was force-deleted, but it may still run.
-            is_soon_over = not allocation.shortage(
-                wanted, self._free(wanted, self._node.is_leaving)
+            is_temporary_shortage = not allocation.shortage(
+                needed, self._free(needed, self._node.is_leaving)
             )
-            raise PluginError(why, is_temporary=is_soon_over)
+            raise PluginError(message, is_temporary=is_temporary_shortage)
         reusable: dict[str, set[str]] = {name: set() for name in free}
         found = []
-        for each in wanted:
+        for each in needed:
             plugin, own, others = (
                 plugins[each.resource],
                 reusable[each.resource],
@@ -172,39 +172,43 @@ class PluginDevices:
         return tuple(found)
 
     def _free(
-        self, wanted: Sequence[Request], is_ignored: Callable[[str], bool]
+        self, needed: Sequence[Request], is_ignored: Callable[[str], bool]
     ) -> dict[str, set[str]]:
-        free = {each.resource: self._resources[each.resource].healthy() for each in wanted}
-        for uid, held in self._pods.items():
-            for each in () if is_ignored(uid) else held:
+        free = {each.resource: self._resources[each.resource].healthy() for each in needed}
+        for uid, allocations in self._pods.items():
+            for each in () if is_ignored(uid) else allocations:
                 free.get(each.resource, set()).difference_update(each.ids)
         return free
 
     async def _registered(self, plugin: Plugin) -> None:
         """Follow a resource's new plugin in place of the previous one."""
-        known = self._resources.setdefault(plugin.resource, _Resource())
+        state = self._resources.setdefault(plugin.resource, _Resource())
         await self._save()
-        if known.task is not None:
-            known.task.cancel()
-        known.plugin = None
-        known.task = self._tasks.create_task(self._watch(known, plugin), name=plugin.resource)
+        if state.task is not None:
+            state.task.cancel()
+        state.plugin = None
+        state.task = self._tasks.create_task(self._watch(state, plugin), name=plugin.resource)
 
-    async def _watch(self, known: _Resource, plugin: Plugin) -> None:
+    async def _watch(self, state: _Resource, plugin: Plugin) -> None:
         try:
             async for devices in plugin.watch():
-                if known.plugin is None or devices != known.devices:
-                    known.plugin, known.devices = plugin, devices
+                if state.plugin is None or devices != state.devices:
+                    state.plugin, state.devices = plugin, devices
                     self._changed(plugin.resource)
         finally:
             await plugin.close()
-        known.plugin = None
+        state.plugin = None
         self._changed(plugin.resource)
-        await asyncio.sleep(GONE_S)
-        known.devices = {}
+        await asyncio.sleep(PLUGIN_GRACE_S)
+        state.devices = {}
         self._changed(plugin.resource)
 
     def _users(self, name: str) -> list[str]:
-        return [uid for uid, held in self._pods.items() if any(a.resource == name for a in held)]
+        return [
+            uid
+            for uid, allocations in self._pods.items()
+            if any(a.resource == name for a in allocations)
+        ]
 
     def _changed(self, name: str) -> None:
         self._node.on_capacity()
@@ -222,8 +226,8 @@ class PluginDevices:
             await in_thread(replace_file, self._path, data, 0o600)
 
 
-def _rejection(why: str) -> str:
-    return f"Allocate failed due to {why}, which is unexpected"
+def _rejection(message: str) -> str:
+    return f"Allocate failed due to {message}, which is unexpected"
 
 
 def _add(found: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:

@@ -64,11 +64,11 @@ class KubeletApi:
         claims: PvcMetrics,
         health: HealthChecks,
         configuration: Json,
-        own: Callable[[], Iterable["Metric"]],
+        own_metrics: Callable[[], Iterable["Metric"]],
         probes: Callable[[], Iterable["Metric"]],
         relay: Relay,
     ) -> None:
-        """`configuration` is a KubeletConfiguration; `own` and `probes` return metrics."""
+        """`configuration` is a KubeletConfiguration; `own_metrics` and `probes` return metrics."""
         self._pods = pods
         self._runtime = runtime
         self._streams = streams
@@ -76,7 +76,7 @@ class KubeletApi:
         self._claims = claims
         self._health = health
         self._configuration = configuration
-        self._own = Metrics(own)
+        self._own = Metrics(own_metrics)
         self._probes = probes
         self._relay = relay
 

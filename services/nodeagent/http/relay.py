@@ -17,7 +17,7 @@ from .responses import RequestError
 
 TIMEOUT_S: Final = 120.0
 """As long as a scrape of state metrics may take. A caller that gives up ends it earlier."""
-KEPT: Final = ("Content-Type", "Content-Encoding")
+FORWARDED_HEADERS: Final = ("Content-Type", "Content-Encoding")
 
 
 class Relay:
@@ -28,7 +28,7 @@ class Relay:
         self._ca = ca
 
     async def serve(self, job: str, request: Request, reply: Reply) -> None:
-        """Stream the component's response: it can be over 100 MB. Raises Refused, HttpError."""
+        """Stream the component's response: it can be over 100 MB. Raises RequestError, HttpError."""
         target = self._targets.get(job)
         if target is None:
             raise RequestError(404, f"this node does not relay the metrics of {job!r}")
@@ -42,10 +42,19 @@ class Relay:
             context = client_context(ca_file=self._ca)
             async with (
                 aiohttp.ClientSession(timeout=timeout, auto_decompress=False) as session,
-                session.get(target.url, headers=headers, ssl=context, allow_redirects=False) as got,
+                session.get(
+                    target.url, headers=headers, ssl=context, allow_redirects=False
+                ) as response,
             ):
-                reply.start(got.status, [(it, got.headers[it]) for it in KEPT if it in got.headers])
-                async for piece in got.content.iter_any():
+                reply.start(
+                    response.status,
+                    [
+                        (it, response.headers[it])
+                        for it in FORWARDED_HEADERS
+                        if it in response.headers
+                    ],
+                )
+                async for piece in response.content.iter_any():
                     await reply.write(piece)
         except Disconnected:
             raise

@@ -10,7 +10,7 @@ from .layers import Content, ensure
 from .store import Store, StoredImage
 
 
-async def keep(
+async def add_image(
     store: Store,
     manifest: Manifest,
     config: Any,

@@ -18,7 +18,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..core.images import manifests
 from ..core.images.manifests import Blob, ImageError, Manifest
 from ..core.images.references import parse
-from .add import keep
+from .add import add_image
 from .store import Store
 from .unpack import CHUNK, decompress
 
@@ -116,7 +116,7 @@ async def load(store: Store, path: Path, machine: str, name: str = "") -> list[s
             names = (str(parse(name)),) if name else each.names
             if not names:
                 raise ImageError("the image has no name in its archive: set one with --as")
-            await keep(store, each.manifest, each.config, names, archive.content)
+            await add_image(store, each.manifest, each.config, names, archive.content)
             loaded += names
     return loaded
 

@@ -9,7 +9,7 @@ from ..core.images import manifests
 from ..core.images.manifests import ImageError, Manifest
 from ..core.images.pull_credentials import Login, key_of
 from ..core.images.references import Reference
-from .add import keep
+from .add import add_image
 from .registry import ImageNotAccessible, Registry, is_loopback, registry_of
 from .store import Store, StoredImage
 
@@ -67,7 +67,7 @@ class Puller:
             manifest = await self._resolve(registry, document)
             config = await registry.configuration(manifest.config)
             names = [str(image), f"{image.name}@{digest}"]
-            return await keep(
+            return await add_image(
                 *(self._store, manifest, config, names, registry.blob),
                 digest=digest,
                 key=key_of(login),

@@ -29,7 +29,7 @@ class AddressPool:
             self.on_change()
         return self._by_pod[uid]
 
-    def keep(self, uid: str, address: str) -> None:
+    def restore(self, uid: str, address: str) -> None:
         """Restore the address of a pod that predates this agent process."""
         self._by_pod[uid] = address
         self._last = address

@@ -17,12 +17,12 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 async def open_connection(socket_for: SocketFor, host: str, port: int, **options: Any) -> Streams:
     """As `asyncio.open_connection`. Raises OSError."""
-    made = await socket_for(host)
-    if made is None:
+    sock = await socket_for(host)
+    if sock is None:
         return await asyncio.open_connection(host, port, **options)
     name = host if options.get("ssl") else None
-    made = await connected(made, host, port)
-    return await asyncio.open_connection(sock=made, server_hostname=name, **options)
+    sock = await connected(sock, host, port)
+    return await asyncio.open_connection(sock=sock, server_hostname=name, **options)
 
 
 @asynccontextmanager
@@ -31,11 +31,11 @@ async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerat
 
     Raises OSError.
     """
-    made = await socket_for(host)
-    if made is None:
+    sock = await socket_for(host)
+    if sock is None:
         yield f"{host}:{port}"
         return
-    with await connected(made, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
+    with await connected(sock, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
         front.setblocking(False)
         async with asyncio.TaskGroup() as tasks:
             relay = tasks.create_task(_relay(front, pod))

@@ -48,7 +48,7 @@ class PodManager:
         self._workers: dict[str, PodWorker] = {}
         self.host: Callable[[], admission.Host] = admission.Host
         """Returns the node state for pod admission."""
-        self.refusal: admission.Refusal | None = None
+        self.refusal: admission.Rejection | None = None
         """If set, all new pods are rejected with this reason."""
         self.extension = extension
         self._swept_at_s: float | None = None
@@ -59,7 +59,7 @@ class PodManager:
         self._deferred: dict[str, None] = {}
         """The UIDs of pods with a deferred resize, oldest first."""
         self._adopted = False
-        self.known = asyncio.Event()
+        self.synced = asyncio.Event()
         """Set once the pod informer has synced."""
         self._progress = client.progress
         self._progress.add(self)
@@ -69,7 +69,7 @@ class PodManager:
 
     def left(self) -> Iterator[str]:
         """Yield a description of each pod that is still starting or stopping."""
-        if not self.known.is_set():
+        if not self.synced.is_set():
             yield "existing pods are not listed yet"
         for worker in self._workers.values():
             if pending := worker.left():
@@ -81,14 +81,14 @@ class PodManager:
         for uid in sorted(await self._actions.pods()):
             observed = await self._actions.runtime.inspect(uid)
             if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
-                self._actions.addresses.keep(uid, observed.sandbox.ip)
+                self._actions.addresses.restore(uid, observed.sandbox.ip)
             elif observed == Observed():  # partially created: no IP address was recorded
                 await self._remove_partial(uid)
         self._adopted = True
         self._sync_static()
         await self._pods.synced.wait()
         self._pods.add_handler(self._changed)
-        self.known.set()
+        self.synced.set()
         self._actions.addresses.finish_restore()
         self._progress.moved()
         while True:

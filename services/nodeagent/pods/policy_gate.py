@@ -125,8 +125,10 @@ class PolicyGate:
             )
         with kernel:
             kernel.send(netlink.NLMSGHDR.pack(size, kind, netlink.NLM_F_REQUEST, 0, 0) + body)
-            told, content = next(netlink.messages_in(kernel.recv(netlink.RESPONSE_BYTES_MAX)))
-        if told != netlink.NLMSG_ERROR:
+            message_type, content = next(
+                netlink.messages_in(kernel.recv(netlink.RESPONSE_BYTES_MAX))
+            )
+        if message_type != netlink.NLMSG_ERROR:
             return True
         if (code := -netlink.NLMSGERR.unpack_from(content)[0]) == errno.ENOENT:
             return False

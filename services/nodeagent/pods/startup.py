@@ -25,13 +25,13 @@ EXITED: Final = frozenset("ZX")
 async def wait_until_started(pid: int) -> None:
     """Return when the container whose main process is `pid` has finished starting."""
     loop = asyncio.get_running_loop()
-    began_s, pause_s, was_idle = loop.time(), POLL_MIN_S, False
+    started_s, pause_s, was_idle = loop.time(), POLL_MIN_S, False
     while True:
         state = _state(pid, pid)
         is_idle = state == SLEEPING and all(each == SLEEPING for each in _thread_states(pid))
         if is_idle and was_idle:  # twice: one scan can miss a child that starts or exits
             return
-        if loop.time() - began_s > (EXITED_MAX_S if state in EXITED else BUSY_MAX_S):
+        if loop.time() - started_s > (EXITED_MAX_S if state in EXITED else BUSY_MAX_S):
             return
         was_idle = is_idle
         await asyncio.sleep(POLL_MIN_S if is_idle else pause_s)

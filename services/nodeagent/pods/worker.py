@@ -19,7 +19,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
 
-from ..core.pods.admission import Refusal, is_admitted, is_rejected, is_terminal, rejected_status
+from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
@@ -76,7 +76,7 @@ class PodWorker:
         actions: PodActions,
         client: ObjectsClient,
         clock: Clock,
-        refusal: Refusal | None = None,
+        refusal: Rejection | None = None,
     ) -> None:
         self.refusal = refusal
         """Set if admission rejected the pod."""
@@ -304,7 +304,7 @@ class PodWorker:
             await self._perform_all(plan, observed)
         except Rejected as error:
             if observed.sandbox is None and not is_admitted(self._pod):
-                self.refusal = Refusal(error.reason, str(error))
+                self.refusal = Rejection(error.reason, str(error))
             else:  # there is something to clean up, or containers are shown as waiting
                 self._pod_failure = PodFailure(error.reason, f"Pod was rejected: {error}")
                 self._actions.event(self._pod, "", "Warning", error.reason, str(error))
@@ -409,7 +409,7 @@ class PodWorker:
             self._actions.event(self._pod, each.container, each.type, each.reason, each.message)
         self._adopt(await self._reporter.report(inputs, plan))
 
-    async def _reject(self, rejection: Refusal) -> None:
+    async def _reject(self, rejection: Rejection) -> None:
         """Report the pod as rejected by admission."""
         status = rejected_status(self._pod, rejection, self._clock.now())
         self._adopt(await self._reporter.write_status(self._pod, status))

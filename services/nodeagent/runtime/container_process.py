@@ -48,10 +48,10 @@ def send_signal(pid: int, container_id: str, number: int, *, to_group: bool = Fa
 
 @contextmanager
 def _opened(pid: int, container_id: str) -> Iterator[int]:
-    with ExitStack() as held:
+    with ExitStack() as stack:
         try:
             process = os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY)
-            held.callback(os.close, process)
+            stack.callback(os.close, process)
             cgroups = Path(f"/proc/self/fd/{process}/cgroup").read_bytes()
         except (FileNotFoundError, ProcessLookupError):
             cgroups = b""

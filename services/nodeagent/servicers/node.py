@@ -38,7 +38,7 @@ Caller = grpc.aio.ServicerContext[Any, Any] | None
 class PodLookup(Protocol):
     """Looks up the pods of this node."""
 
-    known: asyncio.Event
+    synced: asyncio.Event
     """Set once the pod informer has synced."""
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
@@ -175,7 +175,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if pod is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SYNC_TIMEOUT_S):
-                    await self._pods.known.wait()
+                    await self._pods.synced.wait()
             pod = self._pods.find(namespace, name, uid)
         if pod is None:
             raise NotFound(f'pod "{name}" in namespace "{namespace}" is not on this node')

@@ -18,7 +18,7 @@ from .. import log_links
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
-from ..core.volumes.pvc import failed
+from ..core.volumes.pvc import setup_error
 from ..privileges import is_root
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, mounting, ownership, paths, sub_paths
@@ -54,7 +54,7 @@ def prepare(
             with counted(content.name):
                 volume_paths[content.name] = _prepare(root / content.name, content, group, policy)
         except (OSError, ConfigError) as error:
-            raise failed(label(content), error) from error
+            raise setup_error(label(content), error) from error
     return volume_paths
 
 

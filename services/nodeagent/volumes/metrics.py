@@ -35,12 +35,12 @@ class VolumeMetrics:
         """By pod and volume; that of a PVC is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
 
-    def resolved(self, pod: Pod, held: Sequence[Content]) -> None:
+    def resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
         """Note what the first of a pod's volumes are, or all of them."""
-        if held:
+        if contents:
             self._plugins.setdefault(pod.metadata.uid, {}).update(
                 (volume.name, plugin_of(volume, content))
-                for volume, content in zip(used_volumes(pod), held, strict=False)
+                for volume, content in zip(used_volumes(pod), contents, strict=False)
             )
 
     def unresolved(self, pod: Pod, index: int) -> None:
@@ -51,16 +51,16 @@ class VolumeMetrics:
     @contextmanager
     def mounting(self, uid: str, volume: str) -> Iterator[None]:
         """Count a block that sets a resolved volume up, unless it is set up already."""
-        plugin, began_s = self._plugins[uid][volume], perf_counter()
+        plugin, started_s = self._plugins[uid][volume], perf_counter()
         try:
             yield
         except Exception:
-            self._count(plugin, FAILURE, perf_counter() - began_s)
+            self._count(plugin, FAILURE, perf_counter() - started_s)
             raise
         mounted = self._mounted.setdefault(uid, set())
         if volume not in mounted:
             mounted.add(volume)
-            self._count(plugin, SUCCESS, perf_counter() - began_s)
+            self._count(plugin, SUCCESS, perf_counter() - started_s)
 
     def in_use(self, uid: str) -> None:
         """Note that all resolved volumes of a pod are set up."""
@@ -76,9 +76,9 @@ class VolumeMetrics:
         """Yield all metrics, given the pods of the node."""
         totals: Counter[tuple[str, str]] = Counter()
         for pod in pods:
-            known = self._plugins.get(pod.metadata.uid, {})
+            plugins = self._plugins.get(pod.metadata.uid, {})
             for volume in () if is_terminal(pod) else used_volumes(pod):
-                if plugin := known.get(volume.name) or plugin_of(volume):
+                if plugin := plugins.get(volume.name) or plugin_of(volume):
                     totals[plugin, DESIRED] += 1
                     totals[plugin, ACTUAL] += 0
         for uid, names in list(self._mounted.items()):  # copies: threads set volumes up

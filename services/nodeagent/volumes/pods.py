@@ -17,7 +17,7 @@ from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.contents import contents
 from ..core.volumes.kinds import Content, Csi, Image, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
-from ..core.volumes.pvc import failed
+from ..core.volumes.pvc import setup_error
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from ..uninterrupted import in_thread
 from . import files, layers, mounting, ownership, remote
@@ -181,7 +181,7 @@ class PodVolumes:
         try:
             return await in_thread(layers.mount, found, target)
         except OSError as error:
-            raise failed(volume.name, error) from error
+            raise setup_error(volume.name, error) from error
 
     async def _mounted(self, pod: Pod, volume: Csi | Remote, *, again: bool = False) -> Path:
         """Mount a CSI or NFS volume and return its path. Raises NotMounted or ApiError."""
@@ -200,7 +200,7 @@ class PodVolumes:
         except NotMounted:
             raise
         except (ConfigError, OSError) as error:
-            raise failed(label(volume), error) from error
+            raise setup_error(label(volume), error) from error
 
     def _on_driver_registered(self, name: str) -> None:
         for uid in sorted(self._waiting.pop(name, ())):

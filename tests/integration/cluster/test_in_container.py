@@ -29,7 +29,7 @@ from pybernetes.services.nodeagent.runtime.process.shim import confine
 
 default = capabilities(Security())
 confine.load(seccomp.compiled(json.dumps(seccomp.runtime_default(default)), default))
-confine.keep(numbers(default))
+confine.retain_only(numbers(default))
 os.execv(sys.argv[1], sys.argv[1:])
 """
 PRIVILEGED = """

@@ -144,7 +144,7 @@ def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node
     async def one_life(number: int) -> None:
         async with agent(agent_of(number)) as actions:
             before = IPv4Network(node.cluster_cidr)[256 + number]
-            actions.addresses.keep("before", str(before))
+            actions.addresses.restore("before", str(before))
             await live(actions, one_node.pod())
 
     try:

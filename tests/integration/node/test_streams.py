@@ -32,13 +32,13 @@ class Pods:
         status = {"containerStatuses": [{"name": "gone", "state": {"terminated": {"exitCode": 1}}}]}
         tree = pod_tree(uid="u", containers=containers) | {"status": status}
         self._pod = msgspec.convert(tree, Pod)
-        self.known, self.asked = asyncio.Event(), asyncio.Event()
-        self.known.set()
+        self.synced, self.asked = asyncio.Event(), asyncio.Event()
+        self.synced.set()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
         self.asked.set()
         wanted = ("default", "web")
-        if not self.known.is_set():
+        if not self.synced.is_set():
             return None
         return self._pod if (namespace, name) == wanted and uid in ("", "u") else None
 
@@ -123,10 +123,10 @@ async def test_logs_that_are_not_there_are_explained(
 async def test_an_agent_that_has_just_started_gets_to_know_its_pods_first(
     agent: Any, pods: Pods
 ) -> None:
-    pods.known.clear()
+    pods.synced.clear()
     asking = asyncio.create_task(logs(agent, ref()))
     await pods.asked.wait()
-    pods.known.set()
+    pods.synced.set()
     assert await asking == OUTPUT
 
 

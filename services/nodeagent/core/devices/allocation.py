@@ -56,16 +56,16 @@ def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
                 yield Request(container.name, name, count, is_init)
 
 
-def shortage(wanted: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:
+def shortage(needed: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:
     """Return why the free, healthy devices are too few for a pod; empty if they are enough."""
-    kept: dict[str, int] = {}
-    for each in wanted:
-        left = len(free[each.resource]) - kept.get(each.resource, 0)
-        if each.count > left:
-            numbers = f"Requested: {each.count}, Available: {left}"
+    allocated: dict[str, int] = {}
+    for each in needed:
+        available = len(free[each.resource]) - allocated.get(each.resource, 0)
+        if each.count > available:
+            numbers = f"Requested: {each.count}, Available: {available}"
             return f"requested number of devices unavailable for {each.resource}. {numbers}"
         if not each.is_temporary:
-            kept[each.resource] = kept.get(each.resource, 0) + each.count
+            allocated[each.resource] = allocated.get(each.resource, 0) + each.count
     return ""
 
 

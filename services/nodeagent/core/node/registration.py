@@ -87,13 +87,13 @@ class Registration:
         """
         configured = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
         cloud = dict.fromkeys(CLOUD_ANNOTATIONS) | (self.cloud.annotations() if self.cloud else {})
-        wanted: Mapping[str, tuple[Mapping[str, str | None], Mapping[str, str]]] = {
+        fields: Mapping[str, tuple[Mapping[str, str | None], Mapping[str, str]]] = {
             "labels": ({**self._defaults(), **configured}, node.metadata.labels),
             "annotations": ({**self.annotations, **cloud, **extra}, node.metadata.annotations),
         }
         missing = {
             name: {key: value for key, value in desired.items() if current.get(key) != value}
-            for name, (desired, current) in wanted.items()
+            for name, (desired, current) in fields.items()
         }
         patch = {name: values for name, values in missing.items() if values}
         lacks_provider = self.provider_id and not node.spec.provider_id

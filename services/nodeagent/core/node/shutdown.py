@@ -9,14 +9,14 @@ from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
 
-from ..pods.admission import Refusal
+from ..pods.admission import Rejection
 from ..pods.plan import PodFailure
 from .settings import Settings
 
 CRITICAL: Final = 2_000_000_000
 """The lowest priority of critical pods. Source: SystemCriticalPriority."""
 FAULT: Final = "node is shutting down"
-REJECTION: Final = Refusal("NodeShutdown", "Pod was rejected as the node is shutting down.")
+REJECTION: Final = Rejection("NodeShutdown", "Pod was rejected as the node is shutting down.")
 
 
 class Period(NamedTuple):

@@ -26,7 +26,7 @@ MEMORY_TAINT: Final = Taint(key="node.kubernetes.io/memory-pressure", effect="No
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class Rejection:
     """The reason and message of an admission rejection."""
 
     reason: str
@@ -50,7 +50,7 @@ class Host:
 ANY: Final = Host()
 
 
-def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Refusal | None:
+def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Rejection | None:
     """Return why a new pod is rejected, given the admitted pods; None to admit it."""
     active = [each for each in others if not is_terminal(each)]
     return (
@@ -62,18 +62,18 @@ def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Refusal | None
     )
 
 
-def _check_os(pod: Pod) -> Refusal | None:
+def _check_os(pod: Pod) -> Rejection | None:
     """Reject pods for another operating system."""
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         text = "Failed to admit pod as the OS field doesn't match node OS"
-        return Refusal("PodOSNotSupported", text)
+        return Rejection("PodOSNotSupported", text)
     if pod.spec.node_selector.get("kubernetes.io/os", "linux") != "linux":
         text = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"
-        return Refusal("PodOSSelectorNodeLabelDoesNotMatch", text)
+        return Rejection("PodOSSelectorNodeLabelDoesNotMatch", text)
     return None
 
 
-def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Refusal | None:
+def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Rejection | None:
     """Return an OutOf<resource> rejection if the pod does not fit next to the active pods."""
     if host.allocatable is None:
         return None
@@ -88,11 +88,11 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Refusa
         used, capacity = used_total.get(name, 0), host.allocatable.get(name, 0)
         if 0 < amount > capacity - used:
             text = f"{name}, requested: {amount}, used: {used}, capacity: {capacity}"
-            return Refusal(f"OutOf{name}", f"Node didn't have enough resource: {text}")
+            return Rejection(f"OutOf{name}", f"Node didn't have enough resource: {text}")
     return None
 
 
-def _check_pressure(pod: Pod, host: Host) -> Refusal | None:
+def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
     """Reject BestEffort pods under memory pressure, and all pods under other pressure.
 
     Critical pods are exempt.
@@ -104,23 +104,23 @@ def _check_pressure(pod: Pod, host: Host) -> Refusal | None:
     ):
         return None
     names = " ".join(sorted(host.pressures))
-    return Refusal("Evicted", f"The node had condition: [{names}]. ")
+    return Rejection("Evicted", f"The node had condition: [{names}]. ")
 
 
-def _check_security(pod: Pod, host: Host) -> Refusal | None:
+def _check_security(pod: Pod, host: Host) -> Rejection | None:
     if message := forbidden(pod, host.sysctls):
-        return Refusal("SysctlForbidden", message)
+        return Rejection("SysctlForbidden", message)
     if is_strict(pod) and not host.supports_strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
-        return Refusal("SupplementalGroupsPolicyNotSupported", text)
+        return Rejection("SupplementalGroupsPolicyNotSupported", text)
     return None
 
 
-def _check_ports(pod: Pod, active: Iterable[Pod]) -> Refusal | None:
+def _check_ports(pod: Pod, active: Iterable[Pod]) -> Rejection | None:
     ports = _host_ports(pod)
     if ports and host_ports.collide(ports, (port for each in active for port in _host_ports(each))):
         message = "node(s) didn't have free ports for the requested pod ports"
-        return Refusal("NodePorts", f"Predicate NodePorts failed: {message}")
+        return Rejection("NodePorts", f"Predicate NodePorts failed: {message}")
     return None
 
 
@@ -139,7 +139,7 @@ def is_terminal(pod: Pod) -> bool:
     return pod.status.phase in ("Succeeded", "Failed")
 
 
-def rejected_status(pod: Pod, rejection: Refusal, now: datetime) -> PodStatus:
+def rejected_status(pod: Pod, rejection: Rejection, now: datetime) -> PodStatus:
     """Return the status of a rejected pod."""
     return PodStatus(
         phase="Failed",

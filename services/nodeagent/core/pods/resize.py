@@ -161,11 +161,13 @@ def memory_decrease_error(
     before, limit = current.memory_bytes if current else 0, desired.memory_bytes
     if not limit or (before and limit >= before) or used_bytes < limit:
         return ""
-    what = f'attempting to set container "{name}" memory limit ({limit})'
-    return f"cannot decrease memory limits: {what} below current usage ({used_bytes})"
+    prefix = f'attempting to set container "{name}" memory limit ({limit})'
+    return f"cannot decrease memory limits: {prefix} below current usage ({used_bytes})"
 
 
-def over(desired: Sequence[PodCondition], current: Sequence[PodCondition]) -> list[Json]:
+def condition_deletions(
+    desired: Sequence[PodCondition], current: Sequence[PodCondition]
+) -> list[Json]:
     """Return `$patch: delete` entries for the resize conditions that no longer apply."""
     stale = {each.type for each in current if each.type in CONDITIONS}
     stale -= {each.type for each in desired}
@@ -196,7 +198,7 @@ def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]
         yield "Normal", "ResizeCompleted", _summary(pod, "Pod resize completed")
 
 
-def _summary(pod: Pod, what: str, error: str = "") -> str:
+def _summary(pod: Pod, prefix: str, error: str = "") -> str:
     """Format an event message with the desired resources, as the kubelet does."""
     lists = {"initContainers": pod.spec.init_containers, "containers": pod.spec.containers}
     tree: Json = {
@@ -209,7 +211,7 @@ def _summary(pod: Pod, what: str, error: str = "") -> str:
     tree["generation"] = pod.metadata.generation
     if error:
         tree["error"] = error
-    return f"{what}: {json.dumps(tree, separators=(',', ':'))}"
+    return f"{prefix}: {json.dumps(tree, separators=(',', ':'))}"
 
 
 def _statuses(pod: Pod) -> Mapping[str, ContainerStatus]:

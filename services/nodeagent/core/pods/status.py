@@ -25,7 +25,7 @@ from .admission import is_terminal
 from .conditions import conditions
 from .container_status import Report, container_status
 from .qos import qos_class
-from .resize import over
+from .resize import condition_deletions
 
 _EMPTY: Json = {"reason": None, "message": None}
 """Clears a condition's old reason and message in a strategic merge patch."""
@@ -116,7 +116,7 @@ def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
     if desired == _comparable(pod.status, desired):
         return None
     tree = msgspec.to_builtins(desired)
-    deletions = over(desired.conditions, pod.status.conditions)
+    deletions = condition_deletions(desired.conditions, pod.status.conditions)
     tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + deletions
     if desired.pod_ips:  # a new sandbox may have a different IP
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]

@@ -10,7 +10,7 @@ from pybernetes.machinery import quantity
 from ..pods.environment import ConfigError, NotMounted, References
 from .ephemeral import all_containers
 from .kinds import Content, Csi, Empty, Host, Image, Remote
-from .pvc import failed, resolve_pvc, unmounted_error
+from .pvc import resolve_pvc, setup_error, unmounted_error
 from .written import written
 
 HUGE_PAGES = "hugepages-"
@@ -48,7 +48,7 @@ def contents(pod: Pod, references: References, host_ip: str, pod_ip: str) -> Ite
         except NotMounted:
             raise
         except ConfigError as error:
-            raise failed(volume.name, error) from error
+            raise setup_error(volume.name, error) from error
 
 
 def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, str]) -> Content:

@@ -95,7 +95,7 @@ def _volume(
         return Remote(volume.name, "nfs", source, spec.mount_options, read_only, name)
     if spec.csi is not None:
         return _csi(volume, pv, read_only=read_only)
-    raise failed(name, "no volume plugin matched")
+    raise setup_error(name, "no volume plugin matched")
 
 
 def _csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
@@ -121,7 +121,7 @@ def _csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
     )
 
 
-def failed(volume: str, reason: object) -> NotMounted:
+def setup_error(volume: str, reason: object) -> NotMounted:
     """Return the error of a volume that cannot be mounted."""
     return NotMounted(f'MountVolume.SetUp failed for volume "{volume}" : {reason}')
 

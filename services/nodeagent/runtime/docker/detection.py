@@ -48,8 +48,8 @@ async def require_engine(docker: Docker, timeout_s: float) -> tuple[dict[str, An
     except TimeoutError:
         cause = f"the Docker engine at {address} did not respond within {timeout_s:g} s"
     except DockerError as error:
-        why = getattr(error.__context__, "strerror", None) or error.message
-        cause = f"cannot use the Docker engine at {address}: {why}"
+        restriction = getattr(error.__context__, "strerror", None) or error.message
+        cause = f"cannot use the Docker engine at {address}: {restriction}"
     except (aiohttp.ClientError, OSError, TypeError, ValueError) as error:
         cause = f"{address} does not respond like a Docker engine: {error}"
     else:

@@ -79,8 +79,8 @@ def _own_homes() -> frozenset[Path]:
 
 
 @lru_cache(maxsize=1)
-def _homes(own: str, sudo_user: str) -> frozenset[Path]:
-    homes = (own, os.path.expanduser(f"~{sudo_user}"))
+def _homes(own_home: str, sudo_user: str) -> frozenset[Path]:
+    homes = (own_home, os.path.expanduser(f"~{sudo_user}"))
     return frozenset(Path(each).resolve() for each in homes if os.path.isdir(each)) - {Path("/")}
 
 
@@ -94,9 +94,9 @@ def _agent_roots(hidden: tuple[Path, ...], _period: float) -> frozenset[Path]:
 def _agent_paths() -> Iterator[Path]:
     """Yield where the user who started the node has programs. PWD is where that was done."""
     searched = os.environ.get("PATH", "").split(os.pathsep)
-    given = (sys.prefix, sys.base_prefix, *sys.path, *searched, os.environ.get("PWD", ""))
+    paths = (sys.prefix, sys.base_prefix, *sys.path, *searched, os.environ.get("PWD", ""))
     toolchains = (str(home / name) for home in _own_homes() for name in TOOLCHAINS)
-    for each in {*given, *toolchains}:
+    for each in {*paths, *toolchains}:
         yield from _spellings(each)
 
 

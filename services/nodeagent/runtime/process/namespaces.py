@@ -16,7 +16,7 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 
 def restriction(*, network: bool) -> Restriction | None:
     """Try the namespaces in a fork, with or without a network; return what forbids them."""
-    return explain(probe.probe(is_root=is_root(), more=CLONE_NEWNET if network else 0))
+    return explain(probe.probe(is_root=is_root(), extra_flags=CLONE_NEWNET if network else 0))
 
 
 def explain(result: int) -> Restriction | None:

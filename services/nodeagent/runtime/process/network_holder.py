@@ -54,13 +54,13 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     return listener
 
 
-def _step(what: str, work: Callable[[], object]) -> None:
+def _step(operation: str, work: Callable[[], object]) -> None:
     try:
         work()
     except (OSError, system.StartError) as error:
         cause = error.__cause__ or error
         number = getattr(cause, "errno", None) or errno.EPERM
-        raise Forbidden(f"{what}: {os.strerror(number)}") from error
+        raise Forbidden(f"{operation}: {os.strerror(number)}") from error
 
 
 def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
@@ -74,21 +74,23 @@ def serve(listener: socket.socket, bridge: str) -> NoReturn:
     """Answer requests until killed. Each gets a thread: removing a link takes a while."""
     while True:
         client, _ = listener.accept()
-        threading.Thread(target=_answer, args=(client, bridge), daemon=True).start()
+        threading.Thread(target=_handle, args=(client, bridge), daemon=True).start()
 
 
-def _answer(client: socket.socket, bridge: str) -> None:
-    with client, ExitStack() as held:
+def _handle(client: socket.socket, bridge: str) -> None:
+    with client, ExitStack() as stack:
         client.settimeout(protocol.TIMEOUT_S)
         request = client.recv(protocol.MESSAGE_BYTES_MAX)
         if not request:  # the client was killed
             return
         response: dict[str, object] = {"pid": os.getpid()}
         try:
-            made = [held.enter_context(each) for each in _perform(orjson.loads(request), bridge)]
+            sockets = [
+                stack.enter_context(each) for each in _perform(orjson.loads(request), bridge)
+            ]
         except OSError as error:
-            made, response = [], {"errno": error.errno, "strerror": error.strerror}
-        socket.send_fds(client, [orjson.dumps(response)], [each.fileno() for each in made])
+            sockets, response = [], {"errno": error.errno, "strerror": error.strerror}
+        socket.send_fds(client, [orjson.dumps(response)], [each.fileno() for each in sockets])
 
 
 def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:

@@ -48,7 +48,7 @@ from .exec import ProcessExec, start_exec
 from .files import PodFiles, RunFiles
 from .logs import read_log
 from .modes import refuse
-from .sandbox import create_shared, first_user, refused, remove_shared, set_sysctls
+from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
 from .shims import ENTER, ShimServer, kill_run, kill_unfinished
 from .spec import spec_of
 from .stopping import number_of, stop
@@ -139,7 +139,7 @@ class ProcessRuntime(ContainerRuntime):
         files = PodFiles(self._root / config.uid)
         if files.sandbox() is not None:
             return
-        if message := refused(config, has_namespaces=self._privileged):
+        if message := unsupported_reason(config, has_namespaces=self._privileged):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, 0)  # their sandbox is gone
@@ -216,7 +216,9 @@ class ProcessRuntime(ContainerRuntime):
                 self._config, self._settings, sandbox, config, image, target_pid, restriction
             )
             try:
-                spec |= await in_thread(self._groups.place, group, config.name, config.limits)
+                spec |= await in_thread(
+                    self._groups.add_container, group, config.name, config.limits
+                )
             except OSError as error:
                 raise StartError("CreateContainerError", f"cgroup: {error}") from error
             try:

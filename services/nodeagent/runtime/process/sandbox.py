@@ -49,7 +49,7 @@ def first_user(ip: str) -> int:
     return ((int(IPv4Address(ip)) % PODS_MAX) + 1) * USERS
 
 
-def refused(config: SandboxConfig, *, has_namespaces: bool) -> str:
+def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:
     """Return why a sandbox config is unsupported on this node; empty if it is supported."""
     if not (config.host_users or has_namespaces):
         return "hostUsers: false is not supported on a rootless node"

@@ -62,10 +62,10 @@ def test_the_longest_pod_name_is_cut_to_fit(tmp_path: Path) -> None:
 
 
 def test_only_the_paths_of_a_kubelet_are_the_nodes_own(tmp_path: Path) -> None:
-    wanted = {
+    expected = {
         "/var/log/": tmp_path / "log",
         "/var/log/pods": tmp_path / "log" / "pods",
         "/var/lib/kubelet/device-plugins": tmp_path / "device-plugins",
         "/var": Path("/var"),
     }
-    assert {path: paths.host(Host("v", path, ""), tmp_path) for path in wanted} == wanted
+    assert {path: paths.host(Host("v", path, ""), tmp_path) for path in expected} == expected

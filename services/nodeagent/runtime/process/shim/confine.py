@@ -36,11 +36,11 @@ def confine(spec: Spec) -> None:
     if spec.get("seccomp") and not loads_seccomp_late(spec):
         load(spec["seccomp"])
     if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
-        keep(spec["capabilities"])
+        retain_only(spec["capabilities"])
     if "capabilities" in spec and spec["mode"] == "plain" and os.geteuid() == 0:
         # An unprivileged container may lack CAP_SETPCAP.
         if host.is_isolated(spec) or in_bounding_set(CAP_SETPCAP):
-            keep(spec["capabilities"])
+            retain_only(spec["capabilities"])
         may_inspect = {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.intersection(spec["capabilities"])
         if host.is_isolated(spec) and not may_inspect:  # or root could look behind the masks
             host.forbid_inspecting_others()
@@ -49,7 +49,7 @@ def confine(spec: Spec) -> None:
 def finish(spec: Spec) -> None:
     """Apply the restrictions that must follow the switch to the container's user."""
     if "capabilities" in spec and (spec["mode"] == "user" or spec.get("users")):
-        keep(spec["capabilities"])  # entering a user namespace grants all capabilities again
+        retain_only(spec["capabilities"])  # entering a user namespace grants all capabilities again
     # Without a user namespace, loading a seccomp filter requires no_new_privs.
     if spec.get("no_new_privileges") or (spec.get("seccomp") and spec["mode"] == "plain"):
         call("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
@@ -65,7 +65,7 @@ def loads_seccomp_late(spec: Spec) -> bool:
     return bool(spec.get("no_new_privileges") or spec["mode"] != "root" or spec.get("users"))
 
 
-def keep(allowed: Container[int]) -> None:
+def retain_only(allowed: Container[int]) -> None:
     """Permanently drop all capabilities except those in `allowed`."""
     number = 0
     while (is_bounded := in_bounding_set(number)) is not None:

@@ -42,44 +42,46 @@ def opened(path: str) -> Iterator[str]:
         os.close(descriptor)
 
 
-def mount_public(source: str, place: str) -> str:
+def mount_public(source: str, work_dir: str) -> str:
     """Mount a read-only view of what every user may read of a directory; return its path.
 
     An overlay reads its layers with the credentials of whoever mounted it. This one is mounted as
     a user who owns nothing, so root of a container cannot read private files through it, including
-    those created later. Raises StartError. `place` is a new directory on a tmpfs.
+    those created later. Raises StartError. `work_dir` is a new directory on a tmpfs.
     """
     for name in ("empty", "public"):
-        os.makedirs(f"{place}/{name}")
-    with opened(source) as top, opened(f"{place}/empty") as bottom, opened(place) as near:
+        os.makedirs(f"{work_dir}/{name}")
+    with opened(source) as top, opened(f"{work_dir}/empty") as bottom, opened(work_dir) as work_fd:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
         set_owner(NOBODY)
         try:
-            mount("overlay", f"{near}/public", "overlay", MS_RDONLY, f"lowerdir={top}:{bottom}")
+            mount("overlay", f"{work_fd}/public", "overlay", MS_RDONLY, f"lowerdir={top}:{bottom}")
         finally:
             set_owner(0)
-    return f"{place}/public"
+    return f"{work_dir}/public"
 
 
-def mount_writable(source: str, place: str, flags: int, options: str, *, public_only: bool) -> str:
-    """Mount a directory below a layer for writes, in `place`; return where. Raises StartError."""
+def mount_writable(
+    source: str, work_dir: str, flags: int, options: str, *, public_only: bool
+) -> str:
+    """Mount a directory below a layer for writes, in `work_dir`; return where. Raises StartError."""
     for name in ("upper", "root"):
-        os.makedirs(f"{place}/{name}", 0o755, exist_ok=True)
+        os.makedirs(f"{work_dir}/{name}", 0o755, exist_ok=True)
 
-    def over(lower: str, work: str) -> None:
-        os.makedirs(f"{place}/{work}", exist_ok=True)  # a failed attempt leaves its own unusable
-        with opened(lower) as low, opened(place) as near:
-            layers = f"lowerdir={low},upperdir={near}/upper,workdir={near}/{work}"
-            mount("overlay", f"{place}/root", "overlay", flags, f"{options},{layers}")
+    def mount_overlay(lower: str, work: str) -> None:
+        os.makedirs(f"{work_dir}/{work}", exist_ok=True)  # a failed attempt leaves its own unusable
+        with opened(lower) as low, opened(work_dir) as work_fd:
+            layers = f"lowerdir={low},upperdir={work_fd}/upper,workdir={work_fd}/{work}"
+            mount("overlay", f"{work_dir}/root", "overlay", flags, f"{options},{layers}")
 
     if public_only:
         # Overlays stack two deep: if the host's files are on one, only the masks protect them.
         with suppress(StartError):
-            over(mount_public(source, place), "public-work")
-            return f"{place}/root"
-    over(source, "work")
-    return f"{place}/root"
+            mount_overlay(mount_public(source, work_dir), "public-work")
+            return f"{work_dir}/root"
+    mount_overlay(source, "work")
+    return f"{work_dir}/root"
 
 
 def mask(paths: Sequence[str]) -> list[str]:

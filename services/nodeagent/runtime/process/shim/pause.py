@@ -4,7 +4,7 @@ import os
 import signal
 import socket
 
-from .confine import keep
+from .confine import retain_only
 from .system import (
     CLONE_NEWNS,
     CLONE_NEWPID,
@@ -47,7 +47,7 @@ def drop_privileges() -> None:
     os.fchdir(pivot_root("/tmp"))
     call("umount2", b".", MNT_DETACH)
     os.chdir("/")
-    keep(())
+    retain_only(())
     os.setgroups([])
     os.setresgid(NOBODY, NOBODY, NOBODY)
     os.setresuid(NOBODY, NOBODY, NOBODY)

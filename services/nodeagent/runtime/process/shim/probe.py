@@ -22,8 +22,8 @@ from .system import (
 ALLOWED, NO_USER_NAMESPACE, NO_CAPABILITIES, NO_MOUNTS, LIMIT_REACHED = range(5)
 
 
-def probe(*, is_root: bool, more: int = 0) -> int:
-    """Return ALLOWED, or the step that failed. `more` are further kinds of namespaces."""
+def probe(*, is_root: bool, extra_flags: int = 0) -> int:
+    """Return ALLOWED, or the step that failed. `extra_flags` are further kinds of namespaces."""
     if (child := os.fork()) != 0:
         return wait(child)
     result = NO_USER_NAMESPACE
@@ -33,7 +33,7 @@ def probe(*, is_root: bool, more: int = 0) -> int:
             call("unshare", CLONE_NEWUSER)
             result = NO_CAPABILITIES  # Ubuntu allows the namespace, but nothing in it
             users.map_single_user(0, uid, 0, gid)
-        call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | more)
+        call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | extra_flags)
         result = NO_MOUNTS
         if (first := os.fork()) != 0:
             result = wait(first)

@@ -39,8 +39,10 @@ async def relayed(component: Handler, tmp_path: Path) -> AsyncIterator[aiohttp.C
 
 async def test_only_a_get_of_the_metrics_arrives_and_stays_compressed(tmp_path: Path) -> None:
     async def component(request: Request, reply: Reply) -> None:
-        seen = (request.method, request.path, bool(request.header("authorization")))
-        await reply.respond(200, [("Content-Encoding", "gzip")], gzip.compress(str(seen).encode()))
+        received = (request.method, request.path, bool(request.header("authorization")))
+        await reply.respond(
+            200, [("Content-Encoding", "gzip")], gzip.compress(str(received).encode())
+        )
 
     async with relayed(component, tmp_path) as response:
         assert response.headers["Content-Encoding"] == "gzip"

@@ -22,11 +22,11 @@ OWN_ID = Path("/proc/self/cgroup").read_text().splitlines()[-1]
 def process():
     """A group leader whose child holds its output open."""
     command = ("sh", "-c", "sleep 1000 & echo started; wait")
-    with subprocess.Popen(command, start_new_session=True, stdout=subprocess.PIPE) as made:
-        made.stdout.readline()
-        yield made
-        if made.poll() is None:
-            os.killpg(made.pid, signal.SIGKILL)
+    with subprocess.Popen(command, start_new_session=True, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        yield process
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGKILL)
 
 
 def test_a_process_of_something_else_is_left_alone(process):

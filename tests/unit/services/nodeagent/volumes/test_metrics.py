@@ -55,8 +55,10 @@ def scrape(metrics: VolumeMetrics, *pods: Pod) -> Scrape:
 
 
 def totals(volumes: PodVolumes, *pods: Pod) -> tuple[float, ...]:
-    seen = scrape(volumes.metrics, *pods)
-    return tuple(seen.sum("volume_manager_total_volumes", state=it) for it in (DESIRED, ACTUAL))
+    samples = scrape(volumes.metrics, *pods)
+    return tuple(
+        samples.sum("volume_manager_total_volumes", state=subject) for subject in (DESIRED, ACTUAL)
+    )
 
 
 async def bind(volumes: PodVolumes, pod: Pod, references: References = PRESENT) -> None:
@@ -69,10 +71,10 @@ async def test_a_volume_is_mounted_once_for_all_runs_of_its_pod(new_agent: NewAg
     await bind(volumes, pod)
     await bind(volumes, pod)
     assert totals(volumes, pod) == (3, 3)
-    seen = scrape(volumes.metrics, pod)
+    samples = scrape(volumes.metrics, pod)
     mounted = {"operation_name": "volume_mount", "status": "success"}
-    assert seen.sum(MOUNTS, volume_plugin="kubernetes.io/empty-dir", **mounted) == 2
-    assert seen.sum(MOUNTS, volume_plugin="kubernetes.io/configmap", **mounted) == 1
+    assert samples.sum(MOUNTS, volume_plugin="kubernetes.io/empty-dir", **mounted) == 2
+    assert samples.sum(MOUNTS, volume_plugin="kubernetes.io/configmap", **mounted) == 1
     await volumes.release("u")
     assert totals(volumes, msgspec.structs.replace(pod, status=PodStatus(phase="Failed"))) == (0, 0)
 
@@ -84,10 +86,10 @@ async def test_failed_mounts_are_counted_by_plugin(new_agent: NewAgent, tmp_path
         with pytest.raises(NotMounted):
             await bind(volumes, pod, references)
         assert totals(volumes, pod) == (3, actual)
-    seen = scrape(volumes.metrics, pod)
-    assert seen.sum(MOUNTS, status="fail-unknown") == 2
+    samples = scrape(volumes.metrics, pod)
+    assert samples.sum(MOUNTS, status="fail-unknown") == 2
     for plugin in ("kubernetes.io/configmap", "kubernetes.io/host-path"):
-        assert seen.sum(MOUNTS, status="fail-unknown", volume_plugin=plugin) == 1
+        assert samples.sum(MOUNTS, status="fail-unknown", volume_plugin=plugin) == 1
     await volumes.remove("u")
     assert totals(volumes) == (0, 0)
 
