@@ -83,9 +83,9 @@ class Config:
             targets.check(self.apiserver)
         for chosen in self.controllers:
             if chosen != "*" and _without_suffix(chosen.removeprefix("-")) not in ACCOUNTS:
-                known = ", ".join(f"{name}-controller" for name in ACCOUNTS)
+                names = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
-                    f'--controllers: "{chosen}" is not in the list of known controllers: {known}'
+                    f'--controllers: "{chosen}" is not in the list of known controllers: {names}'
                 )
         if (self.cluster_signing_cert is None) != (self.cluster_signing_key is None):
             raise ValueError("--cluster-signing-cert, --cluster-signing-key: set both or neither")

@@ -44,8 +44,8 @@ class ContentsRemain(errors.Internal):
 class RecordWrite(Protocol):
     """Records a successful write, so that the caller can wait for it to reach the cache."""
 
-    def __call__(self, obj: Kind, gone: bool) -> None:
-        """`obj` is the written object; `gone` means that it was deleted or marked for deletion."""
+    def __call__(self, obj: Kind, is_deleted: bool) -> None:
+        """`obj` is the written object; `is_deleted` includes being marked for deletion."""
         ...
 
 

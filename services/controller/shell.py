@@ -89,7 +89,7 @@ class Controller(Generic[K, S]):
         caches: Caches,
         clock: Clock,
         progress: Progress,
-        size: Callable[[S], int] = lambda seen: 0,
+        size: Callable[[S], int] = lambda observed: 0,
         workers_min: int = 1,
     ) -> None:
         """`size` returns how many objects a reconcile reads; the cooldown is proportional to it."""
@@ -153,7 +153,7 @@ class Controller(Generic[K, S]):
     def _record_error(self, key: K, message: str) -> None:
         self.last_error = SyncError(_name(key), message[:ERROR_CHARACTERS_MAX], self._clock.now())
 
-    def refusal(self, key: K) -> str:
+    def rejection_message(self, key: K) -> str:
         """Return the API server's message if it rejected a write of the last reconcile, else "".
 
         Conflicts and outages do not count as rejections.
@@ -179,14 +179,16 @@ class Controller(Generic[K, S]):
                 wait = action.when - self._clock.now()
                 self.queue.recheck_after(key, wait.total_seconds())
             else:
-                await self._perform(action, lambda obj, gone: self._record_write(key, obj, gone))
+                await self._perform(
+                    action, lambda obj, is_deleted: self._record_write(key, obj, is_deleted)
+                )
         return True
 
-    def _record_write(self, key: K, obj: Kind, gone: bool) -> None:
+    def _record_write(self, key: K, obj: Kind, is_deleted: bool) -> None:
         cache = self._caches.find(type(obj))
         if cache is None:
             return
-        if gone:
+        if is_deleted:
             self._writes.deleted(key, cache, obj)
         else:
             self._writes.wrote(key, cache, obj)

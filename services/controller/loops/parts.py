@@ -61,7 +61,7 @@ class ControllerContext:
         keys: Callable[[], Iterable[K]],
         needs: Iterable[Informer[Any]],
         component: str = "",
-        size: Callable[[S], int] = lambda seen: 0,
+        size: Callable[[S], int] = lambda observed: 0,
         workers_min: int = 1,
     ) -> Controller[K, S]:
         """Build a controller whose Events come from `component`, by default `<name>-controller`.

@@ -48,7 +48,7 @@ class ByKind(Protocol):
 class Excess:
     """A resource that is overcommitted on a node if another pod is added."""
 
-    why: Rejection
+    rejection: Rejection
     amount: int
     """The amount that would have to be freed."""
     held: Callable[[PodInfo], int]

@@ -103,10 +103,12 @@ class Victims:
 
 def _merged_rejection(excesses: Sequence[Excess]) -> Rejection:
     """Merge excesses into the rejection that the plugin's filter would return."""
-    first = excesses[0].why
+    first = excesses[0].rejection
     if not excesses[0].is_reported_with_others:
         return first
-    return replace(first, reasons=tuple(text for each in excesses for text in each.why.reasons))
+    return replace(
+        first, reasons=tuple(text for each in excesses for text in each.rejection.reasons)
+    )
 
 
 def _reprieve(

@@ -251,10 +251,10 @@ def _compute_replicas(
         return ReplicaProposal(-1, "", metrics)
     text = f"the HPA was able to successfully calculate a replica count from {best.name}"
     builder.set_condition("ScalingActive", True, "ValidMetricFound", text)
-    why = f"{best.name} above target" if best.replicas > current else ""
+    rescale_reason = f"{best.name} above target" if best.replicas > current else ""
     if best.replicas < current:
-        why = "All metrics below target"
-    return ReplicaProposal(best.replicas, why, metrics)
+        rescale_reason = "All metrics below target"
+    return ReplicaProposal(best.replicas, rescale_reason, metrics)
 
 
 def _is_new(observed: Observed) -> bool:

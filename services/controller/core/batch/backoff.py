@@ -27,24 +27,24 @@ _NEVER = datetime.min.replace(tzinfo=UTC)
 class Failures:
     """A Job's most recent pod failures, independent of the order in which they are observed."""
 
-    ended: tuple[tuple[datetime, str], ...] = ()
+    recent: tuple[tuple[datetime, str], ...] = ()
     """(finish time, pod uid) of the most recent failures, oldest first."""
     succeeded_at: datetime = _NEVER
 
     def with_pod(self, spec: JobSpec, pod: Pod) -> "Failures":
         """Return the failures updated with a pod's result, if the pod has finished."""
         if pod.status.phase == "Succeeded":
-            return Failures(self.ended, max(self.succeeded_at, finish_time(pod)))
+            return Failures(self.recent, max(self.succeeded_at, finish_time(pod)))
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid
-        others = [found for found in self.ended if found[1] != uid]
+        others = [found for found in self.recent if found[1] != uid]
         failures = sorted([*others, (finish_time(pod), uid)])
         return Failures(tuple(failures[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
         """Return when the backoff expires; None if the last pod succeeded."""
-        consecutive = [moment for moment, _ in self.ended if moment > self.succeeded_at]
+        consecutive = [moment for moment, _ in self.recent if moment > self.succeeded_at]
         return consecutive[-1] + delay(len(consecutive)) if consecutive else None
 
 

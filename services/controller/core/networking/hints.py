@@ -25,7 +25,7 @@ OVERLOAD_MAX = 1.2
 
 
 def is_automatic(service: Service) -> bool:
-    """Return whether a Service asks for hints in proportion to each zone's CPUs."""
+    """Whether a Service requests hints in proportion to each zone's CPUs."""
     annotations = service.metadata.annotations
     mode = next((annotations[name] for name in MODE_ANNOTATIONS if name in annotations), "")
     return mode in ("Auto", "auto")

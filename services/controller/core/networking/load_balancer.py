@@ -38,7 +38,7 @@ class Observed:
 
 
 class _NoAddress(Exception):
-    """The text says why."""
+    """The message gives the reason."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -50,7 +50,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         owned = reserved | _lost_reservation(observed, service, shown)
         is_foreign = not owned.issuperset(shown)
         is_deleted = service.metadata.deletion_timestamp is not None
-        if is_ours(service) and not is_foreign and not is_deleted:
+        if is_managed(service) and not is_foreign and not is_deleted:
             try:
                 address = _choose(observed, service, owned)
             except _NoAddress as error:
@@ -58,15 +58,15 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if address and address not in reserved:
             yield _reserve(service, address)
         # Other load balancers use the same finalizer, so we leave it on what was never ours.
-        if address or owned or (is_deleted and is_ours(service) and observed.pool and not shown):
+        if address or owned or (is_deleted and is_managed(service) and observed.pool and not shown):
             yield from _show(service, address, is_foreign=is_foreign)
     for each in observed.reserved:
         if each.metadata.name != address:
             yield Delete(each)
 
 
-def is_ours(service: Service) -> bool:
-    """Return whether a Service asks for the default load balancer."""
+def is_managed(service: Service) -> bool:
+    """Whether a Service uses the default load balancer."""
     return service.spec.type == "LoadBalancer" and not service.spec.load_balancer_class
 
 
@@ -88,7 +88,7 @@ def is_in(pool: IPv4Network | None, text: str) -> bool:
 
 def _lost_reservation(observed: Observed, service: Service, shown: list[str]) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
-    if len(shown) != 1 or not is_ours(service) or FINALIZER not in service.metadata.finalizers:
+    if len(shown) != 1 or not is_managed(service) or FINALIZER not in service.metadata.finalizers:
         return set()
     return {each for each in shown if is_in(observed.pool, each) and not observed.is_taken(each)}
 

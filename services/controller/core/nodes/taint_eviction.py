@@ -39,7 +39,7 @@ class Observed:
     """How long pods without a matching toleration stay on a not-ready node."""
     controlled_toleration_s: int | None = None
     """The same for pods that have a controller; None means the same value."""
-    held_until: datetime = _MIN_TIME
+    not_before: datetime = _MIN_TIME
     """No pod is evicted for node readiness before this time, because the node cache may be
     stale.
     """
@@ -105,7 +105,7 @@ def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | N
         taint.time_added or observed.since.get(taint_key(taint), observed.now), _bound_at(pod)
     )
     end = start + timedelta(seconds=max(0, seconds))
-    return max(end, observed.held_until) if is_readiness_taint else end
+    return max(end, observed.not_before) if is_readiness_taint else end
 
 
 def _default_toleration_s(pod: Pod, observed: Observed) -> int:

@@ -9,7 +9,7 @@ from pybernetes.client.kinds import Key, key_of
 
 from ...config import Config
 from ...core.networking import load_balancer
-from ...core.networking.load_balancer import is_in, is_ours, owner_of
+from ...core.networking.load_balancer import is_in, is_managed, owner_of
 from ..parts import ControllerContext, Loop
 
 INDEX = "load-balancer"
@@ -41,13 +41,13 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
         "service",
         observe=observe,
         reconcile=load_balancer.reconcile,
-        keys=lambda: map(key_of, filter(is_ours, services.list())),
+        keys=lambda: map(key_of, filter(is_managed, services.list())),
         needs=(services, addresses),
     )
 
     def service_changed(old: Service | None, new: Service | None) -> None:
         either = new or old
-        if either is None or not any(is_ours(each) for each in (old, new) if each is not None):
+        if either is None or not any(is_managed(each) for each in (old, new) if each is not None):
             return
         key = key_of(either)
         if old is None or new is None or old.spec != new.spec:
@@ -70,4 +70,4 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
 
 
 def _is_pending(service: Service) -> bool:
-    return is_ours(service) and not service.status.load_balancer.ingress
+    return is_managed(service) and not service.status.load_balancer.ingress

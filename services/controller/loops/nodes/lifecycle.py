@@ -20,7 +20,7 @@ STARTUP_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
 
 
-def node_lifecycle_loop(context: ControllerContext, config: Config) -> Loop:
+def node_lifecycle_controller(context: ControllerContext, config: Config) -> Loop:
     """Monitor node Leases, and taint the nodes that are not ready."""
     monitor = _Monitor(context, config)
     return ProbingLoop(monitor.loop, monitor.reachability)

@@ -42,7 +42,7 @@ def _replica_controller(
         active = sum(pods.is_active(pod) for pod in found)
         related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
         return replicaset.Observed(
-            owner, found, related, context.clock.now(), controller.refusal(key)
+            owner, found, related, context.clock.now(), controller.rejection_message(key)
         )
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:

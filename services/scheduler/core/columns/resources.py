@@ -95,8 +95,8 @@ class FitForm:
         if self._rates is not None:
             rates: Ints = self._rates[used * SCORE_MAX // allocatable]
             return rates
-        left: Ints = used if self._strategy.type == "MostAllocated" else allocatable - used
-        return left * SCORE_MAX // allocatable
+        amount: Ints = used if self._strategy.type == "MostAllocated" else allocatable - used
+        return amount * SCORE_MAX // allocatable
 
 
 class BalancedForm:

@@ -126,7 +126,9 @@ class Chosen:
 
     def _has_counters(self, pool_id: PoolId, counters: Counters) -> bool:
         """Whether a pool has enough of the shared counters left for a device."""
-        available = next(pool.left(self._usage) for pool in self._pools if pool.id == pool_id)
+        available = next(
+            pool.remaining_counters(self._usage) for pool in self._pools if pool.id == pool_id
+        )
         in_use = self._counters.get(pool_id, {})
         return all(
             amount <= available[key] - in_use.get(key, Decimal())

@@ -70,7 +70,7 @@ class Pool:
             for part in self._content.parts:
                 part.invalidate_usage()
 
-    def left(self, usage: Usage) -> Counters:
+    def remaining_counters(self, usage: Usage) -> Counters:
         """Return the remaining amounts of the shared counters."""
         if self._remaining is None:
             content = self.content
@@ -149,7 +149,8 @@ def _content(slices: Sequence[Slice]) -> Content:
     parts = tuple(
         Part(node_selection, [*found])
         for node_selection, found in groupby(
-            (each for each in slices if not each.spec.shared_counters), lambda each: each.place
+            (each for each in slices if not each.spec.shared_counters),
+            lambda each: each.node_selection,
         )
     )
     if len(slices) != slices[0].spec.pool.resource_slice_count:

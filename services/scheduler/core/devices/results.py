@@ -79,7 +79,7 @@ def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector |
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []
     for each in allocated:
-        name, _, selector = each.candidate.place
+        name, _, selector = each.candidate.node_selection
         if name or each.candidate.device.binds_to_node:
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(on_node,)),))

@@ -27,7 +27,7 @@ class Candidate:
     spec: ResourceSliceSpec
 
     @property
-    def place(self) -> NodeSelection:
+    def node_selection(self) -> NodeSelection:
         """The nodes that can access the device."""
         found = self.device if self.spec.per_device_node_selection else self.spec
         return found.node_name, found.all_nodes, found.node_selector
@@ -53,7 +53,7 @@ class Slice:
         self._selected: dict[Selectors, Sequence[Candidate | SelectorError]] = {}
 
     @property
-    def place(self) -> NodeSelection | None:
+    def node_selection(self) -> NodeSelection | None:
         """The nodes that can access all its devices; None with perDeviceNodeSelection."""
         spec = self.spec
         if spec.per_device_node_selection:
@@ -87,7 +87,11 @@ class Part:
         """Whether a node can access any of the devices."""
         if self._node_selection is not None:
             return reaches(self._node_selection, node)
-        return any(reaches(each.place, node) for found in self._slices for each in found.candidates)
+        return any(
+            reaches(each.node_selection, node)
+            for found in self._slices
+            for each in found.candidates
+        )
 
     def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | SelectorError]:
         """Return the matching devices on a node, whether or not they are allocated."""
@@ -114,7 +118,9 @@ class Part:
         if self._node_selection is not None:
             return found
         return [
-            each for each in found if isinstance(each, SelectorError) or reaches(each.place, node)
+            each
+            for each in found
+            if isinstance(each, SelectorError) or reaches(each.node_selection, node)
         ]
 
 

@@ -20,5 +20,5 @@ async def test_batch_stops_after_one_create_in_a_terminating_namespace() -> None
         fake.fail("Create", error)
         client = ObjectsClient(channel, field_manager="test")
         events = EventRecorder(client, component="test", clock=SystemClock(), ids=SequentialIds())
-        await Performer("test", client, events)(Batch(pods), lambda obj, gone: None)
+        await Performer("test", client, events)(Batch(pods), lambda obj, is_deleted: None)
         assert fake.calls == [("Create", "pods", "")]

@@ -123,7 +123,7 @@ def test_a_taint_left_on_a_node_that_is_ready_again_evicts_nothing() -> None:
 def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() -> None:
     later, due = NOW + timedelta(seconds=8), pod("due", **{UNREACHABLE: 5})
     observed = Observed(
-        node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, held_until=later
+        node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, not_before=later
     )
     assert list(reconcile(observed)) == [RecheckAt(later)]
 

@@ -13,7 +13,7 @@ from pybernetes.services.controller.core.state_metrics.exposition import CHUNK_S
 from pybernetes.services.controller.core.state_metrics.pods import PODS
 from tests.support import builders
 
-DOCUMENT = Path(__file__).parents[5] / "docs" / "state-metrics.md"
+DOCUMENT = Path(__file__).parents[6] / "docs" / "state-metrics.md"
 BY_KIND = {table.kind.resource.kind: table for table in TABLES}
 NAMED = {"name": "a", "namespace": "shop"}
 
