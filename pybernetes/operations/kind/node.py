@@ -112,5 +112,5 @@ class KindNode:
             wanted = status_of(mirror or pod, self._processes[name], self._node_ip, now)
             if mirror is None or status_patch(mirror, wanted):
                 is_current = False
-                await reporter.tell(pod, wanted)
+                await reporter.write_status(pod, wanted)
         return is_current

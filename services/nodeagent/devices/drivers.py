@@ -21,7 +21,7 @@ SERVICES: Final = {"v1.DRAPlugin": "k8s.io.kubelet.pkg.apis.dra.v1", "v1beta1.DR
 """Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
 """The same as the kubelet's."""
-Response = TypeVar("Answer", bound=Message)
+Response = TypeVar("Response", bound=Message)
 
 
 class Driver:

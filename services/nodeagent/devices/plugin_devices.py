@@ -158,15 +158,19 @@ class PluginDevices:
         reusable: dict[str, set[str]] = {name: set() for name in free}
         found = []
         for each in needed:
-            plugin, own, others = (
+            plugin, included, available = (
                 plugins[each.resource],
                 reusable[each.resource],
                 free[each.resource],
             )
-            best = await plugin.preferred(each.count, own, others) if len(own) < each.count else ()
-            ids = allocation.choose(each.count, own, best, others)
-            others.difference_update(ids)
-            (own.update if each.is_temporary else own.difference_update)(ids)
+            best = (
+                await plugin.preferred(each.count, included, available)
+                if len(included) < each.count
+                else ()
+            )
+            ids = allocation.choose(each.count, included, best, available)
+            available.difference_update(ids)
+            (included.update if each.is_temporary else included.difference_update)(ids)
             response, pre_start = await plugin.allocate(ids), plugin.options.pre_start_required
             found.append(Allocation(each.container, each.resource, ids, response, pre_start))
         return tuple(found)

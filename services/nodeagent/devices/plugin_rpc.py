@@ -23,7 +23,7 @@ CALL_TIMEOUT_S: Final = 30.0
 """Source: kubelet, for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
 CHUNK_BYTES: Final = 16 << 10
-Response = TypeVar("Answer")
+Response = TypeVar("Response")
 
 log = get_logger("device-plugins")
 

@@ -28,7 +28,10 @@ class Relay:
         self._ca = ca
 
     async def serve(self, job: str, request: Request, reply: Reply) -> None:
-        """Stream the component's response: it can be over 100 MB. Raises RequestError, HttpError."""
+        """Stream the component's response, which may exceed 100 MB.
+
+        Raises RequestError, HttpError.
+        """
         target = self._targets.get(job)
         if target is None:
             raise RequestError(404, f"this node does not relay the metrics of {job!r}")
@@ -49,9 +52,9 @@ class Relay:
                 reply.start(
                     response.status,
                     [
-                        (it, response.headers[it])
-                        for it in FORWARDED_HEADERS
-                        if it in response.headers
+                        (name, response.headers[name])
+                        for name in FORWARDED_HEADERS
+                        if name in response.headers
                     ],
                 )
                 async for piece in response.content.iter_any():

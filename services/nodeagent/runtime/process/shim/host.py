@@ -65,7 +65,7 @@ def mount_public(source: str, work_dir: str) -> str:
 def mount_writable(
     source: str, work_dir: str, flags: int, options: str, *, public_only: bool
 ) -> str:
-    """Mount a directory below a layer for writes, in `work_dir`; return where. Raises StartError."""
+    """Mount a writable overlay of `source` in `work_dir`; return its path. Raises StartError."""
     for name in ("upper", "root"):
         os.makedirs(f"{work_dir}/{name}", 0o755, exist_ok=True)
 
