@@ -1,4 +1,4 @@
-"""Programs in pods that the API server asks: for whole API groups, and for leave."""
+"""Aggregated API servers and admission webhooks that run in pods."""
 
 import asyncio
 import base64
@@ -167,7 +167,7 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 def _replace_our_metrics(pyb: Pyb, environment: dict[str, str]) -> None:
-    """Ours are told until a server that was installed for them is there, and again without it."""
+    """Check that the built-in metrics API serves unless a registered APIService is available."""
     group = "metrics.k8s.io"
     name = f"apiservice/v1beta1.{group}"
 
@@ -258,7 +258,8 @@ def test_a_program_answers_for_its_group_and_knows_who_asks(
         done = subprocess.run(done.args, env=environment, capture_output=True, check=True)
         selected = f"/apis/{group}/v1beta1/namespaces/default/notes?labelSelector=a%3Db&dryRun=All"
         assert json.loads(done.stdout)["deleted"][-1] == selected
-        gone = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]  # else no namespace can end
+        # otherwise namespace deletion hangs
+        gone = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]
         subprocess.run(gone, env=environment, capture_output=True, check=True)
 
 

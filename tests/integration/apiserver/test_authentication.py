@@ -1,4 +1,4 @@
-"""Everybody whom Kubernetes would know is known here, and nobody else: over real sockets."""
+"""Authenticators and audit logging, over real sockets."""
 
 import asyncio
 import json
@@ -93,7 +93,7 @@ def server(
 
 
 def _add_certificates(server: ApiServerProcess, directory: Path) -> None:
-    """Issue certificates of clients that are late, foreign, or a proxy's."""
+    """Issue client certificates: expired, from an unknown CA, and from the front-proxy CA."""
     ours = issuer.make_ca(server.pki)
     past = FakeClock(datetime(2020, 1, 1, tzinfo=UTC))
     server.certificates["late"] = issuer.issue(ours, "late", [], [], server.pki, clock=past)
@@ -101,14 +101,14 @@ def _add_certificates(server: ApiServerProcess, directory: Path) -> None:
         where = directory / ("proxy" if name == "stray" else name)
         authority = issuer.make_ca(where)
         server.certificates[name] = issuer.issue(authority, name, ["system:masters"], [], where)
-    for name in ("foreign", "proxy", "stray"):  # as a client, each trusts our server all the same
+    for name in ("foreign", "proxy", "stray"):  # these clients still trust the server's CA
         files = server.certificates[name]
         trusted = shutil.copy(server.pki / "ca.crt", directory / f"{name}.trusted")
         server.certificates[name] = type(files)(Path(trusted), files.cert, files.key)
 
 
 def who(server: ApiServerProcess, user: str | None, **headers: str) -> Any:
-    """Return whom the server takes a request for, or its status if for nobody."""
+    """Return the authenticated userInfo, or the status code and message on failure."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     status, answer = server.request("POST", WHO, {}, user=user, headers=sent)
     return answer["status"]["userInfo"] if status == 201 else (status, answer["message"])
@@ -182,7 +182,7 @@ def test_an_issuers_tokens_are_known_and_its_keys_may_change(
     provider.rotate()
     deadline = time.monotonic() + 30
     while not isinstance(shown(sub="jane", roles="dev", tenant="acme"), dict):
-        assert time.monotonic() < deadline  # keys are looked for once a second at most
+        assert time.monotonic() < deadline  # the JWKS is fetched at most once per second
         time.sleep(0.05)
     assert who(server, None, Authorization=f"Bearer {old}") == (401, "Unauthorized")
     kubectl = server.kubectl(
@@ -209,7 +209,7 @@ def test_a_webhook_is_asked_once_for_each_token(
 
 
 def events(server: ApiServerProcess, key: str, value: str) -> list[dict[str, Any]]:
-    """Return what the log says of requests: it is written once their answers are sent."""
+    """Wait for the matching audit events, which are written after the response is sent."""
     deadline = time.monotonic() + 30
     while True:
         lines = (server.directory / "audit" / "audit.log").read_text().splitlines()
@@ -299,6 +299,6 @@ def test_who_was_refused_is_written_down(
 
     deadline = time.monotonic() + 30
     while not any(e["auditID"] == "refused" for sent in provider.sent for e in sent["items"]):
-        assert time.monotonic() < deadline  # events wait for others, and are sent together
+        assert time.monotonic() < deadline  # the audit webhook sends events in batches
         time.sleep(0.02)
     assert provider.sent[0]["kind"] == "EventList"

@@ -1,4 +1,4 @@
-"""Others decide about requests, as an AuthorizationConfiguration says."""
+"""Webhook authorization, configured by an AuthorizationConfiguration."""
 
 import time
 from collections.abc import Iterator
@@ -107,7 +107,8 @@ def test_a_webhook_allows_forbids_or_lets_roles_decide(
     asked = len(webhook.reviews)
     assert server.request("GET", f"{PODS}?labelSelector=app%3Dweb", user=BOB)[0] == 200
     assert server.request("GET", "/api/v1/nodes", user=BOB)[0] == 403
-    assert len(webhook.reviews) == asked  # known already, and none of its business
+    # the first is cached, the second fails the matchConditions
+    assert len(webhook.reviews) == asked
 
 
 def test_the_chain_may_change_while_the_server_runs(server: ApiServerProcess) -> None:
@@ -123,7 +124,7 @@ def test_the_chain_may_change_while_the_server_runs(server: ApiServerProcess) ->
     deadline = time.monotonic() + 20
     while not server.request("POST", path, asked)[1]["status"]["allowed"]:
         assert time.monotonic() < deadline, server.log("apiserver")
-        time.sleep(0.05)  # the server looks at the file once a second
+        time.sleep(0.05)  # the server polls the file once per second
 
 
 def test_rights_that_a_webhook_gives_cannot_be_listed(server: ApiServerProcess) -> None:

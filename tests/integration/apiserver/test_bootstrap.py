@@ -1,4 +1,4 @@
-"""What an API server makes at its start, and what it then leaves alone."""
+"""The objects that an API server creates at startup, and those it does not recreate."""
 
 from pathlib import Path
 
@@ -46,7 +46,7 @@ def test_what_is_missing_is_made_whoever_refuses_it_and_a_deleted_class_stays_aw
         server.start_apiserver()
         server.request("DELETE", f"{CLASSES}/standard")
         assert classes_after_a_restart(server) == []
-        server.request("DELETE", TRACKING)  # as in clusters from before there was a class
+        server.request("DELETE", TRACKING)  # as in clusters that predate the default StorageClass
         assert classes_after_a_restart(server) == ["standard"]
         own = server.request("GET", f"{CLASSES}/standard")[1]["metadata"]["annotations"]
         mine = {"metadata": {"name": "mine", "annotations": own}, "provisioner": "example.com/mine"}

@@ -60,7 +60,7 @@ async def test_both_sides_use_new_certificates_and_a_stream_goes_on(
             assert await who(b"") == der(calling)
 
             first = der(serving)
-            serving.key.write_bytes(calling.key.read_bytes())  # half of a replacement
+            serving.key.write_bytes(calling.key.read_bytes())  # a half-finished rotation
             assert await server_certificate(port, calling) == first
 
             for name in ("server", "client"):
@@ -174,7 +174,7 @@ async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessio
 
 @pytest.mark.parametrize("pair", list(Pair))
 async def test_a_call_waits_for_a_slow_handshake(pair: Pair, tmp_path: Path) -> None:
-    """Each new certificate means a handshake, also with a server that is busy or far away."""
+    """Each new certificate needs a handshake, which is slow with a busy or distant server."""
     serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
     server = RpcServer("127.0.0.1:0", serving, pair=Pair.H2)
     port = await server.start()

@@ -1,4 +1,4 @@
-"""Rules in the schemas of custom resources, as who uses kubectl meets them."""
+"""CRD validation rules (x-kubernetes-validations), through kubectl."""
 
 from tests.support.kubectl_session import Session
 
@@ -88,7 +88,7 @@ customresourcedefinition.apiextensions.k8s.io "scalers.example.com" deleted
 
 
 def test_rules_may_take_their_time(session: Session) -> None:
-    """What takes long is judged beside the requests of others, more than once."""
+    """Expensive rules are evaluated concurrently with other requests, and repeatedly."""
     definition = _DEFINITION.replace("example.com", "slow.example.com")
     session.write("definition.yaml", definition)
     scaler = _SCALER.replace("example.com", "slow.example.com")

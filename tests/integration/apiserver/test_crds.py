@@ -1,4 +1,4 @@
-"""Custom resources from definition to deletion, through kubectl and over HTTP."""
+"""The lifecycle of CRDs and custom resources, through kubectl and over HTTP."""
 
 import threading
 import time

@@ -1,4 +1,4 @@
-"""Custom resources among everything else in a cluster: owners, namespaces, quotas, autoscalers."""
+"""Custom resources with garbage collection, namespace deletion, quotas and HPAs."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -27,7 +27,7 @@ def space(one_node: Cluster) -> Iterator[Pyb]:
 
 
 def define(pyb: Pyb, plural: str, **more: Any) -> None:
-    """Have a kind served."""
+    """Create a CRD and wait until it is established."""
     made = definition(plural, version(**more), group=GROUP)
     pyb.apply(made)
     pyb.wait("customresourcedefinitions", made["metadata"]["name"], "condition=Established")

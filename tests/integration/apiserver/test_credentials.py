@@ -1,4 +1,4 @@
-"""Who is trusted: certificates, bootstrap tokens, tokens in Secrets, and roles made of others."""
+"""CSRs, bootstrap tokens, service account token Secrets and aggregated ClusterRoles."""
 
 import base64
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""What describes a live API server: OpenAPI, discovery, health, as stock clients read them."""
+"""OpenAPI, discovery, health and metrics endpoints, as standard clients read them."""
 
 import gzip
 import json
@@ -26,7 +26,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 
 
 def get(api: ApiServerProcess, path: str, **headers: str) -> tuple[HTTPResponse, bytes]:
-    """Return an answer and its body; `_` in a header's name stands for a hyphen."""
+    """Return the response and its body; `_` in a header's name stands for a hyphen."""
     connection = api.connect()
     try:
         named = {name.replace("_", "-"): value for name, value in headers.items()}

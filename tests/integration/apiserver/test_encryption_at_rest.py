@@ -1,4 +1,4 @@
-"""Secrets are cipher text in the store, and stay readable while their keys change."""
+"""Secrets are encrypted in the store, and stay readable during key rotation."""
 
 import base64
 import time
@@ -15,7 +15,7 @@ PATH = "/api/v1/namespaces/default/secrets"
 
 
 def configure(directory: Path, *keys: str) -> Path:
-    """Say that secrets are encrypted: with the first key, and read with all."""
+    """Write an EncryptionConfiguration that encrypts with the first key and decrypts with all."""
     listed = [{"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys]
     tree = {
         "kind": "EncryptionConfiguration",
@@ -44,7 +44,7 @@ def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
 
 
 async def stored(server: ApiServerProcess, name: str) -> bytes:
-    """Return what the store has of a secret."""
+    """Return a Secret's raw value in the store."""
     etcd = Etcd([f"127.0.0.1:{server.store_port}"], None)
     try:
         found = await etcd.get(f"/registry/secrets/default/{name}")
@@ -74,7 +74,7 @@ async def test_secrets_are_encrypted_and_keys_rotated(
     configure(tmp_path, "k2", "k1")
     deadline = time.monotonic() + 30
     while not (await stored(server, "new")).startswith(b"k8s:enc:aesgcm:v1:k2:"):
-        assert time.monotonic() < deadline  # the file is looked at once a second
+        assert time.monotonic() < deadline  # the file is polled once per second
         every = server.kubectl("get", "secrets", "-o", "json")
         server.kubectl("replace", "-f", "-", stdin=every)
     assert (await stored(server, "old")).startswith(b"k8s:enc:aesgcm:v1:k2:")

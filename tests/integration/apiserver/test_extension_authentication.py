@@ -1,4 +1,4 @@
-"""Extension API servers find out whom to trust, whatever somebody does to the ConfigMap."""
+"""The extension-apiserver-authentication ConfigMap is published and reconciled."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -21,7 +21,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 
 
 def until(api: ApiServerProcess, is_right: Callable[[dict[str, str]], bool]) -> dict[str, str]:
-    """Watch the ConfigMap until it says the right thing; return that."""
+    """Watch the ConfigMap until its data satisfies the predicate, and return the data."""
     selector = "fieldSelector=metadata.name=extension-apiserver-authentication"
     with api.watch(f"{CONFIG_MAPS}?watch=1&{selector}", timeout_s=WITHIN_S) as events:
         for kind, found in events:
@@ -62,7 +62,7 @@ def test_nothing_is_written_while_it_is_right(api: ApiServerProcess) -> None:
     versions = set()
     for _ in range(2):
         versions.add(api.request("GET", PATH)[1]["metadata"]["resourceVersion"])
-        time.sleep(0.5)  # there is no event for what does not happen
+        time.sleep(0.5)  # the absence of a write has no event to wait for
     assert len(versions) == 1
 
 

@@ -31,7 +31,7 @@ WITHIN_S = 60
 
 @contextmanager
 def api_servers(directory, stores):
-    """Start a server on each of these --etcd-servers, all at once; the last has another port."""
+    """Start one server per --etcd-servers list, concurrently; the last advertises another port."""
     servers = []
     with ExitStack() as stack:
         for number, addresses in enumerate(stores, 1):
@@ -89,7 +89,7 @@ async def wait_for(read, expected):
 
 
 async def create(client, name):
-    """Create a ConfigMap, and again if the outcome is unknown."""
+    """Create a ConfigMap, retrying while the outcome is unknown."""
     async with asyncio.timeout(WITHIN_S):
         while True:
             try:
@@ -109,7 +109,8 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
     ):
         one, two, three = servers
         await wait_for(lambda: endpoints(two), listing(1, 2, 3))
-        await wait_for(lambda: next_changes(two), [])  # the servers do not undo each other
+        # the servers do not overwrite each other's updates
+        await wait_for(lambda: next_changes(two), [])
         assert one.request("GET", "/api/v1/namespaces/default/services/kubernetes")[0] == 200
         target = ",".join(f"127.0.0.1:{each.grpc_port}" for each in servers)
         async with (
@@ -134,7 +135,8 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             assert one.request("GET", "/readyz")[0] == 500
             assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
             assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
-            stranger = {"Impersonate-User": "stranger"}  # who may have been given a role since
+            # may have been granted a role since quorum was lost
+            stranger = {"Impersonate-User": "stranger"}
             assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=stranger)[0] == 503
             await create(client, "b")
             await wait_for(lambda: endpoints(two), listing(2, 3))
@@ -154,7 +156,7 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
         ahead = int(one.request("GET", MAPS)[1]["metadata"]["resourceVersion"]) + 1_000
         query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds=1&resourceVersion={ahead}"
         with one.watch(f"{MAPS}?{query}") as events:
-            assert list(events) == []  # a bookmark would take the client back in time
+            assert list(events) == []  # a bookmark would lower the client's resourceVersion
 
 
 async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_path):

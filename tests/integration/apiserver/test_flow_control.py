@@ -1,4 +1,4 @@
-"""A flood of one user is answered with 429, while nodes report that they live."""
+"""API Priority and Fairness: a flooding user gets 429 while node heartbeats succeed."""
 
 import asyncio
 import time
@@ -78,7 +78,7 @@ def test_every_cluster_has_kubernetes_own_schemas_and_keeps_them(server: ApiServ
 
     deadline = time.monotonic() + 30
     while len(schemas()) < 11 or any(each[-1] != "False" for each in schemas().values()):
-        assert time.monotonic() < deadline  # they are made once the server serves
+        assert time.monotonic() < deadline  # they are created after the server starts serving
         time.sleep(0.05)
     assert schemas()["system-node-high"][:3] == ["node-high", "400", "ByUser"]
     server.kubectl("delete", "flowschema", "catch-all")

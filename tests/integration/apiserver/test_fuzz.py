@@ -1,6 +1,6 @@
-"""Whatever a live API server is sent, it answers, and never with a 500.
+"""A live API server responds to every fuzzed request, and never with a 500.
 
-PYBERNETES_FUZZ_SEED and PYBERNETES_FUZZ_S say with what and for how long.
+PYBERNETES_FUZZ_SEED and PYBERNETES_FUZZ_S set the seed and the duration.
 """
 
 import os
