@@ -118,7 +118,7 @@ def service(name: str) -> dict[str, Any]:
     }
 
 
-def guard(namespace: str, bundle: bytes) -> dict[str, Any]:
+def webhook_configuration(namespace: str, bundle: bytes) -> dict[str, Any]:
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"]}
     return {
         "apiVersion": "admissionregistration.k8s.io/v1",
@@ -144,7 +144,7 @@ def guard(namespace: str, bundle: bytes) -> dict[str, Any]:
     }
 
 
-def registered(group: str, namespace: str) -> dict[str, Any]:
+def api_service(group: str, namespace: str) -> dict[str, Any]:
     return {
         "apiVersion": "apiregistration.k8s.io/v1",
         "kind": "APIService",
@@ -166,35 +166,35 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
         yield up
 
 
-def _replace_our_metrics(pyb: Pyb, environment: dict[str, str]) -> None:
+def _check_metrics_api_override(pyb: Pyb, environment: dict[str, str]) -> None:
     """Check that the built-in metrics API serves unless a registered APIService is available."""
     group = "metrics.k8s.io"
     name = f"apiservice/v1beta1.{group}"
 
-    def kubectl(*words: str) -> str:
-        done = subprocess.run(
-            ["kubectl", *words], env=environment, capture_output=True, check=True, text=True
+    def kubectl(*args: str) -> str:
+        result = subprocess.run(
+            ["kubectl", *args], env=environment, capture_output=True, check=True, text=True
         )
-        return done.stdout
+        return result.stdout
 
-    def answers_itself() -> bool:
-        told = json.loads(kubectl("get", "--raw", f"/apis/{group}/v1beta1/nodes"))
-        return bool(told.get("kind") == "NodeMetricsList")
+    def is_served_locally() -> bool:
+        response = json.loads(kubectl("get", "--raw", f"/apis/{group}/v1beta1/nodes"))
+        return bool(response.get("kind") == "NodeMetricsList")
 
-    absent = registered(group, pyb.namespace)
+    absent = api_service(group, pyb.namespace)
     absent["spec"]["service"]["name"] = "absent"
     pyb.apply(absent)
     kubectl("wait", "--for=condition=Available=False", name, "--timeout=20s")
-    assert answers_itself()
-    pyb.apply(registered(group, pyb.namespace))
+    assert is_served_locally()
+    pyb.apply(api_service(group, pyb.namespace))
     kubectl("wait", "--for=condition=Available", name, "--timeout=20s")
-    assert not answers_itself()
+    assert not is_served_locally()
     pyb.apply(absent)
     kubectl("wait", "--for=condition=Available=False", name, "--timeout=20s")
     outage = f'name="v1beta1.{group}",reason="ServiceNotFound"'
     assert f"_apiservice_total{{{outage}}} 1.0\n" in kubectl("get", "--raw", "/metrics")
     kubectl("delete", name)
-    assert answers_itself()
+    assert is_served_locally()
 
 
 async def _delete_some_notes(cluster: Cluster, group: str) -> None:
@@ -209,7 +209,7 @@ async def _delete_some_notes(cluster: Cluster, group: str) -> None:
         await ObjectsStub(channel).DeleteCollection(request)
 
 
-def test_a_program_answers_for_its_group_and_knows_who_asks(
+def test_aggregated_api_serves_its_group_and_receives_user_headers(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     assert cluster.spec is not None
@@ -231,39 +231,46 @@ def test_a_program_answers_for_its_group_and_knows_who_asks(
         program = SERVER.replace("PKI", str(tmp_path))
         pyb.apply(deployment("measures", ["python3", "-c", program]))
         pyb.apply(service("measures"))
-        pyb.apply(registered(group, pyb.namespace))
+        pyb.apply(api_service(group, pyb.namespace))
         pyb.wait(Deployment, "measures", "Available")
         pyb.settle()
         path = f"/apis/{group}/v1beta1/namespaces/{pyb.namespace}/jobs?labelSelector=a%3Db"
         environment = {**os.environ, "KUBECONFIG": str(pyb.kubeconfig)}
-        there = ["kubectl", "wait", "--for=condition=Available", f"apiservice/v1beta1.{group}"]
-        subprocess.run(there, env=environment, capture_output=True, check=True)
+        wait_command = [
+            "kubectl",
+            "wait",
+            "--for=condition=Available",
+            f"apiservice/v1beta1.{group}",
+        ]
+        subprocess.run(wait_command, env=environment, capture_output=True, check=True)
         command = ["kubectl", "get", "--raw", path]
-        said = subprocess.run(command, env=environment, capture_output=True, check=True).stdout
-        (item,) = json.loads(said)["items"]
+        output = subprocess.run(command, env=environment, capture_output=True, check=True).stdout
+        (item,) = json.loads(output)["items"]
         assert (item["path"], item["peer"]) == (path, "kube-apiserver")
         assert item["who"] == ["kubernetes-admin", "system:masters", "system:authenticated"]
-        _replace_our_metrics(pyb, environment)
+        _check_metrics_api_override(pyb, environment)
         pyb.apply(deployment("works", ["sleep", "900"]))
         pyb.wait(Deployment, "works", "Available")
         pyb.apply(hpa)
-        assert pyb.wait(Deployment, "works", lambda now: now.status.replicas == 3)
-        kept = f"/apis/{group}/v1beta1/namespaces/doomed/notes"
-        for command in ("create ns doomed", "delete ns doomed", f"get --raw {kept}"):
-            done = subprocess.run(
+        assert pyb.wait(Deployment, "works", lambda current: current.status.replicas == 3)
+        notes_path = f"/apis/{group}/v1beta1/namespaces/doomed/notes"
+        for command in ("create ns doomed", "delete ns doomed", f"get --raw {notes_path}"):
+            result = subprocess.run(
                 ["kubectl", *command.split()], env=environment, capture_output=True, check=True
             )
-        assert json.loads(done.stdout)["deleted"] == [f"{kept}?propagationPolicy=Background"]
+        assert json.loads(result.stdout)["deleted"] == [
+            f"{notes_path}?propagationPolicy=Background"
+        ]
         asyncio.run(_delete_some_notes(cluster, group))
-        done = subprocess.run(done.args, env=environment, capture_output=True, check=True)
+        result = subprocess.run(result.args, env=environment, capture_output=True, check=True)
         selected = f"/apis/{group}/v1beta1/namespaces/default/notes?labelSelector=a%3Db&dryRun=All"
-        assert json.loads(done.stdout)["deleted"][-1] == selected
+        assert json.loads(result.stdout)["deleted"][-1] == selected
         # otherwise namespace deletion hangs
-        gone = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]
-        subprocess.run(gone, env=environment, capture_output=True, check=True)
+        delete_command = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]
+        subprocess.run(delete_command, env=environment, capture_output=True, check=True)
 
 
-def test_a_webhook_in_a_pod_is_asked_until_it_is_slow_or_gone(
+def test_webhook_in_a_pod_admits_denies_times_out_and_is_unreachable(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     with cluster.namespace() as pyb:
@@ -273,27 +280,29 @@ def test_a_webhook_in_a_pod_is_asked_until_it_is_slow_or_gone(
         pyb.apply(service("guard"))
         pyb.wait(Deployment, "guard", "Available")
         pyb.settle()
-        pyb.apply(guard(namespace, (tmp_path / "ca.crt").read_bytes()))
+        pyb.apply(webhook_configuration(namespace, (tmp_path / "ca.crt").read_bytes()))
 
         def create(name: str) -> str:
             command = ["kubectl", "-n", namespace, "create", "cm", name]
             environment = {**os.environ, "KUBECONFIG": str(pyb.kubeconfig)}
-            done = subprocess.run(command, env=environment, capture_output=True, text=True)
-            return done.stdout + done.stderr
+            result = subprocess.run(command, env=environment, capture_output=True, text=True)
+            return result.stdout + result.stderr
 
         assert "created" in create("good")
         assert 'admission webhook "guard.example.com" denied the request' in create("bad")
         url = f"https://guard.{namespace}.svc:443/ask?timeout=2s"
-        called = f'failed calling webhook "guard.example.com": failed to call webhook: Post "{url}"'
-        assert f"{called}: context deadline exceeded" in create("slow")
+        error_prefix = (
+            f'failed calling webhook "guard.example.com": failed to call webhook: Post "{url}"'
+        )
+        assert f"{error_prefix}: context deadline exceeded" in create("slow")
         pyb.apply(deployment("works", ["sleep", "900"]))
         pyb.wait(Deployment, "works", "Available")
         (pod,) = [each for each in pyb.list(Pod) if each.metadata.labels["app"] == "works"]
         assert [each.name for each in pod.spec.containers] == ["main", "sidecar"]
         assert pod.metadata.annotations["seen"] == "yes"
-        gone = {**deployment("guard", ["true"]), "spec": {"replicas": 0}}
-        gone["spec"] |= deployment("guard", ["true"])["spec"]
-        pyb.apply(gone)
-        pyb.wait(Deployment, "guard", lambda now: not now.status.replicas)
+        scaled_down = {**deployment("guard", ["true"]), "spec": {"replicas": 0}}
+        scaled_down["spec"] |= deployment("guard", ["true"])["spec"]
+        pyb.apply(scaled_down)
+        pyb.wait(Deployment, "guard", lambda current: not current.status.replicas)
         pyb.settle()
-        assert f'{called}: no endpoints available for service "guard"' in create("late")
+        assert f'{error_prefix}: no endpoints available for service "guard"' in create("late")

@@ -36,7 +36,7 @@ POLICY = {
         {"level": "Metadata", "nonResourceURLs": ["/api*"]},
     ],
 }
-WHO = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
+SELF_SUBJECT_REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 
 
 @pytest.fixture(scope="module")
@@ -94,55 +94,55 @@ def server(
 
 def _add_certificates(server: ApiServerProcess, directory: Path) -> None:
     """Issue client certificates: expired, from an unknown CA, and from the front-proxy CA."""
-    ours = issuer.make_ca(server.pki)
+    cluster_ca = issuer.make_ca(server.pki)
     past = FakeClock(datetime(2020, 1, 1, tzinfo=UTC))
-    server.certificates["late"] = issuer.issue(ours, "late", [], [], server.pki, clock=past)
+    server.certificates["late"] = issuer.issue(cluster_ca, "late", [], [], server.pki, clock=past)
     for name in ("foreign", "proxy", "stray"):
-        where = directory / ("proxy" if name == "stray" else name)
-        authority = issuer.make_ca(where)
-        server.certificates[name] = issuer.issue(authority, name, ["system:masters"], [], where)
+        ca_directory = directory / ("proxy" if name == "stray" else name)
+        ca = issuer.make_ca(ca_directory)
+        server.certificates[name] = issuer.issue(ca, name, ["system:masters"], [], ca_directory)
     for name in ("foreign", "proxy", "stray"):  # these clients still trust the server's CA
         files = server.certificates[name]
         trusted = shutil.copy(server.pki / "ca.crt", directory / f"{name}.trusted")
         server.certificates[name] = type(files)(Path(trusted), files.cert, files.key)
 
 
-def who(server: ApiServerProcess, user: str | None, **headers: str) -> Any:
+def whoami(server: ApiServerProcess, user: str | None, **headers: str) -> Any:
     """Return the authenticated userInfo, or the status code and message on failure."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
-    status, answer = server.request("POST", WHO, {}, user=user, headers=sent)
-    return answer["status"]["userInfo"] if status == 201 else (status, answer["message"])
+    status, response = server.request("POST", SELF_SUBJECT_REVIEWS, {}, user=user, headers=sent)
+    return response["status"]["userInfo"] if status == 201 else (status, response["message"])
 
 
 @pytest.mark.parametrize("client", ["late", "foreign", "stray"])
-def test_a_bad_certificate_is_nobody_and_gives_way_to_a_token(
+def test_invalid_certificate_is_rejected_unless_a_token_is_sent(
     server: ApiServerProcess, client: str
 ) -> None:
-    assert who(server, client) == (401, "Unauthorized")
-    assert who(server, client, Authorization=f"Bearer {BOB_TOKEN}")["username"] == "bob"
+    assert whoami(server, client) == (401, "Unauthorized")
+    assert whoami(server, client, Authorization=f"Bearer {BOB_TOKEN}")["username"] == "bob"
     assert server.request("GET", "/version", user=client)[0] == 401
     assert "must be logged in" in server.kubectl("get", "pods", user=client, fails=True)
 
 
-def test_a_proxy_says_for_whom_it_asks(server: ApiServerProcess) -> None:
-    said = {
+def test_front_proxy_authenticates_with_request_headers(server: ApiServerProcess) -> None:
+    headers = {
         "X_Remote_User": "jane",
         "X_Remote_Uid": "7",
         "X_Remote_Group": "dev",
         "X_Remote_Extra_Acme.com%2fTeam": "blue",
     }
-    assert who(server, "proxy", **said) == {
+    assert whoami(server, "proxy", **headers) == {
         "username": "jane",
         "uid": "7",
         "groups": ["dev", "system:authenticated"],
         "extra": {"acme.com/team": ["blue"]},
     }
-    assert who(server, "stray", **said) == (401, "Unauthorized")
-    assert who(server, "bob", **said)["username"] == "bob"
-    assert who(server, "proxy") == (401, "Unauthorized")
+    assert whoami(server, "stray", **headers) == (401, "Unauthorized")
+    assert whoami(server, "bob", **headers)["username"] == "bob"
+    assert whoami(server, "proxy") == (401, "Unauthorized")
 
 
-def test_a_machine_joins_with_a_token(server: ApiServerProcess) -> None:
+def test_bootstrap_token_authenticates_until_deleted(server: ApiServerProcess) -> None:
     secret = {
         "metadata": {"name": "bootstrap-token-abcdef"},
         "type": "bootstrap.kubernetes.io/token",
@@ -153,38 +153,38 @@ def test_a_machine_joins_with_a_token(server: ApiServerProcess) -> None:
         },
     }
     token = "Bearer abcdef.0123456789abcdef"
-    assert who(server, None, Authorization=token) == (401, "Unauthorized")
+    assert whoami(server, None, Authorization=token) == (401, "Unauthorized")
     path = "/api/v1/namespaces/kube-system/secrets"
     assert server.request("POST", path, secret)[0] == 201
-    found = who(server, None, Authorization=token)
+    found = whoami(server, None, Authorization=token)
     assert found["username"] == "system:bootstrap:abcdef"
     assert found["groups"] == ["system:bootstrappers", "system:authenticated"]
     server.request("DELETE", f"{path}/bootstrap-token-abcdef")
-    assert who(server, None, Authorization=token) == (401, "Unauthorized")
+    assert whoami(server, None, Authorization=token) == (401, "Unauthorized")
 
 
-def test_an_issuers_tokens_are_known_and_its_keys_may_change(
+def test_oidc_tokens_authenticate_across_key_rotation(
     server: ApiServerProcess, provider: IdentityProvider
 ) -> None:
-    def shown(**claims: Any) -> Any:
-        return who(server, None, Authorization=f"Bearer {provider.token(**claims)}")
+    def authenticate(**claims: Any) -> Any:
+        return whoami(server, None, Authorization=f"Bearer {provider.token(**claims)}")
 
-    found = shown(sub="jane", roles=["dev"], tenant="acme", jti="7")
+    found = authenticate(sub="jane", roles=["dev"], tenant="acme", jti="7")
     assert found == {
         "username": f"{provider.url}#jane",
         "groups": ["dev", "system:authenticated"],
         "extra": {"authentication.kubernetes.io/credential-id": ["JTI=7"]},
     }
-    assert shown(sub="jane") == (401, "Unauthorized")
-    assert shown(sub="jane", tenant="acme", aud="others") == (401, "Unauthorized")
-    assert shown(sub="jane", tenant="acme", exp=1) == (401, "Unauthorized")
+    assert authenticate(sub="jane") == (401, "Unauthorized")
+    assert authenticate(sub="jane", tenant="acme", aud="others") == (401, "Unauthorized")
+    assert authenticate(sub="jane", tenant="acme", exp=1) == (401, "Unauthorized")
     old = provider.token(sub="jane", tenant="acme")
     provider.rotate()
     deadline = time.monotonic() + 30
-    while not isinstance(shown(sub="jane", roles="dev", tenant="acme"), dict):
+    while not isinstance(authenticate(sub="jane", roles="dev", tenant="acme"), dict):
         assert time.monotonic() < deadline  # the JWKS is fetched at most once per second
         time.sleep(0.05)
-    assert who(server, None, Authorization=f"Bearer {old}") == (401, "Unauthorized")
+    assert whoami(server, None, Authorization=f"Bearer {old}") == (401, "Unauthorized")
     kubectl = server.kubectl(
         "auth",
         "whoami",
@@ -194,21 +194,21 @@ def test_an_issuers_tokens_are_known_and_its_keys_may_change(
     assert f"{provider.url}#jane" in kubectl
 
 
-def test_a_webhook_is_asked_once_for_each_token(
+def test_token_webhook_response_is_cached(
     server: ApiServerProcess, provider: IdentityProvider
 ) -> None:
     for _ in range(3):
-        assert who(server, None, Authorization="Bearer opaque") == {
+        assert whoami(server, None, Authorization="Bearer opaque") == {
             "username": "olga",
             "groups": ["ops", "system:authenticated"],
             "extra": {"team": ["red"]},
         }
-    asked = [each for each in provider.reviews if each["spec"]["token"] == "opaque"]
-    assert len(asked) == 1
-    assert asked[0]["apiVersion"] == "authentication.k8s.io/v1beta1"
+    reviews = [each for each in provider.reviews if each["spec"]["token"] == "opaque"]
+    assert len(reviews) == 1
+    assert reviews[0]["apiVersion"] == "authentication.k8s.io/v1beta1"
 
 
-def events(server: ApiServerProcess, key: str, value: str) -> list[dict[str, Any]]:
+def audit_events(server: ApiServerProcess, key: str, value: str) -> list[dict[str, Any]]:
     """Wait for the matching audit events, which are written after the response is sent."""
     deadline = time.monotonic() + 30
     while True:
@@ -219,16 +219,16 @@ def events(server: ApiServerProcess, key: str, value: str) -> list[dict[str, Any
         time.sleep(0.01)
 
 
-def test_who_did_what_is_written_down(server: ApiServerProcess) -> None:
+def test_audit_event_records_user_request_and_response(server: ApiServerProcess) -> None:
     connection = server.connect()
-    made = {"metadata": {"name": "noted"}, "data": {"a": "b"}}
+    config_map = {"metadata": {"name": "noted"}, "data": {"a": "b"}}
     path = "/api/v1/namespaces/default/configmaps"
     headers = {"Content-Type": "application/json", "User-Agent": "it", "Audit-Id": "mine"}
-    connection.request("POST", path, json.dumps(made), headers)
-    answer = connection.getresponse()
-    answer.read()
-    assert answer.getheader("Audit-Id") == "mine"
-    [event] = events(server, "auditID", "mine")
+    connection.request("POST", path, json.dumps(config_map), headers)
+    response = connection.getresponse()
+    response.read()
+    assert response.getheader("Audit-Id") == "mine"
+    [event] = audit_events(server, "auditID", "mine")
     times = [event.pop(f"{name}Timestamp") for name in ("requestReceived", "stage")]
     assert times == sorted(times)
     assert event.pop("responseObject")["metadata"].keys() >= {"uid", "name"}
@@ -251,7 +251,7 @@ def test_who_did_what_is_written_down(server: ApiServerProcess) -> None:
             "apiVersion": "v1",
         },
         "responseStatus": {"metadata": {}, "code": 201},
-        "requestObject": made,
+        "requestObject": config_map,
         "annotations": {
             "authorization.k8s.io/decision": "allow",
             "authorization.k8s.io/reason": event["annotations"]["authorization.k8s.io/reason"],
@@ -260,23 +260,23 @@ def test_who_did_what_is_written_down(server: ApiServerProcess) -> None:
     connection.close()
 
 
-def test_who_was_refused_is_written_down(
+def test_rejected_and_impersonated_requests_are_audited(
     server: ApiServerProcess, provider: IdentityProvider
 ) -> None:
     headers = {"Impersonate-User": "jo", "Audit-Id": "borrowed"}
     server.request("GET", "/api/v1/namespaces/default/pods/none", headers=headers)
-    [event] = events(server, "auditID", "borrowed")
+    [event] = audit_events(server, "auditID", "borrowed")
     assert event["impersonatedUser"] == {"username": "jo", "groups": ["system:authenticated"]}
     assert event["responseStatus"]["reason"] == "Forbidden"
     assert event["annotations"]["authorization.k8s.io/decision"] == "forbid"
     assert "requestObject" not in event
 
     server.request("GET", "/api", user="late", headers={"Audit-Id": "refused"})
-    [event] = events(server, "auditID", "refused")
+    [event] = audit_events(server, "auditID", "refused")
     assert (event["stage"], event["responseStatus"]["code"]) == ("ResponseStarted", 401)
     assert event["responseStatus"]["message"] == "Authentication failed, attempted: x509"
 
-    async def ask() -> None:
+    async def send_grpc_requests() -> None:
         address = f"127.0.0.1:{server.grpc_port}"
         async with dial(address, server.certificates["bob"]) as channel:
             ref = pb.ResourceRef(
@@ -290,11 +290,11 @@ def test_who_was_refused_is_written_down(
             with pytest.raises(grpc.aio.AioRpcError):
                 await ObjectsStub(channel).Get(pb.GetRequest(ref=ref), metadata=(robot,))
 
-    asyncio.run(ask())
-    [event] = events(server, "requestURI", "/api/v1/namespaces/default/pods/asked-for")
+    asyncio.run(send_grpc_requests())
+    [event] = audit_events(server, "requestURI", "/api/v1/namespaces/default/pods/asked-for")
     assert (event["user"]["username"], event["verb"]) == ("bob", "get")
     assert event["annotations"]["authorization.k8s.io/decision"] == "forbid"
-    [event] = events(server, "requestURI", "/api/v1/namespaces/default/pods/asked-as-robot")
+    [event] = audit_events(server, "requestURI", "/api/v1/namespaces/default/pods/asked-as-robot")
     assert event["impersonatedUser"]["username"] == "system:serviceaccount:default:robot"
 
     deadline = time.monotonic() + 30

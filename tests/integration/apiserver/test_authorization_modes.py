@@ -36,7 +36,7 @@ def server(
     tmp_path_factory: pytest.TempPathFactory, webhook: IdentityProvider
 ) -> Iterator[ApiServerProcess]:
     directory = tmp_path_factory.mktemp("authorization")
-    asked = {
+    webhook_config = {
         "timeout": "3s",
         "authorizedTTL": "5m",
         "unauthorizedTTL": "30s",
@@ -57,7 +57,7 @@ def server(
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "AuthorizationConfiguration",
         "authorizers": [
-            {"type": "Webhook", "name": "office", "webhook": asked},
+            {"type": "Webhook", "name": "office", "webhook": webhook_config},
             {"type": "Node", "name": "node"},
             {"type": "RBAC", "name": "rbac"},
         ],
@@ -73,13 +73,13 @@ def server(
         found.stop_all()
 
 
-def test_a_webhook_allows_forbids_or_lets_roles_decide(
+def test_webhook_allows_denies_or_defers_to_rbac(
     server: ApiServerProcess, webhook: IdentityProvider
 ) -> None:
     webhook.review_statuses[BOB] = {"allowed": False, "reason": "ask later"}
-    status, answer = server.request("GET", PODS, user=BOB)
+    status, response = server.request("GET", PODS, user=BOB)
     assert status == 403
-    assert answer["message"].endswith('in the namespace "default": ask later')
+    assert response["message"].endswith('in the namespace "default": ask later')
     webhook.review_statuses[BOB] = {"allowed": False, "denied": True, "reason": "never"}
     review = {"spec": {"user": BOB, "resourceAttributes": {"verb": "list", "resource": "pods"}}}
     found = server.request("POST", f"{REVIEWS}/subjectaccessreviews", review)[1]["status"]
@@ -104,32 +104,32 @@ def test_a_webhook_allows_forbids_or_lets_roles_decide(
             },
         },
     }
-    asked = len(webhook.reviews)
+    review_count = len(webhook.reviews)
     assert server.request("GET", f"{PODS}?labelSelector=app%3Dweb", user=BOB)[0] == 200
     assert server.request("GET", "/api/v1/nodes", user=BOB)[0] == 403
     # the first is cached, the second fails the matchConditions
-    assert len(webhook.reviews) == asked
+    assert len(webhook.reviews) == review_count
 
 
-def test_the_chain_may_change_while_the_server_runs(server: ApiServerProcess) -> None:
+def test_authorization_config_is_reloaded(server: ApiServerProcess) -> None:
     file = server.directory / "authorization.yaml"
     config = yaml.safe_load(file.read_text())
     path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
-    asked = {"spec": {"user": "eve", "nonResourceAttributes": {"verb": "get", "path": "/x"}}}
-    assert not server.request("POST", path, asked)[1]["status"]["allowed"]
+    review = {"spec": {"user": "eve", "nonResourceAttributes": {"verb": "get", "path": "/x"}}}
+    assert not server.request("POST", path, review)[1]["status"]["allowed"]
     config["authorizers"].append({"type": "AlwaysAllow", "name": "alwaysallow"})
     other = file.with_suffix(".new")
     other.write_text(yaml.safe_dump(config))
     other.replace(file)
     deadline = time.monotonic() + 20
-    while not server.request("POST", path, asked)[1]["status"]["allowed"]:
+    while not server.request("POST", path, review)[1]["status"]["allowed"]:
         assert time.monotonic() < deadline, server.log("apiserver")
         time.sleep(0.05)  # the server polls the file once per second
 
 
-def test_rights_that_a_webhook_gives_cannot_be_listed(server: ApiServerProcess) -> None:
-    wanted = {"spec": {"namespace": "default"}}
-    found = server.request("POST", f"{REVIEWS}/selfsubjectrulesreviews", wanted, user=BOB)[1]
+def test_rules_review_is_incomplete_with_a_webhook_authorizer(server: ApiServerProcess) -> None:
+    review = {"spec": {"namespace": "default"}}
+    found = server.request("POST", f"{REVIEWS}/selfsubjectrulesreviews", review, user=BOB)[1]
     assert found["status"]["incomplete"] is True
     assert found["status"]["evaluationError"] == (
         "webhook authorizer does not support user rule resolution"

@@ -37,7 +37,7 @@ def classes_after_a_restart(server: ApiServerProcess) -> list[str]:
     return [found["metadata"]["name"] for found in server.request("GET", CLASSES)[1]["items"]]
 
 
-def test_what_is_missing_is_made_whoever_refuses_it_and_a_deleted_class_stays_away(
+def test_bootstrap_skips_webhooks_and_does_not_recreate_storage_class(
     tmp_path: Path,
 ) -> None:
     server = ApiServerProcess(tmp_path, "pybernetes")
@@ -48,15 +48,18 @@ def test_what_is_missing_is_made_whoever_refuses_it_and_a_deleted_class_stays_aw
         assert classes_after_a_restart(server) == []
         server.request("DELETE", TRACKING)  # as in clusters that predate the default StorageClass
         assert classes_after_a_restart(server) == ["standard"]
-        own = server.request("GET", f"{CLASSES}/standard")[1]["metadata"]["annotations"]
-        mine = {"metadata": {"name": "mine", "annotations": own}, "provisioner": "example.com/mine"}
-        assert server.request("POST", CLASSES, mine)[0] == 201
+        annotations = server.request("GET", f"{CLASSES}/standard")[1]["metadata"]["annotations"]
+        custom_class = {
+            "metadata": {"name": "mine", "annotations": annotations},
+            "provisioner": "example.com/mine",
+        }
+        assert server.request("POST", CLASSES, custom_class)[0] == 201
         server.request("DELETE", f"{CLASSES}/standard")
         server.request("DELETE", TRACKING)
         assert classes_after_a_restart(server) == ["mine"]
         hooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
         assert server.request("POST", hooks, HOOK)[0] == 201
-        assert server.request("POST", CLASSES, mine)[0] == 500
+        assert server.request("POST", CLASSES, custom_class)[0] == 500
         server.request("DELETE", TRACKING)
         assert classes_after_a_restart(server) == ["mine"]
         assert server.request("GET", TRACKING)[0] == 200

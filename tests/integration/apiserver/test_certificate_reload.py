@@ -38,36 +38,36 @@ async def server_certificate(port: int, files: TlsFiles) -> bytes:
     context = client_ssl_context(files)
     context.set_alpn_protocols(["h2"])
     _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
-    shown = writer.get_extra_info("ssl_object").getpeercert(True)
+    peer_certificate = writer.get_extra_info("ssl_object").getpeercert(True)
     writer.transport.abort()
-    return shown
+    return peer_certificate
 
 
 @pytest.mark.parametrize("pair", list(Pair))
-async def test_both_sides_use_new_certificates_and_a_stream_goes_on(
+async def test_both_sides_reload_certificates_and_streams_survive(
     pair: Pair, tmp_path: Path
 ) -> None:
-    serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
-    server = RpcServer("127.0.0.1:0", serving, pair=pair)
+    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server = RpcServer("127.0.0.1:0", server_files, pair=pair)
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
     port = await server.start()
     try:
-        async with dial(f"127.0.0.1:{port}", calling, pair=pair) as channel:
-            who = channel.unary_unary("/t/Who")
+        async with dial(f"127.0.0.1:{port}", client_files, pair=pair) as channel:
+            get_peer_certificate = channel.unary_unary("/t/Who")
             watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
             assert (await watch.read()).status == health_pb2.HealthCheckResponse.SERVING
-            assert await who(b"") == der(calling)
+            assert await get_peer_certificate(b"") == der(client_files)
 
-            first = der(serving)
-            serving.key.write_bytes(calling.key.read_bytes())  # a half-finished rotation
-            assert await server_certificate(port, calling) == first
+            first = der(server_files)
+            server_files.key.write_bytes(client_files.key.read_bytes())  # a half-finished rotation
+            assert await server_certificate(port, client_files) == first
 
             for name in ("server", "client"):
                 certificate(tmp_path, name, "renewed")
-            assert await server_certificate(port, calling) == der(serving) != first
+            assert await server_certificate(port, client_files) == der(server_files) != first
             async with asyncio.timeout(WAIT_S):
-                while await who(b"") != der(calling):  # noqa: ASYNC110
+                while await get_peer_certificate(b"") != der(client_files):  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
             server.set_serving(False)
             assert (await watch.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
@@ -76,19 +76,19 @@ async def test_both_sides_use_new_certificates_and_a_stream_goes_on(
 
 
 async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_path: Path) -> None:
-    serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
-    server = RpcServer("127.0.0.1:0", serving, pair=Pair.H2)
+    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server = RpcServer("127.0.0.1:0", server_files, pair=Pair.H2)
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
     port = await server.start()
     try:
-        async with dial(f"127.0.0.1:{port}", calling, pair=Pair.H2) as channel:
+        async with dial(f"127.0.0.1:{port}", client_files, pair=Pair.H2) as channel:
             watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
             await watch.read()
             async with asyncio.timeout(WAIT_S):
                 for host in ("first", "second"):
                     certificate(tmp_path, "client", host)
-                    while await channel.unary_unary("/t/Who")(b"") != der(calling):  # noqa: ASYNC110
+                    while await channel.unary_unary("/t/Who")(b"") != der(client_files):  # noqa: ASYNC110
                         await asyncio.sleep(0.05)
                 with pytest.raises(grpc.aio.AioRpcError) as raised:
                     await watch.read()
@@ -97,7 +97,7 @@ async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_p
         await server.drain(0)
 
 
-async def refuses(channel: grpc.aio.Channel) -> bool:
+async def is_rejected(channel: grpc.aio.Channel) -> bool:
     try:
         await channel.unary_unary("/t/Who")(b"")
     except grpc.aio.AioRpcError as error:
@@ -105,7 +105,7 @@ async def refuses(channel: grpc.aio.Channel) -> bool:
     return False
 
 
-def resumes(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None):
+def resume_session(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None):
     """Return whether a session was resumed, and the new one. Raises OSError if refused."""
     with (
         socket.create_connection(("127.0.0.1", port), WAIT_S) as plain,
@@ -118,18 +118,18 @@ def resumes(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None):
 
 
 @pytest.mark.parametrize("pair", list(Pair))
-async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessions(
+async def test_removed_ca_is_rejected_on_open_connections_and_resumption(
     pair: Pair, tmp_path: Path
 ) -> None:
     old_ca, new_ca = make_ca(tmp_path / "old"), make_ca(tmp_path / "new", name="new")
     old_pem, new_pem = old_ca.file.read_bytes(), new_ca.file.read_bytes()
-    bundle, known = tmp_path / "bundle.crt", tmp_path / "known.crt"
-    for file in (bundle, known):
+    bundle, client_bundle = tmp_path / "bundle.crt", tmp_path / "known.crt"
+    for file in (bundle, client_bundle):
         replace_file(file, old_pem)
-    serving = replace(certificate(tmp_path / "new", "server"), ca=bundle)
-    old = replace(certificate(tmp_path / "old", "client"), ca=known)
+    server_files = replace(certificate(tmp_path / "new", "server"), ca=bundle)
+    old = replace(certificate(tmp_path / "old", "client"), ca=client_bundle)
     new = certificate(tmp_path / "new", "client")
-    server = RpcServer("127.0.0.1:0", serving, pair=pair)
+    server = RpcServer("127.0.0.1:0", server_files, pair=pair)
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
     port = await server.start()
@@ -137,35 +137,35 @@ async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessio
     try:
         async with (
             asyncio.timeout(WAIT_S),
-            dial(target, old, pair=pair) as of_old,
-            dial(target, new, pair=pair) as of_new,
+            dial(target, old, pair=pair) as old_channel,
+            dial(target, new, pair=pair) as new_channel,
         ):
-            assert await refuses(of_old), "the client does not trust the server yet"
-            assert await refuses(of_new), "the server does not trust the client yet"
-            for file in (bundle, known):
+            assert await is_rejected(old_channel), "the client does not trust the server yet"
+            assert await is_rejected(new_channel), "the server does not trust the client yet"
+            for file in (bundle, client_bundle):
                 replace_file(file, old_pem + new_pem)
             watches = [
                 health_pb2_grpc.HealthStub(each).Watch(request, wait_for_ready=True)
-                for each in (of_old, of_new)
+                for each in (old_channel, new_channel)
             ]
             for watch in watches:
                 await watch.read()
             context = client_ssl_context(old)
             context.set_alpn_protocols(["h2"])
-            _, session = await asyncio.to_thread(resumes, port, context, None)
-            was_resumed, session = await asyncio.to_thread(resumes, port, context, session)
+            _, session = await asyncio.to_thread(resume_session, port, context, None)
+            was_resumed, session = await asyncio.to_thread(resume_session, port, context, session)
             assert was_resumed
 
             replace_file(bundle, b"damaged")
-            assert (await asyncio.to_thread(resumes, port, context, session))[0]
+            assert (await asyncio.to_thread(resume_session, port, context, session))[0]
             replace_file(bundle, new_pem)
             with pytest.raises(OSError):  # noqa: PT011
-                await asyncio.to_thread(resumes, port, context, session)
+                await asyncio.to_thread(resume_session, port, context, session)
             with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await watches[0].read()
             assert raised.value.code() == grpc.StatusCode.UNAVAILABLE
-            assert await refuses(of_old)
-            assert await of_new.unary_unary("/t/Who")(b"") == der(new)
+            assert await is_rejected(old_channel)
+            assert await new_channel.unary_unary("/t/Who")(b"") == der(new)
             server.set_serving(False)
             assert (await watches[1].read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
     finally:
@@ -175,11 +175,11 @@ async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessio
 @pytest.mark.parametrize("pair", list(Pair))
 async def test_a_call_waits_for_a_slow_handshake(pair: Pair, tmp_path: Path) -> None:
     """Each new certificate needs a handshake, which is slow with a busy or distant server."""
-    serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
-    server = RpcServer("127.0.0.1:0", serving, pair=Pair.H2)
+    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server = RpcServer("127.0.0.1:0", server_files, pair=Pair.H2)
     port = await server.start()
     try:
-        async with dial(f"127.0.0.1:{port}", calling, pair=pair) as channel:
+        async with dial(f"127.0.0.1:{port}", client_files, pair=pair) as channel:
             call = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
             await asyncio.sleep(0)
             time.sleep(0.3)

@@ -2,7 +2,7 @@
 
 from tests.support.kubectl_session import Session
 
-_DEFINITION = """
+_CRD = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -47,13 +47,13 @@ spec: {least: 1, replicas: 2, class: slow, name: Web}
 """
 
 
-def test_rules_hold_for_new_objects_and_for_changes(session: Session) -> None:
-    session.write("definition.yaml", _DEFINITION)
-    session.write("wrong.yaml", _DEFINITION.replace("self.least <= self", "self.lest <= self"))
+def test_cel_rules_apply_to_create_and_update_with_ratcheting(session: Session) -> None:
+    session.write("definition.yaml", _CRD)
+    session.write("wrong.yaml", _CRD.replace("self.least <= self", "self.lest <= self"))
     session.write("scaler.yaml", _SCALER)
     session.write("low.yaml", _SCALER.replace("replicas: 2", "replicas: 0"))
     stricter = "name: {type: string, x-kubernetes-validations: [{rule: self == self.lowerAscii()}]}"
-    session.write("stricter.yaml", _DEFINITION.replace("name: {type: string}", stricter))
+    session.write("stricter.yaml", _CRD.replace("name: {type: string}", stricter))
     session.play(r"""
 $ kubectl create -f wrong.yaml
 The CustomResourceDefinition … compilation failed: ERROR: <input>:1:5: undefined field 'lest'
@@ -87,10 +87,10 @@ customresourcedefinition.apiextensions.k8s.io "scalers.example.com" deleted
 """)
 
 
-def test_rules_may_take_their_time(session: Session) -> None:
+def test_expensive_cel_rules_are_enforced(session: Session) -> None:
     """Expensive rules are evaluated concurrently with other requests, and repeatedly."""
-    definition = _DEFINITION.replace("example.com", "slow.example.com")
-    session.write("definition.yaml", definition)
+    crd = _CRD.replace("example.com", "slow.example.com")
+    session.write("definition.yaml", crd)
     scaler = _SCALER.replace("example.com", "slow.example.com")
     for name, last in (("positive", 1), ("negative", -200)):
         sizes = [*range(199), last]

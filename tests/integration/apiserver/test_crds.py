@@ -48,20 +48,20 @@ def api(kube: ApiServerProcess) -> Iterator[ApiSession]:
     session.close()
 
 
-def test_a_kind_is_used_like_any_other(session: Session) -> None:
+def test_custom_resource_works_with_kubectl_like_a_builtin(session: Session) -> None:
     columns = [
         {"name": "Spec", "type": "string", "jsonPath": ".spec.cronSpec"},
         {"name": "Replicas", "type": "integer", "jsonPath": ".spec.replicas", "priority": 1},
         {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
     ]
-    more = {
+    version_fields = {
         "additionalPrinterColumns": columns,
         "subresources": {"status": {}, "scale": SCALE},
         "selectableFields": [{"jsonPath": ".spec.image"}],
     }
     names = {"shortNames": ["ct"], "categories": ["all"]}
-    made = definition("crontabs", version(schema=SCHEMA, **more), **names)
-    session.write("crd.yaml", yaml.safe_dump(made))
+    crd = definition("crontabs", version(schema=SCHEMA, **version_fields), **names)
+    session.write("crd.yaml", yaml.safe_dump(crd))
     one = resource("Crontab", "one", cronSpec="* * * * 5", image="a", replicas=1)
     session.write("one.yaml", yaml.safe_dump(one))
     session.play("""
@@ -103,7 +103,7 @@ Error from server (NotFound): Unable to list "stable.example.com/v1, Resource=cr
 """)
 
 
-def test_it_is_served_at_once_and_gone_at_once(api: ApiSession) -> None:
+def test_crd_is_served_and_removed_without_delay(api: ApiSession) -> None:
     for _ in range(3):
         path = define(api.server, "comets")
         api.post(path, resource("Comet", "one"))
@@ -116,39 +116,42 @@ def test_it_is_served_at_once_and_gone_at_once(api: ApiSession) -> None:
         api.expect_error(404, "GET", path)
 
 
-def test_objects_with_finalizers_hold_their_definition(api: ApiSession) -> None:
+def test_custom_resource_finalizers_block_crd_deletion(api: ApiSession) -> None:
     path = define(api.server, "moons")
-    held = resource("Moon", "held")
-    held["metadata"]["finalizers"] = ["example.com/held"]
-    api.post(path, held)
+    finalized = resource("Moon", "held")
+    finalized["metadata"]["finalizers"] = ["example.com/held"]
+    api.post(path, finalized)
     api.post(path, resource("Moon", "free"))
-    answer = api.delete(f"{DEFINITIONS}/moons.{GROUP}")
-    assert answer["metadata"]["finalizers"] == ["customresourcecleanup.apiextensions.k8s.io"]
+    response = api.delete(f"{DEFINITIONS}/moons.{GROUP}")
+    assert response["metadata"]["finalizers"] == ["customresourcecleanup.apiextensions.k8s.io"]
     deadline = time.monotonic() + WAIT_S
     while names_of(api.get(path)) != ["held"]:
         assert time.monotonic() < deadline
-    said = condition(api.server, f"moons.{GROUP}", "Terminating")
-    assert (said["status"], said["reason"]) == ("True", "InstanceDeletionInProgress")
-    refusal = api.expect_error(403, "POST", path, resource("Moon", "late"))
-    assert refusal["message"] == (
+    crd_condition = condition(api.server, f"moons.{GROUP}", "Terminating")
+    assert (crd_condition["status"], crd_condition["reason"]) == (
+        "True",
+        "InstanceDeletionInProgress",
+    )
+    error = api.expect_error(403, "POST", path, resource("Moon", "late"))
+    assert error["message"] == (
         f'moons.{GROUP} "late" is forbidden: '
         "create not allowed while custom resource definition is terminating"
     )
-    (offered,) = (
+    (discovered,) = (
         each for each in api.get(f"/apis/{GROUP}/v1")["resources"] if each["name"] == "moons"
     )
-    assert "create" not in offered["verbs"]
+    assert "create" not in discovered["verbs"]
     api.patch(f"{path}/held", {"metadata": {"finalizers": None}})
     while api.request("GET", f"{DEFINITIONS}/moons.{GROUP}").status != 404:
         assert time.monotonic() < deadline
 
 
-def test_names_belong_to_who_was_first(api: ApiSession) -> None:
+def test_crd_name_conflict_is_won_by_the_first_crd(api: ApiSession) -> None:
     define(api.server, "planets", shortNames=["pl"])
     api.post(DEFINITIONS, definition("plates", shortNames=["pl"]))
-    said = condition(api.server, f"plates.{GROUP}", "NamesAccepted")
-    assert (said["status"], said["reason"]) == ("False", "ShortNamesConflict")
-    assert said["message"] == '"pl" is already in use'
+    crd_condition = condition(api.server, f"plates.{GROUP}", "NamesAccepted")
+    assert (crd_condition["status"], crd_condition["reason"]) == ("False", "ShortNamesConflict")
+    assert crd_condition["message"] == '"pl" is already in use'
     api.expect_error(404, "GET", f"/apis/{GROUP}/v1/plates")
     api.delete(f"{DEFINITIONS}/planets.{GROUP}")
     deadline = time.monotonic() + WAIT_S
@@ -156,12 +159,12 @@ def test_names_belong_to_who_was_first(api: ApiSession) -> None:
         assert time.monotonic() < deadline
 
 
-def test_a_watch_sees_changes_and_ends_with_the_definition(
+def test_watch_receives_events_and_ends_on_crd_deletion(
     api: ApiSession, kube: ApiServerProcess
 ) -> None:
     path = define(api.server, "stars")
-    seen: list[tuple[str, str]] = []
-    began = threading.Event()
+    received: list[tuple[str, str]] = []
+    started = threading.Event()
 
     def watch() -> None:
         with kube.watch(
@@ -169,32 +172,32 @@ def test_a_watch_sees_changes_and_ends_with_the_definition(
             "&resourceVersionMatch=NotOlderThan"
         ) as events:
             for type_, obj in events:
-                began.set()
-                seen.append((type_, obj["metadata"].get("name", "")))
+                started.set()
+                received.append((type_, obj["metadata"].get("name", "")))
 
-    watching = threading.Thread(target=watch)
-    watching.start()
-    assert began.wait(WAIT_S)
+    thread = threading.Thread(target=watch)
+    thread.start()
+    assert started.wait(WAIT_S)
     api.post(path, resource("Star", "one", image="a"))
     api.patch(f"{path}/one", {"spec": {"image": "b"}})
     api.delete(f"{DEFINITIONS}/stars.{GROUP}")
-    watching.join(WAIT_S)
-    assert not watching.is_alive()
-    assert [event for event in seen if event[0] != "BOOKMARK"] == [
+    thread.join(WAIT_S)
+    assert not thread.is_alive()
+    assert [event for event in received if event[0] != "BOOKMARK"] == [
         ("ADDED", "one"),
         ("MODIFIED", "one"),
         ("DELETED", "one"),
     ]
 
 
-def test_versions_come_and_go(api: ApiSession) -> None:
+def test_crd_versions_can_be_added_deprecated_and_unserved(api: ApiSession) -> None:
     path = define(api.server, "suns", version("v1"), version("v1beta1", deprecated=True))
     older = path.replace("/v1/", "/v1beta1/")
     api.post(older, resource("Sun", "one", "v1beta1", image="a"))
     assert api.get(f"{path}/one")["apiVersion"] == f"{GROUP}/v1"
-    answer = api.request("GET", older)
-    assert answer.warnings == (f"{GROUP}/v1beta1 Sun is deprecated; use {GROUP}/v1 Sun",)
-    assert [item["apiVersion"] for item in answer.body["items"]] == [f"{GROUP}/v1beta1"]
+    response = api.request("GET", older)
+    assert response.warnings == (f"{GROUP}/v1beta1 Sun is deprecated; use {GROUP}/v1 Sun",)
+    assert [item["apiVersion"] for item in response.body["items"]] == [f"{GROUP}/v1beta1"]
     found = api.get(f"{DEFINITIONS}/suns.{GROUP}")
     found["spec"]["versions"] = [version("v1", storage=False), version("v2", storage=True)]
     found["spec"]["versions"].append(version("v1beta1", served=False))
@@ -204,13 +207,13 @@ def test_versions_come_and_go(api: ApiSession) -> None:
     api.expect_error(404, "GET", older)
 
 
-def test_media_types_are_those_of_kinds_without_messages(
+def test_custom_resources_reject_protobuf_and_strategic_merge(
     api: ApiSession, kube: ApiServerProcess
 ) -> None:
     path = define(api.server, "dwarfs")
-    made = api.post(path, resource("Dwarf", "one", image="a"))
-    answer = api.request("GET", f"{path}/one", accept=f"{PROTOBUF},application/json")
-    assert (answer.content_type, answer.body) == ("application/json", made)
+    created = api.post(path, resource("Dwarf", "one", image="a"))
+    response = api.request("GET", f"{path}/one", accept=f"{PROTOBUF},application/json")
+    assert (response.content_type, response.body) == ("application/json", created)
     connection = kube.connect()
     connection.request("GET", f"{path}/one", headers={"Accept": PROTOBUF})
     assert connection.getresponse().status == 406
@@ -229,21 +232,21 @@ def test_media_types_are_those_of_kinds_without_messages(
     assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Age"]
 
 
-def test_objects_must_say_what_they_are(api: ApiSession) -> None:
+def test_api_version_kind_and_resource_version_are_validated(api: ApiSession) -> None:
     path = define(api.server, "rings")
     api.expect_error(400, "POST", path, {"metadata": {"name": "one"}})
     text = f"the API version in the data (v1) does not match the expected API version ({GROUP}/v1)"
     wrong = {**resource("Ring", "one"), "apiVersion": "v1"}
     assert api.expect_error(400, "POST", path, wrong)["message"] == text
-    refusal = api.expect_error(422, "POST", path, resource("Rung", "one"))
-    assert 'kind: Invalid value: "Rung": must be Ring' in refusal["message"]
-    made = api.post(path, resource("Ring", "one"))
-    del made["metadata"]["resourceVersion"]
-    refusal = api.expect_error(422, "PUT", f"{path}/one", made)
-    assert "metadata.resourceVersion" in refusal["message"]
+    error = api.expect_error(422, "POST", path, resource("Rung", "one"))
+    assert 'kind: Invalid value: "Rung": must be Ring' in error["message"]
+    created = api.post(path, resource("Ring", "one"))
+    del created["metadata"]["resourceVersion"]
+    error = api.expect_error(422, "PUT", f"{path}/one", created)
+    assert "metadata.resourceVersion" in error["message"]
 
 
-def test_lists_come_in_pages_of_one_state(api: ApiSession) -> None:
+def test_paginated_list_is_a_consistent_snapshot(api: ApiSession) -> None:
     path = define(api.server, "dusts")
     for number in range(5):
         api.post(path, resource("Dust", f"d{number}"))

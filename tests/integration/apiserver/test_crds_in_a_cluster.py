@@ -21,31 +21,31 @@ def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def space(one_node: Cluster) -> Iterator[Pyb]:
+def namespaced(one_node: Cluster) -> Iterator[Pyb]:
     with one_node.namespace() as pyb:
         yield pyb
 
 
-def define(pyb: Pyb, plural: str, **more: Any) -> None:
+def create_crd(pyb: Pyb, plural: str, **version_fields: Any) -> None:
     """Create a CRD and wait until it is established."""
-    made = definition(plural, version(**more), group=GROUP)
-    pyb.apply(made)
-    pyb.wait("customresourcedefinitions", made["metadata"]["name"], "condition=Established")
+    crd = definition(plural, version(**version_fields), group=GROUP)
+    pyb.apply(crd)
+    pyb.wait("customresourcedefinitions", crd["metadata"]["name"], "condition=Established")
 
 
 def machine(kind: str, name: str, owner: Any = None, **spec: Any) -> dict[str, Any]:
-    made = resource(kind, name, group=GROUP, **spec)
+    obj = resource(kind, name, group=GROUP, **spec)
     if owner is not None:
         keys = {"name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"]}
         reference = {"apiVersion": owner["apiVersion"], "kind": owner["kind"], **keys}
-        made["metadata"]["ownerReferences"] = [reference]
-    return made
+        obj["metadata"]["ownerReferences"] = [reference]
+    return obj
 
 
-def test_what_a_custom_resource_owns_goes_with_it(space: Pyb) -> None:
-    define(space, "pressers")
-    (press,) = space.apply(machine("Presser", "big"))
-    space.apply(
+def test_dependents_of_a_custom_resource_are_garbage_collected(namespaced: Pyb) -> None:
+    create_crd(namespaced, "pressers")
+    (press,) = namespaced.apply(machine("Presser", "big"))
+    namespaced.apply(
         machine("Presser", "small", press),
         {
             "apiVersion": "v1",
@@ -53,46 +53,46 @@ def test_what_a_custom_resource_owns_goes_with_it(space: Pyb) -> None:
             "metadata": machine("", "notes", press)["metadata"],
         },
     )
-    space.delete("pressers", "big")
-    space.settle()
-    assert space.list("pressers") == []
-    assert "notes" not in {found.metadata.name for found in space.list(ConfigMap)}
+    namespaced.delete("pressers", "big")
+    namespaced.settle()
+    assert namespaced.list("pressers") == []
+    assert "notes" not in {found.metadata.name for found in namespaced.list(ConfigMap)}
 
 
-def test_a_namespace_takes_its_custom_resources_along(one_node: Cluster, space: Pyb) -> None:
-    define(space, "lathes")
+def test_namespace_deletion_deletes_custom_resources(one_node: Cluster, namespaced: Pyb) -> None:
+    create_crd(namespaced, "lathes")
     with one_node.namespace() as pyb:
         pyb.apply(machine("Lathe", "one"))
         name = pyb.namespace
-    space.wait("namespaces", name, "delete")
-    assert one_node.run(_left(one_node, name)) == []
+    namespaced.wait("namespaces", name, "delete")
+    assert one_node.run(_remaining_lathes(one_node, name)) == []
 
 
-async def _left(cluster: Cluster, namespace: str) -> list[Any]:
+async def _remaining_lathes(cluster: Cluster, namespace: str) -> list[Any]:
     access = await cluster.access()
     return await access.client.list_raw(await access.resource("lathes"), namespace)
 
 
-def test_custom_resources_are_counted_by_quotas(space: Pyb) -> None:
+def test_custom_resources_are_counted_by_quotas(namespaced: Pyb) -> None:
     hard = {f"count/drills.{GROUP}": "1"}
     quota = {"kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}}
-    space.apply({"apiVersion": "v1", **quota})
-    define(space, "drills")
-    space.wait(ResourceQuota, "few", lambda found: found.status.used)
-    space.apply(machine("Drill", "one"))
-    space.wait(ResourceQuota, "few", lambda found: found.status.used == hard)
+    namespaced.apply({"apiVersion": "v1", **quota})
+    create_crd(namespaced, "drills")
+    namespaced.wait(ResourceQuota, "few", lambda found: found.status.used)
+    namespaced.apply(machine("Drill", "one"))
+    namespaced.wait(ResourceQuota, "few", lambda found: found.status.used == hard)
     with pytest.raises(errors.Forbidden, match="exceeded quota: few"):
-        space.apply(machine("Drill", "two"))
-    space.delete("drills", "one")
-    space.settle()
-    space.apply(machine("Drill", "two"))
+        namespaced.apply(machine("Drill", "two"))
+    namespaced.delete("drills", "one")
+    namespaced.settle()
+    namespaced.apply(machine("Drill", "two"))
 
 
-def test_an_autoscaler_sizes_whatever_has_a_scale(space: Pyb) -> None:
-    define(space, "mills", subresources={"scale": SCALE})
-    space.apply(machine("Mill", "one", size=1))
+def test_hpa_scales_a_custom_resource_with_a_scale_subresource(namespaced: Pyb) -> None:
+    create_crd(namespaced, "mills", subresources={"scale": SCALE})
+    namespaced.apply(machine("Mill", "one", size=1))
     target = {"apiVersion": f"{GROUP}/v1", "kind": "Mill", "name": "one"}
     spec = {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}
-    autoscaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "spec": spec}
-    space.apply({**autoscaler, "metadata": {"name": "one"}})
-    space.wait("mills", "one", lambda found: found["spec"]["size"] == 3)
+    hpa = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "spec": spec}
+    namespaced.apply({**hpa, "metadata": {"name": "one"}})
+    namespaced.wait("mills", "one", lambda found: found["spec"]["size"] == 3)

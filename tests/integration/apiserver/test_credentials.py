@@ -22,21 +22,19 @@ def no_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def space(no_nodes: Cluster) -> Iterator[Pyb]:
+def namespaced(no_nodes: Cluster) -> Iterator[Pyb]:
     with no_nodes.namespace() as pyb:
         yield pyb
 
 
 @pytest.mark.usefixtures("kubectl")
-def test_an_approved_request_brings_a_certificate_that_opens_the_door(
-    space: Pyb, tmp_path: Path
-) -> None:
-    space.apply(request_tree("anna", "devs"))
-    space.settle()
-    assert space.get(CertificateSigningRequest, "anna").status.certificate == ""
-    space.kubectl("certificate", "approve", "anna")
-    asked = space.wait(CertificateSigningRequest, "anna", lambda found: found.status.certificate)
-    (tmp_path / "anna.crt").write_bytes(base64.b64decode(asked.status.certificate))
+def test_approved_csr_yields_a_working_client_certificate(namespaced: Pyb, tmp_path: Path) -> None:
+    namespaced.apply(request_tree("anna", "devs"))
+    namespaced.settle()
+    assert namespaced.get(CertificateSigningRequest, "anna").status.certificate == ""
+    namespaced.kubectl("certificate", "approve", "anna")
+    csr = namespaced.wait(CertificateSigningRequest, "anna", lambda found: found.status.certificate)
+    (tmp_path / "anna.crt").write_bytes(base64.b64decode(csr.status.certificate))
     key = private_key().private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -44,66 +42,71 @@ def test_an_approved_request_brings_a_certificate_that_opens_the_door(
     )
     (tmp_path / "anna.key").write_bytes(key)
     files = (f"--client-certificate={tmp_path}/anna.crt", f"--client-key={tmp_path}/anna.key")
-    said = space.kubectl(*files, "auth", "whoami", "-o=jsonpath={.status.userInfo.username}")
-    assert said == "anna"
+    username = namespaced.kubectl(
+        *files, "auth", "whoami", "-o=jsonpath={.status.userInfo.username}"
+    )
+    assert username == "anna"
 
 
-def test_a_node_gets_its_certificate_by_itself(space: Pyb) -> None:
+def test_node_client_csr_is_auto_approved(namespaced: Pyb) -> None:
     kubelet = "kube-apiserver-client-kubelet"
     usages = ["digital signature", "client auth"]
-    space.apply(request_tree("system:node:new", "system:nodes", signer=kubelet, usages=usages))
-    space.wait(CertificateSigningRequest, "new", lambda found: found.status.certificate)
+    namespaced.apply(request_tree("system:node:new", "system:nodes", signer=kubelet, usages=usages))
+    namespaced.wait(CertificateSigningRequest, "new", lambda found: found.status.certificate)
 
 
-def test_a_secret_gets_a_token_and_goes_with_its_account(space: Pyb) -> None:
+def test_token_secret_is_populated_and_deleted_with_its_service_account(namespaced: Pyb) -> None:
     metadata = {"name": "bot", "annotations": {"kubernetes.io/service-account.name": "bot"}}
     type_ = "kubernetes.io/service-account-token"
-    space.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "bot"}})
-    space.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": type_})
-    held = space.wait(Secret, "bot", lambda found: found.data.get("token"))
-    assert sorted(held.data) == ["ca.crt", "namespace", "token"]
-    token = base64.b64decode(held.data["token"]).decode()
+    namespaced.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "bot"}})
+    namespaced.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": type_})
+    secret = namespaced.wait(Secret, "bot", lambda found: found.data.get("token"))
+    assert sorted(secret.data) == ["ca.crt", "namespace", "token"]
+    token = base64.b64decode(secret.data["token"]).decode()
 
-    async def ask() -> str:
-        client = (await space.cluster.access()).client
-        answer = await client.create(TokenReview, {"spec": {"token": token}})
-        return answer.status.user.username
+    async def review_token() -> str:
+        client = (await namespaced.cluster.access()).client
+        review = await client.create(TokenReview, {"spec": {"token": token}})
+        return review.status.user.username
 
-    assert space.cluster.run(ask()) == f"system:serviceaccount:{space.namespace}:bot"
-    assert "kubernetes.io/legacy-token-last-used" in space.get(Secret, "bot").metadata.labels
-    marked = "kubernetes.io/legacy-token-invalid-since=2026-01-01"
-    space.kubectl("label", "secret/bot", marked)
-    assert space.cluster.run(ask()) == ""
-    space.delete("serviceaccount", "bot")
-    space.settle()
-    assert space.list(Secret) == []
-    assert [found.metadata.name for found in space.list(ServiceAccount)] == ["default"]
+    assert (
+        namespaced.cluster.run(review_token())
+        == f"system:serviceaccount:{namespaced.namespace}:bot"
+    )
+    assert "kubernetes.io/legacy-token-last-used" in namespaced.get(Secret, "bot").metadata.labels
+    invalid_label = "kubernetes.io/legacy-token-invalid-since=2026-01-01"
+    namespaced.kubectl("label", "secret/bot", invalid_label)
+    assert namespaced.cluster.run(review_token()) == ""
+    namespaced.delete("serviceaccount", "bot")
+    namespaced.settle()
+    assert namespaced.list(Secret) == []
+    assert [found.metadata.name for found in namespaced.list(ServiceAccount)] == ["default"]
 
 
-def test_newcomers_can_trust_what_they_are_told(space: Pyb) -> None:
-    told = {"token-id": "abcdef", "token-secret": "s", "usage-bootstrap-signing": "true"}
+def test_cluster_info_is_signed_with_the_bootstrap_token(namespaced: Pyb) -> None:
+    token_data = {"token-id": "abcdef", "token-secret": "s", "usage-bootstrap-signing": "true"}
     metadata = {"name": "cluster-info", "namespace": "kube-public"}
     info = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
-    space.apply({**info, "data": {"kubeconfig": "x"}})
+    namespaced.apply({**info, "data": {"kubeconfig": "x"}})
     token = {"name": "bootstrap-token-abcdef", "namespace": "kube-system"}
     type_ = "bootstrap.kubernetes.io/token"
     tree = {"apiVersion": "v1", "kind": "Secret", "metadata": token, "type": type_}
-    space.apply({**tree, "stringData": told})
-    space.settle()
+    namespaced.apply({**tree, "stringData": token_data})
+    namespaced.settle()
 
     async def read() -> ConfigMap:
-        client = (await space.cluster.access()).client
+        client = (await namespaced.cluster.access()).client
         return await client.get(ConfigMap, "cluster-info", "kube-public")
 
-    assert sorted(space.cluster.run(read()).data) == ["jws-kubeconfig-abcdef", "kubeconfig"]
+    assert sorted(namespaced.cluster.run(read()).data) == ["jws-kubeconfig-abcdef", "kubeconfig"]
 
 
-def test_a_role_has_the_rules_of_its_parts(space: Pyb) -> None:
+def test_aggregated_cluster_role_collects_rules(namespaced: Pyb) -> None:
     group = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
     rule = {"clusterRoleSelectors": [{"matchLabels": {"part": "yes"}}]}
     rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]
-    space.apply({**group, "metadata": {"name": "whole"}, "aggregationRule": rule})
+    namespaced.apply({**group, "metadata": {"name": "whole"}, "aggregationRule": rule})
     metadata = {"name": "part", "labels": {"part": "yes"}}
-    space.apply({**group, "metadata": metadata, "rules": rules})
-    space.settle()
-    assert space.get(ClusterRole, "whole").rules == space.get(ClusterRole, "part").rules
+    namespaced.apply({**group, "metadata": metadata, "rules": rules})
+    namespaced.settle()
+    assert namespaced.get(ClusterRole, "whole").rules == namespaced.get(ClusterRole, "part").rules

@@ -29,8 +29,8 @@ def get(api: ApiServerProcess, path: str, **headers: str) -> tuple[HTTPResponse,
     """Return the response and its body; `_` in a header's name stands for a hyphen."""
     connection = api.connect()
     try:
-        named = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request("GET", path, headers=named)
+        http_headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        connection.request("GET", path, headers=http_headers)
         response = connection.getresponse()
         return response, response.read()
     finally:
@@ -40,7 +40,7 @@ def get(api: ApiServerProcess, path: str, **headers: str) -> tuple[HTTPResponse,
 @pytest.mark.parametrize(
     "accept", [V2_WIRE.replace(".v1.0", "@v1.0"), f"{V2_WIRE};q=0.9,text/html"]
 )
-def test_openapi_v2_comes_as_protobuf(api: ApiServerProcess, accept: str) -> None:
+def test_openapi_v2_is_served_as_protobuf(api: ApiServerProcess, accept: str) -> None:
     response, raw = get(api, "/openapi/v2", Accept=accept)
     assert response.status == 200
     assert response.getheader("content-type") == V2_WIRE
@@ -51,19 +51,19 @@ def test_openapi_v2_comes_as_protobuf(api: ApiServerProcess, accept: str) -> Non
     }
 
 
-def test_openapi_v2_comes_as_json_compressed_and_only_once(api: ApiServerProcess) -> None:
+def test_openapi_v2_json_supports_gzip_and_etag(api: ApiServerProcess) -> None:
     response, raw = get(api, "/openapi/v2", Accept_Encoding="gzip")
     assert response.getheader("content-encoding") == "gzip"
     assert response.getheader("vary") == "Accept"
     document = json.loads(gzip.decompress(raw))
     assert "/api/v1/namespaces/{namespace}/pods/{name}" in document["paths"]
     etag = response.getheader("etag") or ""
-    again, nothing = get(api, "/openapi/v2", If_None_Match=etag)
-    assert (again.status, nothing, again.getheader("etag")) == (304, b"", etag)
+    again, body = get(api, "/openapi/v2", If_None_Match=etag)
+    assert (again.status, body, again.getheader("etag")) == (304, b"", etag)
     assert get(api, "/openapi/v2", Accept="text/html")[0].status == 406
 
 
-def test_openapi_v3_is_fetched_by_hash_and_kept(api: ApiServerProcess) -> None:
+def test_openapi_v3_is_fetched_by_hash_and_cacheable(api: ApiServerProcess) -> None:
     index = json.loads(get(api, "/openapi/v3")[1])
     url = index["paths"]["apis/apps/v1"]["serverRelativeURL"]
     response, raw = get(api, url)
@@ -77,39 +77,41 @@ def test_openapi_v3_is_fetched_by_hash_and_kept(api: ApiServerProcess) -> None:
     assert get(api, "/openapi/v3/apis/none/v1")[0].status == 404
     for path in index["paths"].values():
         assert get(api, path["serverRelativeURL"])[0].status == 200
-    asked, named = reversed(openapi_wire.MEDIA_TYPES["v3"])
-    response, raw = get(api, url, Accept=asked)
-    assert response.getheader("content-type") == named
+    accept, content_type = reversed(openapi_wire.MEDIA_TYPES["v3"])
+    response, raw = get(api, url, Accept=accept)
+    assert response.getheader("content-type") == content_type
     assert openapi_wire.message_class("v3").FromString(raw).openapi == "3.0.0"
     assert get(api, url, Accept="text/html")[0].status == 406
 
 
 @pytest.mark.parametrize("version", ["v2", "v2beta1"])
-def test_aggregated_discovery_is_negotiated_and_kept(api: ApiServerProcess, version: str) -> None:
-    wanted = AGGREGATED.format(version)
+def test_aggregated_discovery_is_negotiated_and_supports_etag(
+    api: ApiServerProcess, version: str
+) -> None:
+    accept = AGGREGATED.format(version)
     for path in ("/api", "/apis"):
-        response, raw = get(api, path, Accept=f"{wanted},application/json")
-        assert response.getheader("content-type") == wanted
+        response, raw = get(api, path, Accept=f"{accept},application/json")
+        assert response.getheader("content-type") == accept
         assert response.getheader("vary") == "Accept"
         found = json.loads(raw)
         assert found["apiVersion"] == f"apidiscovery.k8s.io/{version}"
         etag = response.getheader("etag") or ""
-        again, _ = get(api, path, Accept=wanted, If_None_Match=etag)
+        again, _ = get(api, path, Accept=accept, If_None_Match=etag)
         assert again.status == 304
         plain, raw = get(api, path, Accept="application/json", If_None_Match=etag)
         assert plain.status == 200
         assert json.loads(raw)["kind"] in ("APIVersions", "APIGroupList")
 
 
-def test_legacy_discovery_tells_names_and_storage(api: ApiServerProcess) -> None:
+def test_legacy_discovery_lists_names_and_storage_version_hashes(api: ApiServerProcess) -> None:
     listed = json.loads(get(api, "/api/v1")[1])["resources"]
     (maps,) = (one for one in listed if one["name"] == "configmaps")
     assert (maps["singularName"], maps["shortNames"]) == ("configmap", ["cm"])
     assert maps["storageVersionHash"] == "qFsyl6wFWjQ="
     events = json.loads(get(api, "/apis/events.k8s.io/v1")[1])["resources"]
     assert events[0]["storageVersionHash"] == "r2yiGXH7wu8="
-    definitions = json.loads(get(api, "/apis/apiextensions.k8s.io/v1")[1])["resources"]
-    assert definitions[0]["storageVersionHash"] == "jfWCUB31mvA="
+    crds = json.loads(get(api, "/apis/apiextensions.k8s.io/v1")[1])["resources"]
+    assert crds[0]["storageVersionHash"] == "jfWCUB31mvA="
     for unknown in ("/apis/none", "/apis/apps/v9", "/api/v2", "/apis/apps/v9/things"):
         assert get(api, unknown)[0].status == 404
     roots = json.loads(get(api, "/")[1])["paths"]
@@ -117,8 +119,8 @@ def test_legacy_discovery_tells_names_and_storage(api: ApiServerProcess) -> None
     assert json.loads(get(api, "/version")[1])["gitVersion"] == "v1.36.0"
 
 
-def test_legacy_discovery_comes_as_protobuf_and_yaml(api: ApiServerProcess) -> None:
-    wanted = "application/vnd.kubernetes.protobuf,application/json"
+def test_legacy_discovery_is_served_as_protobuf_and_yaml(api: ApiServerProcess) -> None:
+    accept = "application/vnd.kubernetes.protobuf,application/json"
     types = scheme.load().types
     for path, kind in (
         ("/api", "APIVersions"),
@@ -126,7 +128,7 @@ def test_legacy_discovery_comes_as_protobuf_and_yaml(api: ApiServerProcess) -> N
         ("/apis/apps", "APIGroup"),
         ("/apis/apps/v1", "APIResourceList"),
     ):
-        response, raw = get(api, path, Accept=wanted)
+        response, raw = get(api, path, Accept=accept)
         assert response.getheader("content-type") == "application/vnd.kubernetes.protobuf"
         envelope = wire.unwrap(raw)
         assert envelope.kind == kind
@@ -138,7 +140,7 @@ def test_legacy_discovery_comes_as_protobuf_and_yaml(api: ApiServerProcess) -> N
     assert pretty.startswith(b"{\n  ")
 
 
-def test_health_says_what_it_looked_at(api: ApiServerProcess) -> None:
+def test_verbose_health_endpoints_list_their_checks(api: ApiServerProcess) -> None:
     assert get(api, "/livez/ping")[1] == b"ok"
     lines = get(api, "/livez?verbose")[1].decode().splitlines()
     assert [line for line in lines if not line.startswith("[+]poststarthook/")] == [
@@ -157,11 +159,11 @@ def test_health_says_what_it_looked_at(api: ApiServerProcess) -> None:
     ]
 
 
-def test_the_elder_paths_of_watches_are_served(api: ApiServerProcess) -> None:
+def test_deprecated_watch_paths_are_served(api: ApiServerProcess) -> None:
     maps = "/api/v1/namespaces/default/configmaps"
     for name in ("watched", "unwatched"):
-        made = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-        assert api.request("POST", maps, made)[0] == 201
+        config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
+        assert api.request("POST", maps, config_map)[0] == 201
     one = "/api/v1/watch/namespaces/default/configmaps/watched?timeoutSeconds=1"
     with api.watch(one) as events:
         assert [found["metadata"]["name"] for _, found in events] == ["watched"]
@@ -169,7 +171,7 @@ def test_the_elder_paths_of_watches_are_served(api: ApiServerProcess) -> None:
         assert {"watched", "unwatched"} <= {found["metadata"]["name"] for _, found in events}
 
 
-def test_kubectl_explains_in_both_versions(api: ApiServerProcess) -> None:
+def test_kubectl_explain_works_with_openapi_v2_and_v3(api: ApiServerProcess) -> None:
     for output in ("plaintext", "plaintext-openapiv2"):
         text = api.kubectl("explain", "deployment.spec.strategy.type", f"--output={output}")
         assert "Deployment" in text
@@ -178,7 +180,7 @@ def test_kubectl_explains_in_both_versions(api: ApiServerProcess) -> None:
     assert "template" in api.kubectl("explain", "cronjobs.spec.jobTemplate.spec", "--recursive")
 
 
-def test_kubectl_validates_what_it_applies(api: ApiServerProcess) -> None:
+def test_kubectl_apply_validates_fields(api: ApiServerProcess) -> None:
     config: dict[str, Any] = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -186,15 +188,15 @@ def test_kubectl_validates_what_it_applies(api: ApiServerProcess) -> None:
         "dta": {"a": "b"},
     }
     for mode in ("strict", "true"):
-        refused = api.kubectl("apply", f"--validate={mode}", "-f", "-", stdin=config, fails=True)
-        assert 'unknown field "dta"' in refused
+        error = api.kubectl("apply", f"--validate={mode}", "-f", "-", stdin=config, fails=True)
+        assert 'unknown field "dta"' in error
     assert "created" in api.kubectl("apply", "--validate=ignore", "-f", "-", stdin=config)
     config["data"] = config.pop("dta")
     assert "configured" in api.kubectl("apply", "--validate=strict", "-f", "-", stdin=config)
     api.kubectl("apply", "--dry-run=server", "-f", "-", stdin=config)
 
 
-def test_readiness_falls_with_the_store(tmp_path: Path) -> None:
+def test_readyz_fails_while_the_store_is_unresponsive(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
         assert get(server, "/readyz")[1] == b"ok"
         server.signal("store", signal.SIGSTOP)
@@ -211,8 +213,8 @@ def test_readiness_falls_with_the_store(tmp_path: Path) -> None:
 
 def test_metrics_have_kubernetes_names(api: ApiServerProcess) -> None:
     maps = "/api/v1/namespaces/default/configmaps"
-    made = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "counted"}}
-    assert api.request("POST", maps, made)[0] == 201
+    config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "counted"}}
+    assert api.request("POST", maps, config_map)[0] == 201
     assert api.request("GET", f"{maps}/none")[0] == 404
     with api.watch(f"{maps}?watch=1") as events:
         next(events)

@@ -43,7 +43,7 @@ def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
         found.stop_all()
 
 
-async def stored(server: ApiServerProcess, name: str) -> bytes:
+async def stored_value(server: ApiServerProcess, name: str) -> bytes:
     """Return a Secret's raw value in the store."""
     etcd = Etcd([f"127.0.0.1:{server.store_port}"], None)
     try:
@@ -58,7 +58,7 @@ async def test_secrets_are_encrypted_and_keys_rotated(
     server: ApiServerProcess, tmp_path: Path
 ) -> None:
     server.kubectl("create", "secret", "generic", "old", "--from-literal=a=b")
-    assert (await stored(server, "old")).startswith(b"{")
+    assert (await stored_value(server, "old")).startswith(b"{")
     server.stop("apiserver")
     server.flags = (
         f"--encryption-provider-config={configure(tmp_path, 'k1')}",
@@ -67,17 +67,17 @@ async def test_secrets_are_encrypted_and_keys_rotated(
     server.start_apiserver()
 
     server.kubectl("create", "secret", "generic", "new", "--from-literal=a=b")
-    assert (await stored(server, "new")).startswith(b"k8s:enc:aesgcm:v1:k1:")
+    assert (await stored_value(server, "new")).startswith(b"k8s:enc:aesgcm:v1:k1:")
     for name in ("old", "new"):
         assert server.request("GET", f"{PATH}/{name}")[1]["data"] == {"a": "Yg=="}
 
     configure(tmp_path, "k2", "k1")
     deadline = time.monotonic() + 30
-    while not (await stored(server, "new")).startswith(b"k8s:enc:aesgcm:v1:k2:"):
+    while not (await stored_value(server, "new")).startswith(b"k8s:enc:aesgcm:v1:k2:"):
         assert time.monotonic() < deadline  # the file is polled once per second
-        every = server.kubectl("get", "secrets", "-o", "json")
-        server.kubectl("replace", "-f", "-", stdin=every)
-    assert (await stored(server, "old")).startswith(b"k8s:enc:aesgcm:v1:k2:")
+        secrets = server.kubectl("get", "secrets", "-o", "json")
+        server.kubectl("replace", "-f", "-", stdin=secrets)
+    assert (await stored_value(server, "old")).startswith(b"k8s:enc:aesgcm:v1:k2:")
     server.kill("apiserver")
     server.start_apiserver()
     assert len(server.request("GET", PATH)[1]["items"]) == 2

@@ -11,7 +11,7 @@ from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 PATH = f"{CONFIG_MAPS}/extension-apiserver-authentication"
-WITHIN_S = 10
+TIMEOUT_S = 10
 
 
 @pytest.fixture(scope="module")
@@ -20,45 +20,47 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
         yield server
 
 
-def until(api: ApiServerProcess, is_right: Callable[[dict[str, str]], bool]) -> dict[str, str]:
+def wait_for_data(
+    api: ApiServerProcess, predicate: Callable[[dict[str, str]], bool]
+) -> dict[str, str]:
     """Watch the ConfigMap until its data satisfies the predicate, and return the data."""
     selector = "fieldSelector=metadata.name=extension-apiserver-authentication"
-    with api.watch(f"{CONFIG_MAPS}?watch=1&{selector}", timeout_s=WITHIN_S) as events:
+    with api.watch(f"{CONFIG_MAPS}?watch=1&{selector}", timeout_s=TIMEOUT_S) as events:
         for kind, found in events:
-            if kind != "DELETED" and is_right(found["data"]):
+            if kind != "DELETED" and predicate(found["data"]):
                 data: dict[str, str] = found["data"]
                 return data
     raise AssertionError("the watch has ended")
 
 
-def test_authorities_and_headers_are_published_and_kept(
+def test_cas_and_request_headers_are_published_and_restored(
     api: ApiServerProcess, tmp_path: Any
 ) -> None:
-    ours = (api.pki / "ca.crt").read_text()
-    published = until(api, lambda data: data.get("client-ca-file") == ours)
+    cluster_ca = (api.pki / "ca.crt").read_text()
+    published = wait_for_data(api, lambda data: data.get("client-ca-file") == cluster_ca)
     assert published == {
-        "client-ca-file": ours,
+        "client-ca-file": cluster_ca,
         "requestheader-allowed-names": '["kube-apiserver"]',
-        "requestheader-client-ca-file": ours,
+        "requestheader-client-ca-file": cluster_ca,
         "requestheader-extra-headers-prefix": '["X-Remote-Extra-"]',
         "requestheader-group-headers": '["X-Remote-Group"]',
         "requestheader-username-headers": '["X-Remote-User"]',
     }
     assert api.request("DELETE", PATH)[0] == 200
-    assert until(api, bool) == published
+    assert wait_for_data(api, bool) == published
 
-    other = issuer.make_ca(tmp_path).file.read_text()
-    patch = {"data": {"client-ca-file": other, "requestheader-group-headers": "nonsense"}}
+    other_ca = issuer.make_ca(tmp_path).file.read_text()
+    patch = {"data": {"client-ca-file": other_ca, "requestheader-group-headers": "nonsense"}}
     headers = {"Content-Type": "application/merge-patch+json"}
     assert api.request("PATCH", PATH, patch, headers=headers)[0] == 200
-    assert until(api, lambda data: data["client-ca-file"] == other + ours) == {
+    assert wait_for_data(api, lambda data: data["client-ca-file"] == other_ca + cluster_ca) == {
         **published,
-        "client-ca-file": other + ours,
+        "client-ca-file": other_ca + cluster_ca,
     }
 
 
-def test_nothing_is_written_while_it_is_right(api: ApiServerProcess) -> None:
-    until(api, lambda data: "client-ca-file" in data)
+def test_up_to_date_config_map_is_not_rewritten(api: ApiServerProcess) -> None:
+    wait_for_data(api, lambda data: "client-ca-file" in data)
     versions = set()
     for _ in range(2):
         versions.add(api.request("GET", PATH)[1]["metadata"]["resourceVersion"])
@@ -66,7 +68,7 @@ def test_nothing_is_written_while_it_is_right(api: ApiServerProcess) -> None:
     assert len(versions) == 1
 
 
-def test_a_role_lets_extension_servers_read_it(api: ApiServerProcess) -> None:
+def test_reader_role_grants_access_to_the_config_map(api: ApiServerProcess) -> None:
     role = "rolebindings/system::extension-apiserver-authentication-reader"
     path = "/apis/rbac.authorization.k8s.io/v1/namespaces/kube-system/"
     _, binding = api.request("GET", path + role)

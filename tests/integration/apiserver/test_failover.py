@@ -26,7 +26,7 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 SCHEDULERS = "/api/v1/namespaces/kube-system/endpoints/kube-scheduler"
-WITHIN_S = 60
+TIMEOUT_S = 60
 
 
 @contextmanager
@@ -56,19 +56,19 @@ def api_servers(directory, stores):
 def endpoints(server):
     """Return the addresses in the Endpoints, the EndpointSlices and the scheduler's Endpoints."""
 
-    def of(path):
+    def addresses_at(path):
         return sorted(
             f"{address['ip']}:{subset['ports'][0]['port']}"
             for subset in server.request("GET", path)[1].get("subsets", ())
             for address in subset["addresses"]
         )
 
-    sliced = sorted(
+    slice_addresses = sorted(
         f"{endpoint['addresses'][0]}:{each['ports'][0]['port']}"
         for each in server.request("GET", SLICES)[1].get("items", ())
         for endpoint in each["endpoints"]
     )
-    return of(ENDPOINTS), sliced, of(SCHEDULERS)
+    return addresses_at(ENDPOINTS), slice_addresses, addresses_at(SCHEDULERS)
 
 
 def next_changes(server):
@@ -79,7 +79,7 @@ def next_changes(server):
         return list(events)
 
 
-def listing(*numbers):
+def expected_endpoints(*numbers):
     servers = [f"10.0.0.{number}:{7443 if number == 3 else 6443}" for number in numbers]
     return servers, servers, [f"10.0.0.{number}:10259" for number in numbers]
 
@@ -90,7 +90,7 @@ async def wait_for(read, expected):
 
 async def create(client, name):
     """Create a ConfigMap, retrying while the outcome is unknown."""
-    async with asyncio.timeout(WITHIN_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while True:
             try:
                 await client.create(ConfigMap, {"metadata": {"name": name}}, "default")
@@ -102,13 +102,13 @@ async def create(client, name):
 
 
 @pytest.mark.parametrize("pair", [Pair.H2, pytest.param(Pair.GRPCIO, marks=pytest.mark.long)])
-async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp_path, pair):
+async def test_clients_fail_over_when_a_server_loses_quorum_freezes_or_stops(tmp_path, pair):
     with (
         local_store(tmp_path, members=3) as store,
         api_servers(tmp_path, [[each.listen] for each in store.members]) as servers,
     ):
         one, two, three = servers
-        await wait_for(lambda: endpoints(two), listing(1, 2, 3))
+        await wait_for(lambda: endpoints(two), expected_endpoints(1, 2, 3))
         # the servers do not overwrite each other's updates
         await wait_for(lambda: next_changes(two), [])
         assert one.request("GET", "/api/v1/namespaces/default/services/kubernetes")[0] == 200
@@ -136,12 +136,12 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
             assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
             # may have been granted a role since quorum was lost
-            stranger = {"Impersonate-User": "stranger"}
-            assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=stranger)[0] == 503
+            impersonation = {"Impersonate-User": "stranger"}
+            assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=impersonation)[0] == 503
             await create(client, "b")
-            await wait_for(lambda: endpoints(two), listing(2, 3))
+            await wait_for(lambda: endpoints(two), expected_endpoints(2, 3))
             store.members[0].resume()
-            await wait_for(lambda: endpoints(two), listing(1, 2, 3))
+            await wait_for(lambda: endpoints(two), expected_endpoints(1, 2, 3))
 
             two.signal("apiserver", signal.SIGSTOP)
             await create(client, "c")
@@ -150,7 +150,7 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             assert await asyncio.to_thread(three.stop, "apiserver") == 0
             await create(client, "d")
             await wait_for(lambda: added, ["a", "b", "c", "d"])
-            await wait_for(lambda: endpoints(one), listing(1, 2))
+            await wait_for(lambda: endpoints(one), expected_endpoints(1, 2))
             informers.stop()
 
         ahead = int(one.request("GET", MAPS)[1]["metadata"]["resourceVersion"]) + 1_000
@@ -159,7 +159,7 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             assert list(events) == []  # a bookmark would lower the client's resourceVersion
 
 
-async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_path):
+async def test_in_flight_transaction_survives_a_short_quorum_loss(tmp_path):
     with local_store(tmp_path, members=1) as store:
         client = etcd.Etcd([store.members[0].listen], None)
         write = etcd.Transaction(guards={"/a": 0}, puts={"/a": b"1"})
@@ -181,12 +181,12 @@ async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_p
 
 @pytest.mark.needs("etcd")
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
-async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault):
+async def test_servers_survive_the_failure_of_one_of_three_etcd_members(tmp_path, fault):
     with (
         local_etcd(tmp_path, members=3) as members,
         api_servers(tmp_path, [[each.listen for each in members]] * 3) as servers,
     ):
-        await wait_for(lambda: endpoints(servers[0]), listing(1, 2, 3))
+        await wait_for(lambda: endpoints(servers[0]), expected_endpoints(1, 2, 3))
         since = servers[0].request("GET", MAPS)[1]["metadata"]["resourceVersion"]
         members[0].process.send_signal(fault)
         for number in range(9):
@@ -197,13 +197,13 @@ async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault
             names = [next(events)[1]["metadata"]["name"] for _ in range(9)]
         assert names == [f"m{number}" for number in range(9)]
         servers[2].kill("apiserver")
-        await wait_for(lambda: endpoints(servers[0]), listing(1, 2))
+        await wait_for(lambda: endpoints(servers[0]), expected_endpoints(1, 2))
 
 
 @pytest.mark.parametrize(
     ("kind", "address", "problem"),
     [("leases", "10.0.0.1", "supported values"), ("lease", "", "requires --advertise-address")],
 )
-def test_an_unusable_endpoint_reconciler_is_refused(kind, address, problem):
+def test_invalid_endpoint_reconciler_config_is_rejected(kind, address, problem):
     with pytest.raises(ConfigError, match=problem):
         Config(endpoint_reconciler_type=kind, advertise_address=address)

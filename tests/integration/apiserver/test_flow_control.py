@@ -17,7 +17,7 @@ from tests.support.scrapes import Scrape
 
 NODE, FLOODER = "system:node:node-1", "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"
-TIGHT = [
+RESTRICTIVE_CONFIG = [
     {
         "apiVersion": f"{GROUP}/v1",
         "kind": "PriorityLevelConfiguration",
@@ -61,8 +61,8 @@ TIGHT = [
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
     found = ApiServerProcess(tmp_path_factory.mktemp("flow"), "pybernetes")
     found.flags = ("--enable-priority-and-fairness",)
-    authority = issuer.make_ca(found.pki)
-    found.certificates[FLOODER] = issuer.issue(authority, FLOODER, [], [], found.pki)
+    ca = issuer.make_ca(found.pki)
+    found.certificates[FLOODER] = issuer.issue(ca, FLOODER, [], [], found.pki)
     try:
         found.start_store()
         found.start_apiserver()
@@ -71,7 +71,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
         found.stop_all()
 
 
-def test_every_cluster_has_kubernetes_own_schemas_and_keeps_them(server: ApiServerProcess) -> None:
+def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess) -> None:
     def schemas() -> dict[str, list[str]]:
         lines = server.kubectl("get", "flowschemas", "--no-headers").splitlines()
         return {fields[0]: fields[1:] for fields in map(str.split, lines)}
@@ -87,8 +87,10 @@ def test_every_cluster_has_kubernetes_own_schemas_and_keeps_them(server: ApiServ
         time.sleep(0.05)
 
 
-def test_a_flood_does_not_stop_a_heartbeat(server: ApiServerProcess) -> None:
-    server.kubectl("apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": TIGHT})
+def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) -> None:
+    server.kubectl(
+        "apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": RESTRICTIVE_CONFIG}
+    )
     binding = ("clusterrolebinding", FLOODER, "--clusterrole=edit", f"--user={FLOODER}")
     server.kubectl("create", *binding)
     path = "/api/v1/namespaces/default/configmaps"
@@ -99,11 +101,11 @@ def test_a_flood_does_not_stop_a_heartbeat(server: ApiServerProcess) -> None:
         for each in range(20):
             body = f'{{"metadata": {{"name": "flood-{number}-{each}"}}}}'
             connection.request("POST", path, body, {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            answer.read()
-            assert (answer.getheader("Retry-After") == "1") is (answer.status == 429)
-            assert answer.getheader("X-Kubernetes-PF-FlowSchema-UID")
-            found[answer.status] += 1
+            response = connection.getresponse()
+            response.read()
+            assert (response.getheader("Retry-After") == "1") is (response.status == 429)
+            assert response.getheader("X-Kubernetes-PF-FlowSchema-UID")
+            found[response.status] += 1
         connection.close()
         return found
 
@@ -135,15 +137,17 @@ def test_a_flood_does_not_stop_a_heartbeat(server: ApiServerProcess) -> None:
 async def test_the_python_client_retries_rejected_calls(server: ApiServerProcess) -> None:
     def rejected() -> float:
         lines = server.request("GET", "/metrics")[1].splitlines()
-        counted = 'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight"'
-        return sum(float(line.split()[-1]) for line in lines if line.startswith(counted))
+        metric = 'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight"'
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(metric))
 
-    server.kubectl("apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": TIGHT})
+    server.kubectl(
+        "apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": RESTRICTIVE_CONFIG}
+    )
     server.kubectl("create", "clusterrolebinding", "b", "--clusterrole=edit", f"--user={FLOODER}")
-    before, made = rejected(), []
+    before, created = rejected(), []
     async with dial(f"127.0.0.1:{server.port}", server.certificates[FLOODER]) as channel:
         client = ObjectsClient(channel, field_manager="test", timeout_s=50)
         tree = {"metadata": {"namespace": "default", "generateName": "retried-"}}
         while rejected() == before:
-            made += await asyncio.gather(*(client.create(ConfigMap, tree) for _ in range(20)))
-    assert len({each.metadata.name for each in made}) == len(made) >= 20
+            created += await asyncio.gather(*(client.create(ConfigMap, tree) for _ in range(20)))
+    assert len({each.metadata.name for each in created}) == len(created) >= 20

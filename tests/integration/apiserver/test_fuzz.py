@@ -13,7 +13,7 @@ SEED = os.environ.get("PYBERNETES_FUZZ_SEED", "1")
 SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "20"))
 
 
-def test_no_request_is_the_servers_fault(tmp_path: Path) -> None:
+def test_fuzzed_requests_cause_no_server_errors(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
         report = run(server, seed=SEED, seconds=SECONDS)
     assert report.problems == []
@@ -21,19 +21,19 @@ def test_no_request_is_the_servers_fault(tmp_path: Path) -> None:
     assert report.statuses[201] > 0
 
 
-def test_a_scale_stays_a_scale_whatever_patches_it(tmp_path: Path) -> None:
+def test_invalid_json_patch_of_scale_is_rejected(tmp_path: Path) -> None:
     sets = "/apis/apps/v1/namespaces/default/replicasets"
     pod = {"containers": [{"name": "c", "image": "i"}]}
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod}
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}
-    made = {"metadata": {"name": "web"}, "spec": spec}
+    replica_set = {"metadata": {"name": "web"}, "spec": spec}
     types = {"Content-Type": "application/json-patch+json"}
     with running_apiserver(tmp_path, "pybernetes") as server:
-        assert server.request("POST", sets, made)[0] == 201
+        assert server.request("POST", sets, replica_set)[0] == 201
         for path, value in (("/spec", []), ("/spec/replicas", "many"), ("/kind", "Pod")):
             patch = [{"op": "add", "path": path, "value": value}]
-            status, refused = server.request("PATCH", f"{sets}/web/scale", patch, headers=types)
-            assert (status, refused["reason"]) == (400, "BadRequest"), refused
+            status, error = server.request("PATCH", f"{sets}/web/scale", patch, headers=types)
+            assert (status, error["reason"]) == (400, "BadRequest"), error
         patch = [{"op": "add", "path": "/spec/replicas", "value": 3}]
         status, scaled = server.request("PATCH", f"{sets}/web/scale", patch, headers=types)
         assert (status, scaled["spec"]) == (200, {"replicas": 3})

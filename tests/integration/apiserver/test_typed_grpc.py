@@ -29,7 +29,7 @@ from tests.support.paths import ROOT
 from tests.support.sample_kinds import SampleKind, sample_kinds
 from tests.support.typed_client import TypedClient, details, refusal, secure_channel
 
-from .test_flow_control import FLOODER, TIGHT
+from .test_flow_control import FLOODER, RESTRICTIVE_CONFIG
 
 KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml")
 MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
@@ -445,7 +445,7 @@ def test_rest_and_grpc_agree(world: World) -> None:
     robot = token_of(world, "parity", "cluster-admin")
     bind(world, "view", {"kind": "User", "name": "ada"})
     bind(world, "edit", {"kind": "User", "name": FLOODER})
-    for each in TIGHT:
+    for each in RESTRICTIVE_CONFIG:
         plural = each["kind"].lower() + "s"
         world.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
     for service in (MAPS, "core.v1.EndpointsService"):
