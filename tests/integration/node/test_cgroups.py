@@ -1,4 +1,4 @@
-"""The kernel's own control groups: made, joined, read, and removed with whoever is inside."""
+"""Real cgroups: create, join, read usage, and remove together with their processes."""
 
 import os
 import subprocess
@@ -23,7 +23,7 @@ FORKS = "while :; do sh -c 'while :; do :; done' & sleep 0.01; done"
 
 
 def second() -> Hierarchy:
-    """Return version 2, which a machine of version 1 may have beside it, without controllers."""
+    """Return the cgroup v2 hierarchy. A v1 host may also mount it, without controllers."""
     lines = [line.split() for line in MOUNTS.read_text().splitlines() if " - cgroup2 " in line]
     if not lines:
         raise Unavailable("version 2 is not mounted")

@@ -1,4 +1,4 @@
-"""A containerd that has a network of its own, and that is away for a while."""
+"""The CRI runtime against a containerd that has a third-party CNI plugin and is restarted."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ esac
 
 @pytest.fixture(scope="module")
 def engine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalContainerd]:
-    """One whose pods somebody else's plugin gives their addresses."""
+    """A containerd whose pod IPs are assigned by a third-party CNI plugin."""
     require_runtime("cri")
     made = LocalContainerd(tmp_path_factory.mktemp("containerd"))
     for name in ("other", "loopback"):

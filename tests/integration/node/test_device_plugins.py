@@ -26,7 +26,10 @@ MESSAGE = "/dev/termination-log"
 
 
 class Gpus(pb_grpc.DevicePluginServicer):
-    """Has the devices a, b and c, prefers the last ones, and cannot allocate `broken`."""
+    """A device plugin with devices a, b and c.
+
+    It prefers the last ones and fails to allocate `broken`.
+    """
 
     def __init__(self) -> None:
         self.lists: asyncio.Queue[dict[str, str]] = asyncio.Queue()
@@ -115,7 +118,7 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
             assert node.pod("greedy").status.reason == "UnexpectedAdmissionError"
             assert f"{GPU}. Requested: 2, Available: 1" in node.pod("greedy").status.message
 
-            # It never gets a sandbox, and "next" needs its device.
+            # This pod never gets a sandbox. Its device must be released for the pod "next".
             stuck = {"runtimeClassName": "unknown", "activeDeadlineSeconds": 1}
             node.run("stuck", containers=[wanting(1)], **stuck)
             await node.until(lambda: node.pod("stuck").status.reason == "DeadlineExceeded")
@@ -136,7 +139,7 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
 
 
 class Agent:
-    """The device manager of one run of a node agent."""
+    """The device manager of one node agent process."""
 
     def __init__(self, data_dir: Path) -> None:
         self.socket = PluginSocket(data_dir, lambda _uid: None)
@@ -149,7 +152,7 @@ class Agent:
             self._changed.clear()
 
     async def allocate(self, uid: str, *mains: Any, inits: Any = ()) -> dict[str, str]:
-        """Return the devices of each container."""
+        """Allocate devices for a pod and return the device IDs by container name."""
         assert self.socket.devices is not None
         pod = builders.pod(uid, uid=uid, containers=mains, initContainers=inits)
         await self.socket.devices.allocate(pod)
@@ -164,7 +167,7 @@ async def running(data_dir: Path) -> AsyncIterator[Agent]:
     agent = Agent(data_dir)
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(agent.socket.run())
-        await asyncio.sleep(0)  # it listens before its first await
+        await asyncio.sleep(0)  # the task starts listening before its first await
         yield agent
         task.cancel()
 

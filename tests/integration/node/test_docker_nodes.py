@@ -46,7 +46,7 @@ SERVE = ["python3", "-m", "http.server", "80"]
 
 @pytest.fixture
 async def nodes(tmp_path: Path) -> AsyncIterator[list[tuple[Config, DockerRuntime]]]:
-    """Start two agents at the same moment, neither of which finds a network."""
+    """Start two agents concurrently, before the Docker network exists."""
     mark = uuid.uuid4().hex[:6]
     first = Config(cluster_cidr=f"{NETWORK}.0.0/16", bridge=f"pybt{mark}")
     configs = [
@@ -200,7 +200,7 @@ async def test_followed_logs_do_not_block_other_calls(nodes):
 
 
 async def test_the_network_gets_the_gateway_mode_once_no_node_uses_it(nodes):
-    """An engine before 28 stores the option without reading it."""
+    """Docker before version 28 stores the option but ignores it."""
     config = replace(nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{LATER}.0.0/16")
     node = within(f"{LATER}.1.1", config.cluster_cidr)
     async with connect() as engine:
@@ -214,7 +214,8 @@ async def test_the_network_gets_the_gateway_mode_once_no_node_uses_it(nodes):
             ensure_bridge(config.bridge, node)
             await ensure_network(engine, config, 28)
             assert not await has_mode()
-            remove_bridge(config.bridge, node)  # Docker's own address keeps it
+            # the bridge stays because it still has Docker's address
+            remove_bridge(config.bridge, node)
             async with asyncio.TaskGroup() as tasks:
                 for _ in nodes:
                     tasks.create_task(ensure_network(engine, config, 28))

@@ -1,4 +1,4 @@
-"""The Docker runtime outlives its engine's connections: a socket between them breaks at will."""
+"""The Docker runtime reconnects after a proxy socket drops its connections to the engine."""
 
 import asyncio
 import uuid
@@ -20,7 +20,7 @@ WITHIN_S = 15.0
 
 
 class Wire:
-    """A socket that passes everything to the engine, until it is cut."""
+    """A Unix socket proxy to the Docker engine that can drop all connections."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -82,7 +82,7 @@ async def test_events_go_on_after_the_engine_was_away(
             await wire.cut()
             told.clear()
             await wire.plug()
-            await told.wait()  # the look that every pod gets after a break
+            await told.wait()  # every pod is resynced after a reconnect
             told.clear()
             command = ["sh", "-c", "exit 1"]
             await runtime.start_container(

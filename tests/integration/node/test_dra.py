@@ -1,4 +1,7 @@
-"""Claims to devices in a whole cluster, with what a driver or another allocator would write."""
+"""DRA ResourceClaims in a full cluster.
+
+The tests write the objects of a driver or external allocator.
+"""
 
 import asyncio
 import json
@@ -81,7 +84,7 @@ def pod(name: str, *command: str, **entry: Any) -> Json:
 
 
 def gpus(pool: str, *taints: Json, count: int = 1) -> Json:
-    """The devices of a driver, as it tells them."""
+    """Return the ResourceSlice that a driver would publish."""
     devices = [{"name": f"gpu-{number}", "taints": taints} for number in range(count)]
     spec = {
         "driver": DRIVER,

@@ -1,4 +1,4 @@
-"""What pods may ask of runtimes that are servers of their own: Docker and containerd."""
+"""Pod features on the daemon-based runtimes: Docker and containerd."""
 
 import asyncio
 import subprocess
@@ -82,7 +82,7 @@ async def test_a_command_that_nobody_waits_for_any_more_ends_with_all_it_started
     left = "for each in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$each; echo; done"
     async with asyncio.timeout(
         WITHIN_S
-    ):  # they were killed, which takes a moment on a busy machine
+    ):  # killed processes take a moment to exit on a busy machine
         while "sleep 777 " in await bench.command(left):
             pass
 
@@ -184,7 +184,7 @@ async def test_a_device_and_a_mount_that_comes_later_are_seen(bench: Bench, tmp_
 
 @contextmanager
 def shared_mount(path: Path) -> Iterator[None]:
-    """Make a mount whose later mounts others see; undo it, and what was mounted below."""
+    """Make `path` a shared mount, and unmount it recursively on exit."""
     mount("--bind", str(path), str(path))
     mount("--make-shared", str(path))
     try:

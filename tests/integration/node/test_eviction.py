@@ -1,4 +1,4 @@
-"""A node with little to give: who goes, who has to wait, and what is told."""
+"""A node with few resources: eviction, admission, deferred resizes and their events."""
 
 import json
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from tests.support.requirements import require
 
 MIB = 1 << 20
 FOR_PODS_MIB = 400
-"""All pods of the node together may take so much, and have to go before a quarter is left."""
+"""Memory available to all pods together. Eviction starts when less than a quarter is free."""
 HOLD = "import sys, time; held = b'x' * (int(sys.argv[1]) << 20); time.sleep(1000)"
 FILL = "dd if=/dev/zero of=/files/large bs=1M count=8 2>/dev/null; sleep 1000"
 
@@ -23,7 +23,7 @@ FILL = "dd if=/dev/zero of=/files/large bs=1M count=8 2>/dev/null; sleep 1000"
 def small_node(
     pyb_factory: Clusters, tmp_path_factory: pytest.TempPathFactory, kubectl: None
 ) -> Iterator[LocalCluster]:
-    """One node that leaves its pods hardly any of the machine's memory."""
+    """A single-node cluster that reserves nearly all memory for the system."""
     require("root")
     total_kib = memory_of(Path("/proc/meminfo").read_text()).total_kib
     settings = {
@@ -56,7 +56,7 @@ def run(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> None:
 
 @pytest.fixture(autouse=True)
 def nothing_left(small_node: LocalCluster) -> Iterator[None]:
-    """Leave the node as it was."""
+    """Delete all pods after each test."""
     yield
     small_node.kubectl("delete", "pods", "--all", "--now")
 

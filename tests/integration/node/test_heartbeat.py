@@ -1,4 +1,4 @@
-"""The Node and the Lease of a node, against an API server in memory."""
+"""Node status and Lease heartbeats, against an in-memory API server."""
 
 import socket
 from collections.abc import AsyncIterator
@@ -31,7 +31,7 @@ from tests.support.objects import FakeObjects
 
 
 class Bench:
-    """A node that beats when it is told to."""
+    """A node whose heartbeats are triggered by the test."""
 
     def __init__(self, api: FakeObjects, client: ObjectsClient, directory: Path) -> None:
         self.api, self.client, self.clock = api, client, FakeClock()
@@ -94,7 +94,8 @@ async def test_a_netlink_error_keeps_the_neighbors(
     bench.heart = bench.new_agent(tmp_path, external_ip="192.0.2.1")
     await bench.beat()
     before = bench.node().metadata.annotations[node_agents.NEIGHBORS]
-    monkeypatch.setattr(socket, "AF_NETLINK", socket.AF_UNSPEC)  # the kernel refuses it
+    # the kernel rejects this address family
+    monkeypatch.setattr(socket, "AF_NETLINK", socket.AF_UNSPEC)
     await bench.beat()
     assert bench.node().metadata.annotations[node_agents.NEIGHBORS] == before
     assert bench.lease().spec.renew_time == bench.clock.now()

@@ -1,4 +1,4 @@
-"""A container on the host's files runs the developer's programs and reads none of the secrets."""
+"""A container on the host filesystem can run the developer's programs but cannot read secrets."""
 
 import asyncio
 import json
@@ -36,7 +36,7 @@ def write(path: Path, text: str = "secret") -> Path:
 
 
 def cluster(directory: Path) -> Path:
-    """Make what `pybernetes up` would; return the key."""
+    """Create a data directory as `pybernetes up` does and return the path of its CA key."""
     directory.mkdir(parents=True, mode=0o700)
     key = write(directory / "pki" / "ca.key")
     private_dirs.register(directory)
@@ -78,7 +78,7 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
 def run_observer(
     kind: str, *, rootless: bool, has_volume: bool, wrapper: Sequence[str] = ()
 ) -> list[str]:
-    """Return the secrets that were read, having checked that the developer's script ran."""
+    """Check that the developer's script ran, and return the names of the readable secrets."""
     user = somebody() if rootless else ()
     for check in (("unshare", "--user", "--mount", "true"), ("test", "-r", __file__)):
         if subprocess.run([*user, *check], check=False).returncode != 0:

@@ -1,4 +1,4 @@
-"""`pybernetes load`: images from archives, and from the engine that built them."""
+"""`pybernetes load`: importing images from archives and from a container engine."""
 
 import gzip
 import json
@@ -33,7 +33,7 @@ MADE = image(layer(Entry("motd", b"hello")), layer(Entry("other")), Cmd=["run"])
 
 
 def docker_archive(path: Path, made: Image, *names: str) -> Path:
-    """Write what `docker save` writes: layers as they are when unpacked."""
+    """Write an archive directory in `docker save` format, with uncompressed layers."""
     path.mkdir()
     layers = [gzip.decompress(each) for each in made.blobs]
     for number, each in enumerate(layers):
@@ -59,7 +59,7 @@ def layout(path: Path, made: Image, name: str) -> Path:
 
 
 def packed(directory: Path, mode: str) -> Path:
-    """Make one file of a directory."""
+    """Pack a directory into a tar file."""
     path = directory.with_suffix(".tar")
     with tarfile.open(path, f"w:{mode}") as tar:
         tar.add(directory, ".")

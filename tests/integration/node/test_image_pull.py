@@ -1,4 +1,4 @@
-"""Images from a registry of this machine, whole or with something wrong, into a store."""
+"""Pulling valid and corrupt images from a local registry into the image store."""
 
 import asyncio
 import json
@@ -76,7 +76,7 @@ async def pull(store: Store, name: str, *logins: Login) -> StoredImage:
 
 
 def left(store: Store) -> list[str]:
-    """Return what a pull that failed has left."""
+    """Return the layer and staging directories left in the store."""
     return [str(each) for name in ("layers", "making") for each in (store.path / name).iterdir()]
 
 
@@ -90,7 +90,7 @@ async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     su = (base / "bin/su").stat()
     assert (oct(su.st_mode), su.st_uid, su.st_gid, su.st_mtime) == ("0o104755", 7, 7, 1e9)
     modes = [stat.S_IMODE((top / each).stat().st_mode) for each in ("tmp", "new", "new/tree")]
-    assert modes == [0o1777, 0o755, 0o755]  # the first one only the base says
+    assert modes == [0o1777, 0o755, 0o755]  # the mode of tmp is inherited from the base layer
     hidden = (top / "etc/hidden").stat()
     assert stat.S_ISCHR(hidden.st_mode)
     assert hidden.st_rdev == 0
@@ -180,7 +180,7 @@ async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
         with pytest.raises(ImageError, match="denies access"):
             await pull(store, name, right)
         assert {each.authorization for each in elsewhere.requests} == {""}
-        elsewhere.logins |= {""}  # nobody in particular
+        elsewhere.logins |= {""}  # allow anonymous access
         assert await pull(store, name, right) == pulled
     assert any(each.authorization == "Bearer a-token" for each in registry_.requests)
     registry_.logins, registry_.blob_redirect_url = {"lasting"}, ""
@@ -213,7 +213,7 @@ async def test_a_connection_that_breaks_is_taken_up_where_it_broke(
 
 
 def damaged() -> Iterator[tuple[str, bytes, str]]:
-    """Yield layers that must not be unpacked: a name, what is sent, and what is said of it."""
+    """Yield (name, blob, expected error pattern) for layers that must fail to unpack."""
     yield "huge", layer(Entry("huge", size=1 << 60)), "not enough disk space"
     yield "cut", layer(Entry("cut", b"x" * 5000))[:3000], "layer is truncated|unexpected end"
     yield "strange", layer(Entry("x", kind=b"Z", mode=0)), "not supported|damaged"
@@ -279,7 +279,7 @@ async def test_nothing_of_a_layer_gets_out_of_its_directory(
     assert stat.S_IMODE((outside / "victim").stat().st_mode) == 0o600
     inside = store.layer(pulled.layers[0]) / str(outside).lstrip("/")
     assert {each.name for each in inside.iterdir()} == {"made", "made-too", "through", "victim"}
-    assert stat.S_IMODE(store.path.stat().st_mode) == 0o700  # nobody gets at devices or setuid
+    assert stat.S_IMODE(store.path.stat().st_mode) == 0o700  # protects devices and setuid files
 
 
 @pytest.mark.parametrize("how", ["plain", "zstd"])
@@ -288,7 +288,7 @@ async def test_layers_come_packed_in_several_ways(
 ) -> None:
     sent = BASE
     if how == "zstd":
-        half = len(BASE) // 2  # in frames, some of which are to be skipped
+        half = len(BASE) // 2  # several frames, including skippable ones
         skipped = b"\x50\x2a\x4d\x18\x04\0\0\0note"
         sent = zstd.compress(BASE[:half]) + skipped + zstd.compress(BASE[half:]) + skipped
     pulled = await pull(store, registry_.add("app:1", image(BASE, packed=(sent,))))

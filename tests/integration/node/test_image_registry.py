@@ -1,4 +1,4 @@
-"""Debian's own registry, to which Docker pushes: whoever pulls must not find us different."""
+"""Pulling from Debian's docker-registry an image that Docker has pushed."""
 
 import asyncio
 import subprocess
@@ -25,7 +25,7 @@ http: {{addr: "127.0.0.1:{port}"}}
 auth: {{htpasswd: {{realm: test, path: {directory}/users}}}}
 """
 USERS = "ann:$2b$04$E7S4B8TbrlKiREJACnCaHOZkBiWwhq88yqWTVjeXV0ODq8rtzibze\n"
-"""Whose password is `secret`."""
+"""The password is `secret`."""
 
 pytestmark = [
     pytest.mark.docker,
@@ -35,7 +35,7 @@ pytestmark = [
 
 @asynccontextmanager
 async def registry(directory: Path) -> AsyncIterator[str]:
-    """Run a registry with one user; yield where it is."""
+    """Run a registry with one user and yield its address."""
     port = free_port()
     (directory / "users").write_text(USERS)
     (directory / "config.yml").write_text(SETTINGS.format(directory=directory, port=port))

@@ -1,4 +1,4 @@
-"""A program in a pod speaks to the API server with what its service account has given it."""
+"""In-cluster API access from a pod with its ServiceAccount credentials."""
 
 import os
 import sys
@@ -64,7 +64,7 @@ print(claims["sub"], claims["kubernetes.io"]["pod"]["name"])
 
 
 def run_pod(cluster: LocalCluster, name: str, command: list[str], **spec: Any) -> str:
-    """Run a program to its end; return what it said."""
+    """Run a pod to completion and return its logs."""
     container = {"name": "main", "image": "python:3.11-slim", "command": command}
     pod = {
         "apiVersion": "v1",
@@ -95,7 +95,7 @@ def test_a_pod_has_a_token_the_authority_and_its_namespace(cluster: LocalCluster
 
 
 def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
-    """Run a program that needs more than Python brings."""
+    """Run a Python program that needs third-party libraries."""
     if cluster.runtime != "process":
         pytest.skip("the image has no such libraries")
     environment = [{"name": "PYTHONPATH", "value": os.pathsep.join(filter(None, sys.path))}]
